@@ -21,7 +21,7 @@ Metadata:
       - Label: {default: Monitoring}
         Parameters: [LogRetentionDays, AlarmEmail, AlarmTopicArn, Tracing]
       - Label: {default: Security}
-        Parameters: [PermissionsBoundary, SingleSignOn]
+        Parameters: [PermissionsBoundary, SingleSignOn, PushAllow]
       - Label: {default: Addresses}
         Parameters: [DomainName, CertificateArn, TruststoreUri, BaseUrl, EndpointUrl]
 
@@ -121,6 +121,11 @@ Parameters:
     Type: String
     Default: "false"
     AllowedValues: ["true", "false"]
+  PushAllow:
+    Type: String
+    Default: ""
+    AllowedPattern: "[0-9A-Fa-f:./, ]*"
+    Description: Networks that push endpoints may be in besides the public internet, also without TLS, separated by commas. Empty for none.
   DomainName:
     Type: String
     Default: ""
@@ -545,6 +550,57 @@ Resources:
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
         Alarms: [!Ref ErrorsPull, !Ref ServerErrors, !Ref ErrorsArchive, !Ref PanicsArchive]
 
+  # Posts webhooks. The bus creates an event source mapping for the queue of each push consumer (crates/aws/src/push_sources.rs).
+  PushLogs:
+    Type: AWS::Logs::LogGroup
+    Properties:
+      LogGroupName: !Sub /aws/lambda/${AWS::StackName}-push
+      RetentionInDays: !Ref LogRetentionDays
+
+  PushRole:
+    Type: AWS::IAM::Role
+    Properties:
+      PermissionsBoundary: !If [HasBoundary, !Ref PermissionsBoundary, !Ref AWS::NoValue]
+      ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
+      AssumeRolePolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+      Policies:
+        - PolicyName: push
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: [logs:CreateLogStream, logs:PutLogEvents]
+                Resource: !GetAtt PushLogs.Arn
+              - Effect: Allow
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
+              - Effect: Allow
+                Action: [dynamodb:GetItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
+              - Effect: Allow
+                Action: [dynamodb:Query]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+              - Effect: Allow
+                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:ChangeMessageVisibility, sqs:GetQueueAttributes]
+                Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
+
+  PushFunction:
+    Type: AWS::Serverless::Function
+    DependsOn: BuildCheck
+    Metadata: {BuildMethod: makefile, ProjectRootDirectory: functions, ContextPath: ., WorkingDirectory: .}
+    Properties:
+      FunctionName: !Sub ${AWS::StackName}-push
+      Role: !GetAtt PushRole.Arn
+      MemorySize: 256
+      Timeout: 60
+      LoggingConfig: {LogGroup: !Ref PushLogs}
+      Environment:
+        Variables:
+          STORYBUS_PUSH_ALLOW: !Ref PushAllow
+
   # A secret is checked by a slow hash of 19 MiB, hence the memory, which is also processor time.
   TokenLogs:
     Type: AWS::Logs::LogGroup
@@ -663,6 +719,18 @@ Resources:
                 Resource:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
+              # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
+              - Effect: Allow
+                Action: [lambda:ListEventSourceMappings]
+                Resource: "*"
+              - Effect: Allow
+                Action: [lambda:CreateEventSourceMapping]
+                Resource: "*"
+                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+              - Effect: Allow
+                Action: [lambda:UpdateEventSourceMapping, lambda:DeleteEventSourceMapping]
+                Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*"
+                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
 
   AdminFunction:
     Type: AWS::Serverless::Function
@@ -677,6 +745,7 @@ Resources:
       Environment:
         Variables:
           STORYBUS_SINGLE_SIGN_ON: !Ref SingleSignOn
+          STORYBUS_PUSH_ALLOW: !Ref PushAllow
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
             ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl}
@@ -1038,6 +1107,18 @@ Resources:
                 Resource:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
+              # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
+              - Effect: Allow
+                Action: [lambda:ListEventSourceMappings]
+                Resource: "*"
+              - Effect: Allow
+                Action: [lambda:CreateEventSourceMapping]
+                Resource: "*"
+                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+              - Effect: Allow
+                Action: [lambda:UpdateEventSourceMapping, lambda:DeleteEventSourceMapping]
+                Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*"
+                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
 
   SetupFunction:
     Type: AWS::Serverless::Function
@@ -1073,7 +1154,7 @@ Resources:
     Type: Custom::Start
     DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
-    DependsOn: [SigningKeys, SetupRole, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
+    DependsOn: [SigningKeys, SetupRole, PushFunction, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
       ArchiveQueuePolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
       TokenRoute, KeysRoute, PullRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
       ProducerActivityRoute, AdminRefusedLines, JobsStuck, Dashboard]
@@ -1509,6 +1590,22 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
 
+  ErrorsPush:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-errors-push
+      AlarmDescription: The function push failed or ran out of time. Its log says why.
+      Namespace: AWS/Lambda
+      MetricName: Errors
+      Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
   ErrorsArchive:
     Type: AWS::CloudWatch::Alarm
     Properties:
@@ -1862,6 +1959,22 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
 
+  PanicsPush:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-panics-push
+      AlarmDescription: The function push panicked. Its log says where; the messages come again.
+      Namespace: StoryBus
+      MetricName: Panics
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: push}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
   PublicationsRefused:
     Type: AWS::CloudWatch::Alarm
     Properties:
@@ -1940,7 +2053,7 @@ Resources:
           {"type": "metric", "x": 0, "y": 6, "width": 12, "height": 6, "properties": {"title": "Refusals by rule", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [
             [{"expression": "SEARCH('{StoryBus,Deployment,Rule} MetricName=\"Requests\" Deployment=\"${AWS::StackName}\"', 'Sum', 300)", "id": "rules"}]]}},
           {"type": "metric", "x": 12, "y": 6, "width": 12, "height": 6, "properties": {"title": "Instances", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
-            ["AWS/Lambda", "ConcurrentExecutions", "FunctionName", "${AWS::StackName}-publish"], ["...", "${AWS::StackName}-pull"], ["...", "${AWS::StackName}-archive"], ["...", "${AWS::StackName}-replay"], ["...", "${AWS::StackName}-redrive"]]}},
+            ["AWS/Lambda", "ConcurrentExecutions", "FunctionName", "${AWS::StackName}-publish"], ["...", "${AWS::StackName}-pull"], ["...", "${AWS::StackName}-push"], ["...", "${AWS::StackName}-archive"], ["...", "${AWS::StackName}-replay"], ["...", "${AWS::StackName}-redrive"]]}},
           {"type": "metric", "x": 0, "y": 12, "width": 12, "height": 6, "properties": {"title": "Oldest message, seconds", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
             ["AWS/SQS", "ApproximateAgeOfOldestMessage", "QueueName", "${AWS::StackName}-archive.fifo"], ["...", "${AWS::StackName}-dead-letters.fifo"], ["...", "${AWS::StackName}-replay.fifo"], ["...", "${AWS::StackName}-redrive.fifo"],
             [{"expression": "SEARCH('{AWS/SQS,QueueName} MetricName=\"ApproximateAgeOfOldestMessage\" ${AWS::StackName} NOT undelivered NOT failed NOT \"${AWS::StackName}-archive.fifo\" NOT \"${AWS::StackName}-dead-letters.fifo\" NOT \"${AWS::StackName}-replay.fifo\" NOT \"${AWS::StackName}-redrive.fifo\"', 'Maximum', 300)", "id": "consumers"}]]}},

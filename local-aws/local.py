@@ -119,15 +119,15 @@ def first_operator(env, base_url, file):
                    stdout=sys.stderr)
 
 
-def call(base_url, path, token=None, form=None, body=None):
-    headers, data = {}, None
+def call(base_url, path, token=None, form=None, body=None, data=None, method=None):
+    headers = {}
     if token:
         headers["authorization"] = f"Bearer {token}"
     if form:
         data = urllib.parse.urlencode(form).encode()
     if body:
         headers["content-type"], data = "application/json", json.dumps(body).encode()
-    with urllib.request.urlopen(urllib.request.Request(base_url + path, data, headers), timeout=30) as answer:
+    with urllib.request.urlopen(urllib.request.Request(base_url + path, data, headers, method=method), timeout=30) as answer:
         return json.loads(answer.read())
 
 

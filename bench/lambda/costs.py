@@ -26,12 +26,13 @@ PUBLISH = {"event": {"writes": 2, "reads": 0, "ms": 40}, "snapshot": {"writes": 
 ARCHIVE = {"event": 2 + 2, "snapshot": 2 + 3}  # write units of an item, and of its entries in the indexes
 ARCHIVED = {"event": 1_303 + 100 + 406, "snapshot": 1_303 + 100 + 609}
 RECORD, RECORD_DAYS = 215 + 100, 7
-MEMORY = {"publish": 0.5, "pull": 0.25, "archive": 0.5}
+MEMORY = {"publish": 0.5, "pull": 0.25, "push": 0.25, "archive": 0.5}
 PULL_MS, ARCHIVE_MS = 30, 60
+PUSH_MS = 130  # an endpoint that answers in 100 ms
 
 # --- A month of a stack, whatever it does.
 MONTH = 30 * 86_400
-ALARMS, ALARM = 32, 0.10  # and two for each consumer
+ALARMS, ALARM = 34, 0.10  # and two for each consumer
 SECRET, METRICS, POLLING, DASHBOARD, KMS = 0.40, 10 * 0.30, 4 * 0.32, 3.00, 0.10
 # Messages a day, consumers that wait over HTTP, consumers that read their SQS queue, messages in one receive.
 NEWSROOMS = {"local station": (2_000, 3, 0, 1), "newspaper": (50_000, 8, 2, 1), "broadcaster": (1_000_000, 10, 20, 5)}
@@ -71,6 +72,12 @@ def consumer(batch: int, direct: bool = False) -> float:
     if not direct:
         own += 2 * (API + LAMBDA + seconds("pull", PULL_MS) + LINE * LOGS) / batch
     return into_a_queue() + own
+
+
+def push(batch: int) -> float:
+    """A delivery to an endpoint. The function deletes each message itself, and Lambda the batch once more."""
+    invocation = LAMBDA + seconds("push", PUSH_MS) + LINE * LOGS + READ + 2 * SQS
+    return into_a_queue() + SQS + invocation / batch
 
 
 def waiting(wait: int) -> float:
@@ -115,6 +122,8 @@ def main() -> None:
         print(f"| {n} | {' | '.join(dollars(cell) for cell in cells)} |")
     print(f"\nA delivery to a consumer, a million: {dollars(consumer(10))} in tens, {dollars(consumer(1))} one by one,"
           f" {dollars(consumer(10, True))} in tens from SQS itself.")
+
+    print(f"\nA million pushes: {dollars(push(10))} in tens, {dollars(push(1))} one by one.")
 
     month = 30 * 86_400
     print("\nA month of an idle consumer that always waits:\n\n| wait | receives | API Gateway | Lambda | SQS | in all |\n|---|---|---|---|---|---|")

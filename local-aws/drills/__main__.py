@@ -3,11 +3,12 @@
   deployment  a first deployment fails, leaves nothing behind, and succeeds when it is repeated
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
-  teardown    deleting a stack with 50 consumers leaves no queue, topic or alarm
+  push        an endpoint that is away gets every message once and in order when it is back
+  teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
 
 All drills run by default, in this order. The teardown deletes the local stack: run local-aws/down
-afterwards. With --long, the replay takes 30 minutes, and the deployment also meets a wrong
-architecture and the tables of a deleted stack.
+afterwards. With --long, the replay takes 30 minutes, the endpoint is away for an hour, and the
+deployment also meets a wrong architecture and the tables of a deleted stack.
 """
 
 import argparse
@@ -16,11 +17,11 @@ import pathlib
 import sys
 import time
 
-from . import deployment, replay, teardown
+from . import deployment, push, replay, teardown
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["deployment", "replay", "recursion", "teardown"]
+DRILLS = ["deployment", "replay", "recursion", "push", "teardown"]
 
 
 def main() -> None:
@@ -52,6 +53,7 @@ def main() -> None:
         "deployment": deployment.long if options.long else deployment.short,
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
+        "push": push.long if options.long else push.short,
         "teardown": teardown.run,
     }
     for name in sorted(set(options.drills), key=DRILLS.index):

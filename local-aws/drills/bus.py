@@ -19,14 +19,17 @@ class Client:
         self.secret: str = credentials["client_secret"]
         self.token, self.renew_at = "", 0.0
 
-    def call(self, path: str, body: Json | None = None) -> Any:
+    def patch(self, path: str, body: Json) -> Any:
+        return self.call(path, body, method="PATCH")
+
+    def call(self, path: str, body: Json | None = None, **request: object) -> Any:
         """Sends a POST if there is a body, else a GET."""
         if time.monotonic() >= self.renew_at:
             form = {"client_id": self.id, "client_secret": self.secret}
             answer = self.send("oauth/token", form={"grant_type": "client_credentials", **form})
             self.token = answer["access_token"]
             self.renew_at = time.monotonic() + answer["expires_in"] / 2
-        return self.send(path, token=self.token, body=body)
+        return self.send(path, token=self.token, body=body, **request)
 
     def send(self, path: str, **request: object) -> Any:
         """Retries when the bus asks for it, as the contract requires of every client."""
@@ -80,8 +83,13 @@ class Workspace:
         envelopes = [
             {**common, "message_id": str(uuid.uuid4()), "payload": {"n": n}} for n in range(count)
         ]
-        for envelope in envelopes:
-            producer.call(f"tenants/{self.id}/messages", envelope)
+        rest = envelopes
+        while rest:
+            lines = "\n".join(map(json.dumps, rest[:100])).encode()
+            results = producer.call(f"tenants/{self.id}/messages:batch", data=lines)["results"]
+            statuses = [result["status"] for result in results]
+            check(set(statuses) <= {200, 202, 503}, f"a batch was answered {statuses}")
+            rest = rest[sum(status < 300 for status in statuses) :]
         return envelopes
 
     def drain(self, consumer: Client) -> list[Json]:

@@ -21,6 +21,11 @@ def client(address: str, service: str) -> Any:
     return importlib.import_module("boto3").client(service, endpoint_url=address)
 
 
+def verifier(secret: str) -> Any:
+    """Checks the signatures of webhooks with the published library."""
+    return importlib.import_module("standardwebhooks").Webhook(secret)
+
+
 @dataclasses.dataclass(frozen=True)
 class Stack:
     name: str
@@ -54,12 +59,15 @@ class Stack:
         return sum(int(answer["Attributes"][count]) for count in counts)
 
     def resources(self) -> dict[str, list[str]]:
-        """The queues, topics, alarms and tables with the stack's name. Omits empty kinds."""
+        """The queues, topics, alarms, tables and mappings with the stack's name, if any."""
         everything = {
             "queues": self.search("sqs", "list_queues", "QueueUrls"),
             "topics": self.search("sns", "list_topics", "Topics[].TopicArn"),
             "alarms": self.search("cloudwatch", "describe_alarms", "MetricAlarms[].AlarmName"),
             "tables": self.search("dynamodb", "list_tables", "TableNames"),
+            "mappings": self.search(
+                "lambda", "list_event_source_mappings", "EventSourceMappings[].EventSourceArn"
+            ),
         }
         return {
             kind: own

@@ -13,9 +13,12 @@ def run(stack: Stack) -> str:
 
     workspace = Workspace(stack)
     consumers = [workspace.consumer().id for _ in range(CONSUMERS)]
+    # Nothing is published, so nothing is sent there.
+    pushed = workspace.connect("consumers", push_url="https://cms.example/hook").id
     before, deletions_before = stack.resources(), deletions()
     # Empty lists afterwards mean something only if the lists show these resources now.
     expected = {"queues": consumers, "alarms": consumers, "topics": [workspace.id]}
+    expected["mappings"] = [pushed]
     for kind, owners in expected.items():
         for owner in owners:
             check(any(owner in name for name in before.get(kind, [])), f"{owner} has no {kind}")

@@ -173,6 +173,7 @@ fn consumer_members(call: &Call, purpose: Purpose) -> Result<ConsumerMembers, Re
         max_receives: m.nullable_integer("max_receives"),
         visibility_seconds: m.nullable_integer("visibility_seconds"),
         reader_role_arn: m.nullable_string("reader_role_arn"),
+        push_url: m.nullable_string("push_url"),
         disabled: if change { m.boolean("disabled") } else { None },
         paused: if change { m.boolean("paused") } else { None },
     })?;
@@ -194,6 +195,7 @@ fn consumer(connection: Connection) -> Result<Consumer, Refusal> {
         max_receives: role.max_receives,
         visibility_seconds: role.visibility_seconds,
         reader_role_arn: role.reader_role_arn,
+        push_url: role.push.map(|push| push.url),
         paused: role.paused,
         disabled: connection.disabled,
         created_at: connection.created_at,

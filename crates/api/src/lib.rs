@@ -9,7 +9,7 @@
 //!
 //! # What a host does
 //!
-//! It reads the body up to [`MAX_BODY`] bytes, and passes [`Body::TooLarge`] if there is more. It
+//! It reads the body up to [`max_body`] bytes, and passes [`Body::TooLarge`] if there is more. It
 //! gives the client's address and a deadline in the [`Context`]. It logs and counts by the
 //! [`Outcome`], which every response carries as an extension. What it refuses itself, it refuses
 //! with [`refuse`].
@@ -33,6 +33,7 @@
 
 mod admin;
 mod answer;
+mod batch;
 mod dead_letters;
 mod documents;
 mod extract;
@@ -42,6 +43,7 @@ mod jobs;
 mod members;
 mod publish;
 mod pull;
+mod push;
 mod refusal;
 mod stories;
 mod token;
@@ -70,8 +72,21 @@ pub use extract::{Context, Iam, Outcome, ReceiveLimit, ReceivePlace};
 pub use refusal::{not_found, refuse, status};
 pub use storybus_core::domain::message::Body;
 
-/// The most bytes of a body that a host reads: a message of the largest size.
+/// The most bytes of a body, except of a batch: a message of the largest size.
 pub const MAX_BODY: usize = storybus_core::domain::message::MAX_BODY;
+
+/// The most bytes of a body that a host reads for this path.
+#[must_use]
+pub fn max_body(path: &str) -> usize {
+    let segments: Vec<&str> = match path.strip_suffix("/messages:batch") {
+        Some(before) => before.splitn(5, '/').collect(),
+        None => Vec::new(),
+    };
+    match segments[..] {
+        ["", "v1", "jwt"] | ["", "v1", "tenants", _] => storybus_protocol::batch::MAX_BYTES,
+        _ => MAX_BODY,
+    }
+}
 
 /// The bus behind HTTP. Cheap to clone.
 #[derive(Clone)]
@@ -168,6 +183,8 @@ static TABLE: &[Route] = table! {
 
     POST "/tenants/{tenant}/messages" => publish::publish;
     POST "/jwt/messages" => publish::publish_by_token;
+    POST "/tenants/{tenant}/messages:batch" => batch::publish;
+    POST "/jwt/messages:batch" => batch::publish;
     POST "/tenants/{tenant}/validate" => publish::validate;
     GET "/tenants/{tenant}/messages/{message_id}" => publish::state;
     GET "/tenants/{tenant}/activity" => history::own_activity;
@@ -211,6 +228,9 @@ static TABLE: &[Route] = table! {
     POST "/admin/tenants/{tenant}/consumers/{consumer}/secrets" => admin::consumer_secret_create, Admin;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/secrets" => admin::consumer_secret_list, Admin;
     DELETE "/admin/tenants/{tenant}/consumers/{consumer}/secrets/{secret}" => admin::consumer_secret_delete, Admin;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets" => push::secret_create, Admin;
+    GET "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets" => push::secret_list, Admin;
+    DELETE "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets/{secret}" => push::secret_delete, Admin;
 
     GET "/admin/tenants/{tenant}/jobs" => jobs::job_list, Viewer;
     GET "/admin/tenants/{tenant}/jobs/{job}" => jobs::job_get, Viewer;

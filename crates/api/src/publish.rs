@@ -56,7 +56,7 @@ pub(crate) async fn validate_as(bus: &Bus, call: &Call, outcome: &mut Outcome) -
     answer(bus.validate_as(tenant, producer, &request(call)?).await?, outcome)
 }
 
-fn request(call: &Call) -> Result<PublishRequest, Refusal> {
+pub(crate) fn request(call: &Call) -> Result<PublishRequest, Refusal> {
     check_encoding(&call.headers)?;
     Ok(PublishRequest {
         body: call.body.clone(),

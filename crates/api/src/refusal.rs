@@ -79,6 +79,14 @@ pub fn status(kind: RefusalKind) -> StatusCode {
     }
 }
 
+/// The seconds of `Retry-After`. A 429 and a 503 always have it.
+pub(crate) fn retry_after(refusal: &Refusal) -> Option<u64> {
+    match refusal.kind {
+        RefusalKind::Unavailable | RefusalKind::RateExceeded => Some(refusal.retry_after.unwrap_or(1).max(1)),
+        _ => refusal.retry_after,
+    }
+}
+
 impl Refused {
     /// `405 method.not_allowed`, with the methods that the path has.
     pub(crate) fn method(allow: String) -> Self {
@@ -106,22 +114,14 @@ impl Refused {
 
     pub(crate) fn into_response(self) -> Response<Bytes> {
         let Self { refusal, allow } = self;
-        let Refusal {
-            kind,
-            violations,
-            retry_after,
-            ..
-        } = refusal;
+        let retry_after = retry_after(&refusal);
+        let Refusal { kind, violations, .. } = refusal;
         let body = serde_json::to_vec(&answer::Refused {
             accepted: false,
             violations,
         });
         // The members are plain texts, so writing them cannot fail.
         let mut response = raw(status(kind), body.unwrap_or_default());
-        let retry_after = match kind {
-            RefusalKind::Unavailable | RefusalKind::RateExceeded => Some(retry_after.unwrap_or(1).max(1)),
-            _ => retry_after,
-        };
         let mut header = |name: HeaderName, value: Option<HeaderValue>| {
             if let Some(value) = value {
                 response.headers_mut().insert(name, value);

@@ -17,7 +17,7 @@ use storybus_core::ops::token::{
     SCOPE_ADMIN, SCOPE_CONSUME, SCOPE_PUBLISH, TokenAnswer, TokenRefusal, TokenRequest,
 };
 use storybus_core::ports::StoreError;
-use storybus_protocol::rule;
+use storybus_protocol::{batch, rule};
 
 use crate::answer::{Answer, json};
 use crate::extract::{Call, Iam, Outcome, base_url, check_encoding, decode};
@@ -92,9 +92,9 @@ fn answer(granted: Result<TokenAnswer, TokenError>, outcome: &mut Outcome) -> An
     match granted {
         Ok(token) => {
             let mut response = json(StatusCode::OK, &token)?;
-            response
-                .headers_mut()
-                .insert(PRAGMA, HeaderValue::from_static("no-cache"));
+            let headers = response.headers_mut();
+            headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
+            headers.insert(batch::OFFERED, HeaderValue::from(batch::MAX_LINES));
             Ok(response)
         }
         Err(error) => {

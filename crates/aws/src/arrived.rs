@@ -36,6 +36,8 @@ pub struct Arrived {
     pub receive_count: u32,
     /// The ARN of the queue from which SQS moved it here, in a queue of dead letters.
     pub source_queue: Option<String>,
+    /// The ARN of the queue from which Lambda received it.
+    pub event_source: Option<String>,
     /// The producer's bytes.
     pub body: String,
     /// What travels beside them.
@@ -66,6 +68,7 @@ impl TryFrom<Message> for Arrived {
                 .parse()
                 .map_err(unreadable)?,
             source_queue: text(System::DeadLetterQueueSourceArn),
+            event_source: None,
             body: message.body.ok_or_else(|| unreadable("Body"))?,
             attributes: attributes
                 .into_iter()

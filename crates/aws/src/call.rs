@@ -89,6 +89,15 @@ impl Failed {
         }
     }
 
+    /// An error that the service answered to a request without an SDK.
+    pub(crate) fn answered(status: u16, code: Option<&str>, message: &str) -> Self {
+        Self {
+            outcome: of_answer(code, status),
+            code: code.map(str::to_owned),
+            reason: message.to_owned(),
+        }
+    }
+
     /// Whether the service said that what was asked for is not there.
     pub(crate) fn is_absent(&self) -> bool {
         self.code.as_deref().is_some_and(|code| {
@@ -197,6 +206,8 @@ fn of_answer(code: Option<&str>, status: u16) -> Outcome {
             | "SlowDown",
         ) => Outcome::Throttled,
         Some("TransactionConflictException") => Outcome::Conflict,
+        // an event source mapping is still being created, changed or deleted
+        Some("ResourceInUseException" | "ResourceConflictException") => Outcome::Conflict,
         // an earlier try with this client token is still at work, and may succeed
         Some("TransactionInProgressException") => Outcome::Unknown,
         _ if status == 429 => Outcome::Throttled,

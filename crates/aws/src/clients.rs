@@ -15,7 +15,7 @@ pub struct Aws {
     pub(crate) sns: aws_sdk_sns::Client,
     pub(crate) sqs: aws_sdk_sqs::Client,
     pub(crate) caller: Caller,
-    shared: SdkConfig,
+    pub(crate) shared: SdkConfig,
 }
 
 impl Aws {

@@ -54,6 +54,21 @@ impl Config {
         format!("{}-{consumer}.fifo", self.prefix)
     }
 
+    /// Whose queue has this ARN.
+    pub(crate) fn consumer_of_queue(&self, arn: &str) -> Option<ConnectionId> {
+        let id = arn
+            .rsplit(':')
+            .next()?
+            .strip_prefix(&self.prefix)?
+            .strip_prefix('-')?;
+        id.strip_suffix(".fifo")?.parse().ok()
+    }
+
+    /// The name of the function that pushes.
+    pub(crate) fn push_function(&self) -> String {
+        format!("{}-push", self.prefix)
+    }
+
     /// The name of the queue for what the topic could not deliver to a consumer.
     #[must_use]
     pub fn undelivered_name(&self, consumer: &ConnectionId) -> String {

@@ -41,6 +41,8 @@ pub enum On {
     Topics,
     /// The alarms of all consumers.
     ConsumerAlarms,
+    /// The event source mappings of the function that pushes.
+    PushSources,
     /// What AWS lets no policy narrow to a resource.
     Everything,
 }
@@ -288,6 +290,23 @@ pub const SWEEPER: Grants = &[
         &["cloudwatch:PutMetricAlarm", "cloudwatch:DeleteAlarms"],
     ),
 ];
+/// The event source mappings of push consumers.
+pub const PUSH_SOURCES: Grants = &[
+    (
+        On::Everything,
+        &[
+            "lambda:ListEventSourceMappings",
+            "lambda:CreateEventSourceMapping",
+        ],
+    ),
+    (
+        On::PushSources,
+        &[
+            "lambda:UpdateEventSourceMapping",
+            "lambda:DeleteEventSourceMapping",
+        ],
+    ),
+];
 /// Tags for what is created. `DescribeSecret` returns those of the stack, and no key.
 pub const TAGS: Grants = &[
     (On::SigningKeys, &["secretsmanager:DescribeSecret"]),
@@ -317,3 +336,5 @@ pub const FED_BY_DEAD_LETTERS: Grants = &[(On::DeadLettersQueue, FED)];
 pub const FED_BY_REPLAYS: Grants = &[(On::ReplayQueue, FED)];
 /// Fed by the queue of redrives.
 pub const FED_BY_REDRIVES: Grants = &[(On::RedriveQueue, FED)];
+/// Fed by the queues of push consumers.
+pub const FED_BY_CONSUMERS: Grants = &[(On::ConsumerQueues, FED)];

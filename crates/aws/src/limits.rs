@@ -30,6 +30,10 @@
 //! | `sqs:UntagQueue` | 30 | the same |
 //! | `cloudwatch:TagResource` | 20 | the same |
 //! | `cloudwatch:UntagResource` | 20 | the same |
+//! | `lambda:ListEventSourceMappings` | 15 for all of Lambda's | one for a changed push consumer, and one for 100 of them in a sweep |
+//! | `lambda:CreateEventSourceMapping` | the same | one for a new push endpoint |
+//! | `lambda:UpdateEventSourceMapping` | the same | one for a mapping that was disabled |
+//! | `lambda:DeleteEventSourceMapping` | the same | one after the other in the teardown |
 //! | `secretsmanager:DescribeSecret` | thousands | one for a new workspace, a new or changed consumer, and a sweep |
 //!
 //! Sources: <https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/cloudwatch_limits.html>,
@@ -47,6 +51,7 @@
 //! | SQS and SNS list a new or deleted resource up to a minute late | the sweeper leaves alone what is younger than 5 minutes |
 //! | a filter takes [15 minutes][filter] to change everywhere | `settled_by` in the answer |
 //! | IAM keeps a role in a policy by its unique id | a change that names the reader writes the policy again |
+//! | an event source mapping cannot be changed while it is being created, changed or deleted | removing an endpoint answers 503 until then; the sweeper does the rest (`push_sources.rs`) |
 //! | a new account may have 10 concurrent functions instead of 1,000 | `storybus deploy-check` warns |
 //!
 //! [recursion]: https://docs.aws.amazon.com/lambda/latest/dg/invocation-recursion.html
@@ -73,6 +78,7 @@ mod tests {
         let asked = [
             grants::REGISTRY,
             grants::SWEEPER,
+            grants::PUSH_SOURCES,
             grants::TAGS,
             grants::TAGS_REMOVE,
             grants::QUEUES_COUNT,

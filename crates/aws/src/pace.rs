@@ -1,9 +1,14 @@
 //! The time that calls of AWS take and wait. It is the machine's own: a service does not know a test's clock.
 #![expect(clippy::disallowed_methods, reason = "waiting for a service is real time")]
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures::{Stream, StreamExt as _, stream};
+
+/// The time for a signature.
+pub(crate) fn now() -> SystemTime {
+    SystemTime::now()
+}
 
 /// Waits.
 pub(crate) async fn rest(span: Duration) {

@@ -70,6 +70,7 @@ fn arrived(n: u64, group: u64, at: Millis) -> Arrived {
         first_received: None,
         receive_count: 1,
         source_queue: None,
+        event_source: None,
         body: format!("{{\"n\": {n} }}"),
         attributes: attributes
             .map(|(name, value)| (name.to_owned(), value.to_owned()))

@@ -12,6 +12,7 @@ use crate::data::{BackupArgs, CheckArgs, RestoreArgs};
 use crate::example::ExampleArgs;
 use crate::exit;
 use crate::help;
+use crate::listen::ListenArgs;
 use crate::operator::Verb;
 use crate::output;
 use crate::output::json::plain as plain_text;
@@ -41,6 +42,8 @@ pub enum Command {
     Publish(PublishArgs),
     /// Receive, print and acknowledge messages
     Pull(PullArgs),
+    /// Forward messages to a local program as signed webhooks, for development
+    Listen(ListenArgs),
     /// Print a valid message to try the bus with
     Example(ExampleArgs),
     /// Send messages through an outbox, which keeps them until they are delivered
@@ -72,7 +75,7 @@ pub enum Command {
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Bus", &["serve", "ping", "backup", "restore", "check"]),
     ("The bus on AWS", &["deploy-check", "rotate-signing-key"]),
-    ("Messages", &["publish", "pull", "example"]),
+    ("Messages", &["publish", "pull", "listen", "example"]),
     ("Reliable sending", &["send", "outbox", "relay"]),
     ("EDI", &["partners", "receive"]),
     (
@@ -144,6 +147,7 @@ const RESETTABLE: &[&str] = &[
     "sources",
     "role_arn",
     "reader_role_arn",
+    "push_url",
 ];
 
 /// The line in which a shell wants a name completed, if that is why the program was started.

@@ -1,7 +1,7 @@
 //! The binary `storybus`: the bus in one process, a client's first verbs, and the operator's.
 //!
 //! - [`serve`]: the bus on one machine, which is [`storybus_server`].
-//! - [`publish`], [`pull`], [`example`]: a client's first verbs.
+//! - [`publish`], [`pull`], [`listen`], [`example`]: a client's first verbs.
 //! - [`sender`]: the idempotent sender: `send`, `outbox`, `relay`.
 //! - [`data`]: the data directory: `backup`, `restore`, `check`.
 //! - [`operator`]: the operator's verbs.
@@ -14,6 +14,7 @@ pub mod data;
 pub mod example;
 pub mod exit;
 mod help;
+pub mod listen;
 pub mod logging;
 pub mod operator;
 mod output;
@@ -42,6 +43,7 @@ pub fn run() -> Result<u8, Failure> {
         Command::Ping(args) => ping::ping(&args),
         Command::Publish(args) => publish::publish(&args),
         Command::Pull(args) => pull::pull(args),
+        Command::Listen(args) => listen::listen(&args),
         Command::Example(args) => example::example(&args),
         Command::Send(args) => sender::send(&args),
         Command::Outbox(noun) => sender::outbox(&noun),

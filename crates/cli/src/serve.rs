@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use storybus_core::domain::networks::Networks;
 use storybus_server::bus::{self, Options, Running, StartError};
 use storybus_server::data::OpenError;
 use storybus_server::definitions::Definitions;
@@ -82,6 +83,9 @@ pub struct ServeArgs {
     /// Trust X-Forwarded-For from the reverse proxy at this address; repeatable. Failed logins are limited per client address
     #[arg(long = "proxy", value_name = "IP")]
     pub proxies: Vec<IpAddr>,
+    /// Let push endpoints be in these networks besides the public internet, also with http://. Such as 10.20.0.0/16,127.0.0.1
+    #[arg(long, value_name = "NETWORKS", env = "STORYBUS_PUSH_ALLOW")]
+    pub push_allow: Option<Networks>,
     /// Let people sign in to the console with OpenID Connect; the JSON file names the provider and maps a claim to roles
     #[arg(long, value_name = "FILE", env = "STORYBUS_SSO")]
     pub sso: Option<PathBuf>,
@@ -117,7 +121,7 @@ const SERVE_HELP: &str = "The bus speaks plain HTTP/1.1: put a reverse proxy wit
 SIGTERM or SIGINT shuts it down: running requests have 10 s to finish, and waiting receives return empty. A second
 signal ends it immediately. It may also be killed at any time: accepted messages are never lost.
 
-Limits: 1,024 connections; request head 16 KiB and 100 headers within 10 s; body 262,144 bytes (a message 240,000) within
+Limits: 1,024 connections; request head 16 KiB and 100 headers within 10 s; a message of 240,000 bytes or a batch of 1 MB within
 30 s; idle connections 75 s; a response must be read within 120 s, with progress every 30 s; 512 concurrent receives, 16 per
 consumer; 32 MiB for large request bodies and 64 MiB for unread responses: beyond that, the slowest reader is disconnected.
 
@@ -206,6 +210,7 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
         in_flight: Duration::from_secs(args.in_flight_seconds),
         connections: usize::try_from(args.connections).unwrap_or(usize::MAX),
         proxies: args.proxies.clone(),
+        push_networks: args.push_allow.clone().unwrap_or_default(),
         #[cfg(feature = "faults")]
         faults: args.faults,
     })

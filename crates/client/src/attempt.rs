@@ -6,10 +6,11 @@ use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::connection::Call;
-use crate::http::{Sending, seconds, within};
+use crate::http::{Reply, Sending, seconds, within};
 use crate::producer::Producer;
 use crate::retry::is_temporary;
 use crate::text::{clean, without};
+use crate::token::Token;
 use crate::verdict::{self, Reason, TRANSPORT, Verdict};
 
 /// The most bytes of an answer that are read. A rejection can be longer; its first reason is enough.
@@ -34,13 +35,7 @@ impl Producer {
             sending.begins();
             let call = Call::publish(envelope, message_id);
             match self.0.send(&call, &token, MAX_ANSWER).await {
-                Ok(reply) => {
-                    let verdict = verdict::read(reply.status, as_text(&reply.body), message_id);
-                    // The server may not be a bus, and may repeat what it was sent.
-                    let secret = tokens.secret();
-                    let secrets = [token.text(), secret.expose()];
-                    answer(verdict, reply.status, reply.retry_after, &secrets)
-                }
+                Ok(reply) => answer_of(self, &reply, message_id, &token),
                 Err(no_reply) => no_reply.answer(),
             }
         };
@@ -50,6 +45,24 @@ impl Producer {
             None => no_token_in_time(timeout),
         }
     }
+}
+
+/// The result of an attempt that was answered.
+pub(crate) fn answer_of(
+    producer: &Producer,
+    reply: &Reply,
+    message_id: Option<&str>,
+    token: &Token,
+) -> Answer {
+    let verdict = verdict::read(reply.status, as_text(&reply.body), message_id);
+    // The server may not be a bus, and may repeat what it was sent.
+    let secret = producer.0.tokens.secret();
+    answer(
+        verdict,
+        reply.status,
+        reply.retry_after,
+        &[token.text(), secret.expose()],
+    )
 }
 
 /// The answer, if it is text, as every answer of a bus is. One that was cut off may end inside a
@@ -116,7 +129,7 @@ fn about(status: u16, rule: &str) -> About {
 fn left(status: u16, rule: &str) -> Left {
     match (status, rule) {
         (_, rule::MESSAGE_ID_REUSED | rule::MESSAGE_SUPERSEDED) => Left::Maybe,
-        (503, rule::BUS_UNAVAILABLE) | (429, _) => Left::Nothing,
+        (503, rule::BUS_UNAVAILABLE | rule::BATCH_NOT_ATTEMPTED) | (429, _) => Left::Nothing,
         (408 | 500..=599, _) => Left::Maybe,
         _ => Left::Nothing,
     }
@@ -166,7 +179,7 @@ fn described(reason: &Reason) -> String {
     }
 }
 
-fn too_slow(time: Duration) -> Answer {
+pub(crate) fn too_slow(time: Duration) -> Answer {
     Answer {
         outcome: Outcome::NetworkError,
         status: None,

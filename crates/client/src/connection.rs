@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a request is retried by default.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The most bytes of an answer: ten messages of the largest size.
-const MAX_ANSWER: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_ANSWER: usize = 16 * 1024 * 1024;
 
 /// A failed attempt that is followed by another one.
 #[derive(Debug, Clone, Copy)]
@@ -56,6 +56,7 @@ pub(crate) struct Call<'a> {
     path: &'a str,
     below: Below,
     body: &'a [u8],
+    content_type: &'static str,
     message_id: Option<&'a str>,
     work: Duration,
 }
@@ -75,6 +76,7 @@ impl<'a> Call<'a> {
             path,
             below: Below::Base,
             body,
+            content_type: "application/json",
             message_id: None,
             work: Duration::ZERO,
         }
@@ -93,6 +95,14 @@ impl<'a> Call<'a> {
         Self {
             message_id,
             ..Self::new(Method::POST, "jwt/messages", envelope)
+        }
+    }
+
+    /// Publishes an envelope from each line.
+    pub(crate) fn publish_batch(lines: &'a [u8]) -> Self {
+        Self {
+            content_type: "application/x-ndjson",
+            ..Self::new(Method::POST, "jwt/messages:batch", lines)
         }
     }
 
@@ -195,7 +205,7 @@ impl Connection {
         self.url(&format!("tenants/{workspace}/{path}"))
     }
 
-    async fn token(&self) -> Result<Arc<Token>, Failed> {
+    pub(crate) async fn token(&self) -> Result<Arc<Token>, Failed> {
         let token = self.tokens.current(self.timeout).await;
         token.map_err(|no_token| self.no_token(no_token))
     }
@@ -211,7 +221,7 @@ impl Connection {
             .http
             .request(call.method.clone(), url)
             .header(AUTHORIZATION, token.header())
-            .header(CONTENT_TYPE, "application/json")
+            .header(CONTENT_TYPE, call.content_type)
             .body(call.body.to_vec());
         if let Some(id) = call.message_id {
             // For proxies: the bus takes the id from the envelope.
@@ -251,7 +261,7 @@ impl Connection {
         }
     }
 
-    fn rejected(&self, reply: &Reply, token: &Token) -> Failed {
+    pub(crate) fn rejected(&self, reply: &Reply, token: &Token) -> Failed {
         // The server may not be a bus, and may repeat what it was sent.
         let secret = self.tokens.secret();
         let mut secrets = vec![token.text(), secret.expose()];
@@ -261,7 +271,12 @@ impl Connection {
         let rejection = Rejection::read(reply.status, body);
         let first = rejection.violations.first();
         // A proxy's answer and an internal error leave open whether the bus has done it.
-        let undone = rejection.has(rule::BUS_UNAVAILABLE) || rejection.has(rule::RATE_EXCEEDED);
+        let undone = [
+            rule::BUS_UNAVAILABLE,
+            rule::RATE_EXCEEDED,
+            rule::BATCH_NOT_ATTEMPTED,
+        ];
+        let undone = undone.into_iter().any(|rule| rejection.has(rule));
         Failed {
             reason: rejection.summary(),
             temporary: is_temporary(reply.status, first.map(|violation| violation.rule.as_str())),
@@ -389,6 +404,11 @@ impl Failed {
             done: true,
             ..Self::unsent(Error::NotABus(why))
         }
+    }
+
+    /// Whether the bus rejected the request by this rule.
+    pub(crate) fn has(&self, rule: &str) -> bool {
+        matches!(&self.error, Error::Rejected(rejection) if rejection.has(rule))
     }
 
     /// Whether the bus does not have what was asked for.

@@ -19,7 +19,7 @@ use crate::ports::Clock;
 use crate::{retry_after, text};
 
 pub use crate::retry_after::LONGEST as LONGEST_WAIT;
-pub use reqwest::{Request, RequestBuilder};
+pub use reqwest::{Request, RequestBuilder, dns};
 
 /// Settings of the connections.
 #[derive(Debug, Clone, Copy)]
@@ -127,13 +127,43 @@ impl Http {
         Self::new(url, options, clock)
     }
 
+    /// A client for any host, with TLS or without. It uses no proxy, so it connects only to the
+    /// addresses that `resolver` returns and to those that a URL names.
+    pub fn with_resolver(
+        with_tls: bool,
+        resolver: Arc<dyn dns::Resolve>,
+        options: Options,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, String> {
+        let tls = if with_tls {
+            tls(&*clock)
+        } else {
+            tls_without_certificates()
+        };
+        let builder = reqwest::Client::builder().no_proxy().dns_resolver(resolver);
+        Self::build(builder, options, clock, tls)
+    }
+
     fn with_tls(
         url: &Url,
         options: Options,
         clock: Arc<dyn Clock>,
         tls: Result<rustls::ClientConfig, rustls::Error>,
     ) -> Result<Self, String> {
-        let mut builder = reqwest::Client::builder()
+        let mut builder = reqwest::Client::builder();
+        if is_loopback(url) {
+            builder = builder.no_proxy();
+        }
+        Self::build(builder, options, clock, tls)
+    }
+
+    fn build(
+        builder: reqwest::ClientBuilder,
+        options: Options,
+        clock: Arc<dyn Clock>,
+        tls: Result<rustls::ClientConfig, rustls::Error>,
+    ) -> Result<Self, String> {
+        let builder = builder
             .http1_only()
             .redirect(reqwest::redirect::Policy::none())
             .retry(reqwest::retry::never())
@@ -143,9 +173,6 @@ impl Http {
             .pool_max_idle_per_host(options.idle_connections)
             .pool_idle_timeout(IDLE_TIME)
             .tls_backend_preconfigured(tls.map_err(|error| error.to_string())?);
-        if is_loopback(url) {
-            builder = builder.no_proxy();
-        }
         Ok(Self {
             client: builder.build().map_err(|error| error.to_string())?,
             clock,

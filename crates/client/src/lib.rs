@@ -37,6 +37,8 @@ pub mod verdict;
 #[cfg(feature = "http")]
 mod attempt;
 #[cfg(feature = "http")]
+pub mod batch;
+#[cfg(feature = "http")]
 mod config;
 #[cfg(feature = "http")]
 mod connection;

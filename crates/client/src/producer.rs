@@ -5,6 +5,7 @@ use storybus_protocol::id::MessageId;
 
 use crate::connection::{Call, Connection, Failed, settings};
 use crate::error::Error;
+use crate::http::Reply;
 use crate::text::is_object;
 use crate::verdict::{self, Reason, Verdict};
 
@@ -89,29 +90,34 @@ impl Producer {
             Call::publish(envelope, id)
         };
         let reply = self.0.call(&call).await?;
-        match verdict::read_run(reply.status, &reply.body, id, dry_run) {
-            Verdict::Accepted {
-                message_id,
-                family,
-                tolerated,
-            } => Ok(Published {
-                message_id,
-                duplicate: false,
-                family,
-                tolerated,
-            }),
-            Verdict::Duplicate { message_id } => Ok(Published {
-                message_id,
-                duplicate: true,
-                family: None,
-                tolerated: Vec::new(),
-            }),
-            // Such as a login page. The next answer may come from the bus.
-            Verdict::Refused { first, .. } => Err(Failed {
-                temporary: true,
-                ..Failed::not_a_bus(first.message)
-            }),
-        }
+        published(&reply, id, dry_run)
+    }
+}
+
+/// Reads a successful answer to the message with this id.
+pub(crate) fn published(reply: &Reply, id: Option<&str>, dry_run: bool) -> Result<Published, Failed> {
+    match verdict::read_run(reply.status, &reply.body, id, dry_run) {
+        Verdict::Accepted {
+            message_id,
+            family,
+            tolerated,
+        } => Ok(Published {
+            message_id,
+            duplicate: false,
+            family,
+            tolerated,
+        }),
+        Verdict::Duplicate { message_id } => Ok(Published {
+            message_id,
+            duplicate: true,
+            family: None,
+            tolerated: Vec::new(),
+        }),
+        // Such as a login page. The next answer may come from the bus.
+        Verdict::Refused { first, .. } => Err(Failed {
+            temporary: true,
+            ..Failed::not_a_bus(first.message)
+        }),
     }
 }
 

@@ -9,6 +9,7 @@
 //! - If the client's id and secret are stored in a file, the file is read again when the bus rejects them,
 //!   and before each further login until the bus accepts them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ pub(crate) struct Token {
     header: HeaderValue,
     replace_at: Duration,
     ends_at: Duration,
+    /// Whether the bus offered batches with it, and none was turned away since.
+    batches: AtomicBool,
 }
 
 impl Token {
@@ -69,6 +72,15 @@ impl Token {
 
     pub(crate) fn client_id(&self) -> &str {
         &self.client_id
+    }
+
+    pub(crate) fn takes_batches(&self) -> bool {
+        self.batches.load(Ordering::Relaxed)
+    }
+
+    /// Sends no more batches until the next token.
+    pub(crate) fn stop_batches(&self) {
+        self.batches.store(false, Ordering::Relaxed);
     }
 
     /// The workspace that the client belongs to; `None` for an operator.
@@ -282,6 +294,16 @@ impl Tokens {
         }
     }
 
+    /// The token that is at hand, unless it is due to be replaced.
+    pub(crate) fn held(&self) -> Option<Arc<Token>> {
+        let now = self.0.http.clock().elapsed();
+        self.0
+            .state()
+            .current
+            .clone()
+            .filter(|token| now < token.replace_at)
+    }
+
     /// Forgets this token, because the bus rejected it.
     pub(crate) fn refused(&self, token: &Token) {
         let mut state = self.0.state();
@@ -445,6 +467,10 @@ impl Inner {
                     text: Secret::new(token),
                     replace_at: began + life.saturating_sub(EARLY.min(life / 10)),
                     ends_at: began + life,
+                    batches: reply
+                        .headers
+                        .contains_key(storybus_protocol::batch::OFFERED)
+                        .into(),
                 }))
             }
             None => Err(not_given(&reply, log_in)),

@@ -9,8 +9,8 @@ use storybus_protocol::rights::OperatorRole::{self, Admin, Operator, Reader, Vie
 use storybus_protocol::rule;
 
 use crate::pages::{
-    account, activity, audit, client_forms, clients, consumer, dead_letters, jobs, message, overview, replay,
-    search, secrets, stories, try_message, workspaces,
+    account, activity, audit, client_forms, clients, consumer, dead_letters, jobs, message, overview,
+    push_secrets, replay, search, secrets, stories, try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -83,6 +83,9 @@ static TABLE: &[Route] = table! {
         "consumer-delete" => clients::delete, Role(Admin);
         "consumer-secret-new" => secrets::create, Role(Admin);
         "consumer-secret-delete" => secrets::delete, Role(Admin);
+        "push-secrets" => push_secrets::list, Role(Admin);
+        "push-secret-new" => push_secrets::create, Role(Admin);
+        "push-secret-delete" => push_secrets::delete, Role(Admin);
     }
     "producers" {
         "producers" => clients::list, Role(Viewer);

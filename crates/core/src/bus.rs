@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::domain::connection::Rate;
+use crate::domain::networks::Networks;
 use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
@@ -76,6 +77,8 @@ pub struct Settings {
     pub audience: String,
     /// How many failed log-ins are checked.
     pub log_ins: LogInLimits,
+    /// Where push endpoints may be, besides the public internet.
+    pub push_networks: Networks,
 }
 
 /// How many failed log-ins are checked. Those that are being checked count too, because each of them may fail.
@@ -126,6 +129,7 @@ impl Settings {
             issuer: None,
             audience: "storybus".to_owned(),
             log_ins: LogInLimits::PROCESS,
+            push_networks: Networks::default(),
         }
     }
 }
@@ -191,5 +195,12 @@ impl Bus {
         let mut bytes = [0; 16];
         self.ports.random.fill(&mut bytes);
         Token(bytes)
+    }
+
+    /// A pause between half and the whole of `span`, so that rivals do not meet again.
+    pub(crate) fn spread(&self, span: Duration) -> Duration {
+        let mut byte = [0];
+        self.ports.random.fill(&mut byte);
+        span / 2 + span * u32::from(byte[0]) / 512
     }
 }

@@ -23,6 +23,7 @@ use crate::logs;
 use crate::metrics::Meter;
 use crate::panics::caught;
 use crate::ports::Stopwatch;
+use crate::push::Push;
 use crate::queue::{Batch, BatchAnswer};
 use crate::runtime::{Deployment, Handler};
 use crate::setup::Setup;
@@ -97,6 +98,12 @@ fn queue<W: Worker>(deployment: &Deployment, worker: W) -> QueueHandler<W> {
     )
 }
 
+/// Posts the messages of push consumers to their endpoints.
+#[must_use]
+pub fn push(deployment: &Deployment) -> QueueHandler<Push> {
+    queue(deployment, Push::new(deployment))
+}
+
 /// Writes what was published into the archive.
 #[must_use]
 pub fn archive(deployment: &Deployment) -> QueueHandler<Archiver> {
@@ -146,6 +153,12 @@ impl Onward for ToQueue {
 impl Worker for Archiver {
     async fn work(&self, messages: Vec<Arrived>, _: Millis) -> Vec<String> {
         self.archive(&messages).await
+    }
+}
+
+impl Worker for Push {
+    async fn work(&self, messages: Vec<Arrived>, deadline: Millis) -> Vec<String> {
+        self.push(messages, deadline).await
     }
 }
 

@@ -16,6 +16,7 @@ pub mod logs;
 pub mod metrics;
 pub mod panics;
 pub mod ports;
+mod push;
 pub mod queue;
 mod runtime;
 pub mod settings;
@@ -25,6 +26,7 @@ pub mod wiring;
 
 pub use functions::{QueueHandler, Worker, refusals};
 pub use invocation::Invocation;
+pub use push::Push;
 pub use runtime::{Deployment, Handler, run};
 pub use settings::{Settings, SettingsError};
 pub use setup::Setup;

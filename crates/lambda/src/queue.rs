@@ -126,6 +126,7 @@ fn read(message: SqsMessage) -> Result<Arrived, &'static str> {
             .try_into()
             .map_err(|_| "ApproximateReceiveCount")?,
         source_queue: system.get("DeadLetterQueueSourceArn").cloned(),
+        event_source: message.event_source_arn,
         body: message.body.ok_or("body")?,
         attributes: message
             .message_attributes

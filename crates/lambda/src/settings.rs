@@ -18,6 +18,7 @@
 //! | `STORYBUS_GRANTS_SECONDS` | how long publishing and pulling go by grants that they have read, 0–60 | 60 |
 //! | `STORYBUS_IN_FLIGHT_SECONDS` | the window of the publish protocol, 3–60; for tests alone, the template does not set it | 30 |
 //! | `STORYBUS_SINGLE_SIGN_ON` | `true`: the console offers single sign-on | `false` |
+//! | `STORYBUS_PUSH_ALLOW` | networks that push endpoints may be in besides the public internet | none |
 //! | `STORYBUS_LOG` | `error`, `warn`, `info`, `debug` | `info` |
 //!
 //! An empty one counts as missing: a template cannot leave a variable out.
@@ -25,6 +26,7 @@
 use std::time::Duration;
 
 use storybus_aws::Config;
+use storybus_core::domain::networks::Networks;
 use storybus_core::{LogInLimits, Settings as BusSettings};
 use tracing::level_filters::LevelFilter;
 
@@ -59,6 +61,8 @@ pub struct Settings {
     pub window: Duration,
     /// Whether the console offers single sign-on.
     pub sso: bool,
+    /// Where push endpoints may be, besides the public internet.
+    pub push_networks: Networks,
     /// What is logged.
     pub log: LevelFilter,
 }
@@ -153,6 +157,14 @@ impl Settings {
             issuer,
             window: Duration::from_secs(window),
             sso: env.get("STORYBUS_SINGLE_SIGN_ON").as_deref() == Some("true"),
+            push_networks: env
+                .get("STORYBUS_PUSH_ALLOW")
+                .unwrap_or_default()
+                .parse()
+                .map_err(|_| SettingsError::Wrong {
+                    variable: "STORYBUS_PUSH_ALLOW",
+                    must: "networks such as 10.20.0.0/16, separated by commas",
+                })?,
             log: match env.get("STORYBUS_LOG").as_deref() {
                 None | Some("info") => LevelFilter::INFO,
                 Some("error") => LevelFilter::ERROR,
@@ -176,6 +188,7 @@ impl Settings {
             issuer: Some(self.issuer.clone()),
             audience: self.audience.clone(),
             log_ins: LogInLimits::FUNCTIONS,
+            push_networks: self.push_networks.clone(),
             ..BusSettings::with_window(self.window)
         }
     }

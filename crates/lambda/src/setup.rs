@@ -108,7 +108,16 @@ impl Setup {
         self.meter.count("JobsStuck", swept.stuck.len());
         self.meter.count("JobsSentAgain", swept.sent_again.len());
         self.meter.count("PendingSettled", swept.settled);
-        self.meter.count("PendingLeft", swept.unsettled);
+        let repaired = self
+            .aws
+            .push_sources()
+            .reconcile(&*self.bus.ports().connections)
+            .await;
+        if let Err(error) = &repaired {
+            tracing::error!(%error, "cannot repair the event source mappings of push consumers");
+        }
+        self.meter
+            .count("PendingLeft", swept.unsettled + usize::from(repaired.is_err()));
         // each is an error in the log, which names it
         let anew = swept.topics_anew.len() + swept.consumers_anew.len();
         self.meter.count("MadeAnew", anew);
@@ -127,7 +136,10 @@ impl Setup {
                 self.aws.secret_keys().make_first(self.clock.now()).await?;
                 self.aws.make_seal(&*self.random).await
             }
-            RequestType::Delete => self.aws.teardown().await,
+            RequestType::Delete => {
+                let torn_down = self.aws.teardown().await;
+                torn_down.and(self.aws.push_sources().remove_all().await)
+            }
         }
     }
 

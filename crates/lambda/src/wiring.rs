@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use storybus_aws::grants::{self, Grants};
-use storybus_aws::{CachedConnections, CachedWorkspaces};
+use storybus_aws::{CachedConnections, CachedWorkspaces, SqsQueues};
 use storybus_core::Ports;
 
 use crate::metrics::timed;
@@ -55,6 +55,21 @@ pub fn pull(deployment: &Deployment) -> Ports {
     with_cached_permissions(deployment)
 }
 
+/// Pushing, and its queues as their own type, which takes the messages that Lambda has received.
+#[must_use]
+pub fn push(deployment: &Deployment) -> (Ports, Arc<SqsQueues>) {
+    let (aws, mut ports) = (&deployment.aws, with_cached_permissions(deployment));
+    let archive = Arc::new(aws.archive(ports.clock.clone()));
+    let queues = Arc::new(aws.queues(
+        ports.connections.clone(),
+        archive,
+        ports.clock.clone(),
+        ports.random.clone(),
+    ));
+    ports.queues = queues.clone();
+    (ports, queues)
+}
+
 /// Tokens, with the keys that sign them. Permissions come from the registry itself, so a disabled client gets no new token.
 #[must_use]
 pub fn token(deployment: &Deployment) -> Ports {
@@ -90,6 +105,16 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         ],
     ),
     (
+        "push",
+        &[
+            ("queues", grants::QUEUES),
+            ("memos", grants::MEMOS),
+            ("archive, for what is rejected", grants::ARCHIVE_ONE),
+            ("connections", grants::REGISTRY_LOOK),
+            ("messages of the consumers' queues", grants::FED_BY_CONSUMERS),
+        ],
+    ),
+    (
         "token",
         &[
             ("connections", grants::REGISTRY_LOOK),
@@ -119,6 +144,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("activity", grants::ACTIVITY_READ),
             ("workspaces", grants::REGISTRY),
             ("connections", grants::REGISTRY),
+            ("queues of push consumers", grants::PUSH_SOURCES),
             ("tags of new resources", grants::TAGS),
             ("audit", grants::AUDIT),
             ("hasher", grants::HASHER),
@@ -169,6 +195,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("sweeper and teardown", grants::SWEEPER),
             ("queues", grants::QUEUES_DEPTH),
             ("memos", grants::MEMOS),
+            ("queues of push consumers", grants::PUSH_SOURCES),
             ("tags of the stack", grants::TAGS),
             ("tags that it no longer has", grants::TAGS_REMOVE),
             ("how far the archive is whole", grants::ARCHIVE_WATERMARK),

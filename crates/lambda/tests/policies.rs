@@ -50,6 +50,9 @@ fn written(on: On) -> &'static str {
         On::ConsumerAlarms => {
             r#"!Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:alarm:${AWS::StackName}-c*""#
         }
+        On::PushSources => {
+            r#"!Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*""#
+        }
         On::Everything => r#""*""#,
     }
 }
@@ -102,6 +105,13 @@ fn allowed(role: &str) -> Allowed {
                 let new = all.insert(((*action).to_owned(), on.to_owned()));
                 assert!(new, "{role} is granted {action} on {on} twice");
             }
+        } else if text.starts_with("Condition: {ArnEquals: {lambda:FunctionArn: ") {
+            assert!(
+                actions
+                    .iter()
+                    .all(|action| action.ends_with("EventSourceMapping")),
+                "{role}: {line}"
+            );
         } else {
             assert!(matches!(text, "- Effect: Allow" | "Resource:"), "{role}: {line}");
         }

@@ -72,6 +72,9 @@ pub struct Consumer {
     pub visibility_seconds: u32,
     /// The AWS role that may read its queue directly.
     pub reader_role_arn: Option<String>,
+    /// The endpoint that the bus posts its messages to.
+    #[serde(default)]
+    pub push_url: Option<String>,
     /// Whether receives find nothing for now.
     pub paused: bool,
     /// Whether its access is blocked.
@@ -584,8 +587,8 @@ mod tests {
         );
         is_kept::<Issued<Consumer>>(
             r#"{"client_secret":"x","secret_id":"s1","client_id":"c1","tenant":"w1","name":"Playout","message_types":[],
-            "topic_prefixes":[],"sources":[],"max_receives":5,"visibility_seconds":60,"reader_role_arn":null,"paused":false,
-            "disabled":false,"created_at":"2026-09-11T16:41:00.000Z","settled_by":"2026-09-11T16:42:00.000Z"}"#,
+            "topic_prefixes":[],"sources":[],"max_receives":5,"visibility_seconds":60,"reader_role_arn":null,
+            "push_url":null,"paused":false,"disabled":false,"created_at":"2026-09-11T16:41:00.000Z","settled_by":"2026-09-11T16:42:00.000Z"}"#,
         );
         is_kept::<Operator>(
             r#"{"client_id":"o1","name":"Night","role":"admin","tenants":[],

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::Queue;
 use crate::id::{ConnectionId, MessageId, WorkspaceId};
+use crate::push::PushStatus;
 use crate::time::{Millis, rfc3339};
 
 /// Why a consumer needs attention, the most urgent reason first.
@@ -20,6 +21,10 @@ pub enum Problem {
     NotReading,
     /// It receives messages and does not acknowledge them.
     NotAcknowledging,
+    /// Its push endpoint answered 410, so nothing is sent to it.
+    PushGone,
+    /// Messages wait for its push endpoint, which fails or is slow.
+    PushStalled,
     /// It has dead letters.
     DeadLetters,
 }
@@ -48,6 +53,9 @@ pub struct Health {
     /// The oldest message of its queue. Absent on AWS: SQS does not show waiting messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest: Option<Oldest>,
+    /// How its push endpoint answers, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push: Option<PushStatus>,
 }
 
 /// The depth of a queue from one sample until the next.

@@ -4,9 +4,11 @@
 
 pub mod admin;
 pub mod answer;
+pub mod batch;
 pub mod health;
 pub mod id;
 pub mod pull;
+pub mod push;
 pub mod rights;
 pub mod rule;
 pub mod time;

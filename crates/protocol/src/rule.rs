@@ -140,6 +140,12 @@ rules! {
     JOB_NOT_FOUND = "job.not_found": Policy, [Refusal(404)], Caller, No;
     /// 409: the job is over.
     JOB_FINISHED = "job.finished": Policy, [Refusal(409)], Caller, No;
+    /// 413: a batch has too many lines or bytes.
+    BATCH_TOO_LARGE = "batch.too_large": Policy, [Refusal(413)], Caller, No;
+    /// 503, for a line of a batch: an earlier line of its story was not accepted, or the time was over.
+    BATCH_NOT_ATTEMPTED = "batch.not_attempted": Policy, [Refusal(503)], Nobody, RetryAfter;
+    /// 409: the consumer's messages are pushed, so it cannot receive them.
+    CONSUMER_PUSH_ENABLED = "consumer.push_enabled": Policy, [Refusal(409)], Operator, No;
     /// 404: no such story.
     STORY_NOT_FOUND = "story.not_found": Policy, [Refusal(404)], Caller, No;
 }

@@ -120,8 +120,8 @@ fn the_rules_of_an_answer_are_those_of_its_status() {
         .iter()
         .filter(|known| matches!(known.appears[0], Appears::Refusal(_)));
     for known in refusing {
-        // of a method that has no operation
-        let elsewhere = known.rule == "method.not_allowed";
+        // of a method that has no operation, and of one line in an answer 200
+        let elsewhere = matches!(known.rule, "method.not_allowed" | "batch.not_attempted");
         assert!(
             elsewhere || documented.contains(known.rule),
             "{} is nowhere",

@@ -2,12 +2,14 @@
 //! still. The tree mirrors the paths.
 
 mod admin;
+mod batch;
 mod documents;
 mod jwks;
 mod messages;
 mod pages;
 mod paths;
 mod pull;
+mod push;
 mod refused_by_host;
 mod robustness;
 mod stores;

@@ -171,6 +171,7 @@ fn of_every_rule() {
     order(&world, &room, &mut compared);
     registry(&world, &room, &mut compared);
     in_flight(&mut compared);
+    batches_and_push(&mut compared);
     compared.is_all(TABLE.iter().map(|known| known.rule.to_owned()));
 }
 
@@ -373,4 +374,36 @@ fn in_flight(compared: &mut Compared) {
     assert_eq!(world.send_to(&mute, publish(&room, &note(1))).status, 503);
     world.clock.advance(Duration::from_secs(3));
     compared.see("message.in_flight", &world.send(publish(&room, &note(1))));
+}
+
+fn batches_and_push(compared: &mut Compared) {
+    let world = World::new();
+    let room = world.room();
+    let batch = |body: String| {
+        world.send(
+            ask("POST", format!("{}:batch", room.publish()))
+                .of(&room.producer)
+                .body(body),
+        )
+    };
+    compared.see("batch.too_large", &batch("{}\n".repeat(101)));
+    let mut answer = batch(format!(
+        "{}\n{}",
+        json!({"correlation_id": note(1)["correlation_id"]}),
+        note(1)
+    ));
+    let line = answer.json["results"][1].take();
+    (answer.status, answer.json) = (
+        serde_json::from_value(line["status"].clone()).expect("a status"),
+        line["body"].clone(),
+    );
+    compared.see("batch.not_attempted", &answer);
+    let consumer = format!("/v1/admin/tenants/{}/consumers/{}", room.tenant, room.consumer.id);
+    world.operate(
+        "PATCH",
+        &consumer,
+        Some(json!({"push_url": "https://cms.example/hook"})),
+    );
+    let receive = ask("GET", room.pull("messages")).of(&room.consumer);
+    compared.see("consumer.push_enabled", &world.send(receive));
 }

@@ -14,6 +14,7 @@ use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 
 use crate::item::{Attributes as _, Item};
 use crate::pending::{Doing, Pending, Whose};
+use crate::push_sources::PushSources;
 use crate::query::Range;
 use crate::registry::{Plan, Token, internal};
 use crate::resources::ResourceError;
@@ -57,11 +58,11 @@ fn read(item: &Item) -> Result<Connection, StoreError> {
     item.need_json("doc")
 }
 
-/// What its resources follow from: as if it had no reader, when it is disabled.
+/// What its resources follow from: as if it had no reader, when it is disabled or its messages are pushed.
 fn in_force(connection: &Connection) -> Connection {
     let mut connection = connection.clone();
     if let Role::Consumer(consumer) = &mut connection.role
-        && connection.disabled
+        && (connection.disabled || consumer.push.is_some())
     {
         consumer.reader_role_arn = None;
     }
@@ -79,12 +80,14 @@ fn resources_differ(one: &Connection, other: &Connection) -> bool {
                 one.visibility_seconds,
                 &one.reader_role_arn,
                 one.reader_renewals,
+                one.push.is_some(),
             ) != (
                 &other.filter,
                 other.max_receives,
                 other.visibility_seconds,
                 &other.reader_role_arn,
                 other.reader_renewals,
+                other.push.is_some(),
             )
         }
         _ => false,
@@ -150,6 +153,38 @@ impl DynamoConnections {
         self.write(plan).await?;
         self.let_go(connection, late).await;
         Ok(())
+    }
+
+    /// Writes a change, with the consumer's resources if they follow from it.
+    async fn replace(
+        &self,
+        before: &Connection,
+        connection: &Connection,
+        audit: &AuditEntry,
+    ) -> Result<(), RegistryError> {
+        let whose = whose(connection).filter(|_| resources_differ(before, connection));
+        let Some(whose) = whose else {
+            let (plan, late) = self.plan_update(before, connection, None, audit)?;
+            self.write(plan).await?;
+            self.let_go(connection, late).await;
+            return Ok(());
+        };
+        let pending = self.begin(whose).await?.ok_or(RegistryError::Changed)?;
+        let changed = self.change(&pending, before, connection, audit).await;
+        if let Err(error) = &changed
+            && !is_unknown(error)
+            && let Err(error) = self.restore(&pending).await
+        {
+            tracing::warn!(consumer = %connection.id, %error, "a consumer's former settings are left to the sweeper");
+        }
+        changed
+    }
+
+    /// Starts the pushes of a consumer that is written. After a failure the next sweep does.
+    async fn start_pushing(&self, consumer: &ConnectionId) {
+        if let Err(error) = PushSources::new(&self.aws).attach(consumer).await {
+            tracing::warn!(%consumer, %error, "a consumer's event source mapping is left to the sweeper");
+        }
     }
 
     async fn write(&self, plan: Plan) -> Result<(), RegistryError> {
@@ -221,6 +256,9 @@ impl Connections for DynamoConnections {
         {
             tracing::warn!(consumer = %connection.id, %error, "what was made of a consumer is left to the sweeper");
         }
+        if made.is_ok() && connection.push().is_some() {
+            self.start_pushing(&connection.id).await;
+        }
         made
     }
 
@@ -262,22 +300,16 @@ impl Connections for DynamoConnections {
         if before.version.checked_add(1) != Some(connection.version) {
             return Err(RegistryError::Changed);
         }
-        let whose = whose(connection).filter(|_| resources_differ(&before, connection));
-        let Some(whose) = whose else {
-            let (plan, late) = self.plan_update(&before, connection, None, audit)?;
-            self.write(plan).await?;
-            self.let_go(connection, late).await;
-            return Ok(());
-        };
-        let pending = self.begin(whose).await?.ok_or(RegistryError::Changed)?;
-        let changed = self.change(&pending, &before, connection, audit).await;
-        if let Err(error) = &changed
-            && !is_unknown(error)
-            && let Err(error) = self.restore(&pending).await
-        {
-            tracing::warn!(consumer = %connection.id, %error, "a consumer's former settings are left to the sweeper");
+        let revision = |connection: &Connection| connection.push().map(|push| push.revision);
+        // First, because each receive of the function would count towards the dead letters again.
+        if revision(&before).is_some() && revision(connection).is_none() {
+            PushSources::new(&self.aws).detach(&connection.id).await?;
         }
-        changed
+        self.replace(&before, connection, audit).await?;
+        if revision(connection) > revision(&before) {
+            self.start_pushing(&connection.id).await;
+        }
+        Ok(())
     }
 
     async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
@@ -291,6 +323,11 @@ impl Connections for DynamoConnections {
                 Ok(()) => {}
                 Err(RegistryError::Changed) => continue,
                 Err(error) => return Err(error),
+            }
+            if stored.push().is_some()
+                && let Err(error) = PushSources::new(&self.aws).detach(id).await
+            {
+                tracing::warn!(consumer = %id, %error, "a consumer's event source mapping is left to the sweeper");
             }
             if let Some(pending) = pending
                 && let Err(error) = self.aws.remove_pending(&pending).await

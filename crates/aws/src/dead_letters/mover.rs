@@ -12,9 +12,9 @@ use storybus_core::ports::{Clock, Connections, StoreError};
 use storybus_protocol::id::ConnectionId;
 
 use super::{DynamoDeadLetters, Letter};
+use crate::Aws;
 use crate::arrived::Arrived;
 use crate::item::unreadable;
-use crate::{Aws, Config};
 
 /// What a job's mark weighs at most, beside what a message may weigh.
 const MARK: usize = 256;
@@ -88,7 +88,11 @@ impl Mover {
     /// The dead letter of a message, as far as it says itself; an error if none can ever be made of it.
     fn read(&self, message: &Arrived) -> Result<(QueueKey, Letter), StoreError> {
         let config = self.dead_letters.aws.config();
-        let consumer = consumer_of(config, message).ok_or_else(|| unreadable("DeadLetterQueueSourceArn"))?;
+        let consumer = message
+            .source_queue
+            .as_deref()
+            .and_then(|arn| config.consumer_of_queue(arn));
+        let consumer = consumer.ok_or_else(|| unreadable("DeadLetterQueueSourceArn"))?;
         // A queue takes more than the topic does, and the table less.
         let weighs = message.attributes.values().map(String::len).sum::<usize>() + message.body.len();
         if weighs > MAX_WITH_ATTRIBUTES + MARK {
@@ -123,11 +127,4 @@ impl Mover {
             Role::Producer(_) | Role::Operator(_) => None,
         }))
     }
-}
-
-/// Whose queue a message comes from.
-fn consumer_of(config: &Config, message: &Arrived) -> Option<ConnectionId> {
-    let name = message.source_queue.as_deref()?.rsplit(':').next()?;
-    let id = name.strip_prefix(&config.prefix)?.strip_prefix('-')?;
-    id.strip_suffix(".fifo")?.parse().ok()
 }

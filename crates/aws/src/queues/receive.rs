@@ -15,6 +15,7 @@ use storybus_core::ports::queues::{RECEIVE_ATTEMPT_LIFETIME, Receive};
 use super::{Handle, Seal, SqsQueues};
 use crate::arrived::Arrived;
 use crate::call::{Failed, Outcome};
+use crate::item::unreadable;
 use crate::keys::hex;
 
 /// How often a receive that waits at a paused consumer looks whether it still is.
@@ -85,6 +86,45 @@ impl SqsQueues {
             .collect();
         self.hide(queue, &handles, Duration::ZERO).await?;
         Ok(Vec::new())
+    }
+
+    /// Messages that Lambda has received from one consumer's queue, as if a receive had returned them,
+    /// each with SQS's id. What is no message of the bus is left out.
+    ///
+    /// # Errors
+    ///
+    /// The queue is not that of a consumer, or the registry cannot be read.
+    pub async fn handed(
+        &self,
+        messages: Vec<Arrived>,
+    ) -> Result<(QueueKey, Vec<(String, Delivery)>), StoreError> {
+        let source = messages
+            .first()
+            .and_then(|message| message.event_source.as_deref());
+        let consumer = source.and_then(|arn| self.aws.config.consumer_of_queue(arn));
+        let consumer = consumer.ok_or_else(|| unreadable("eventSourceARN"))?;
+        let connection = self.connections.get(&consumer).await?;
+        let workspace = connection.and_then(|connection| connection.workspace);
+        let workspace = workspace.ok_or_else(|| StoreError::QueueGone {
+            queue: self.aws.config.queue_name(&consumer),
+        })?;
+        let (queue, now, seal) = (
+            QueueKey { workspace, consumer },
+            self.clock.now(),
+            self.seal().await?,
+        );
+        let handed = messages.into_iter().filter_map(|message| {
+            let sqs_message_id = message.sqs_message_id.clone();
+            match delivery(&queue, message, now, seal) {
+                Ok(delivery) => Some((sqs_message_id, delivery)),
+                Err(error) => {
+                    tracing::warn!(consumer = %queue.consumer, sqs_message_id, %error, "a message in the queue is none of the bus: it is dropped");
+                    None
+                }
+            }
+        });
+        let handed = handed.collect();
+        Ok((queue, handed))
     }
 
     async fn receive_message(

@@ -20,6 +20,9 @@ pub(super) const CONSUMER: &str = "c";
 /// The most names of one list.
 const MOST_LISTED: i32 = 1_000;
 
+/// The shortest visibility timeout of a push consumer's queue, in seconds. The function `push` has 60.
+const PUSH_VISIBILITY: u32 = 90;
+
 /// What is set on a queue when it is made, and stays.
 fn fixed() -> HashMap<Name, String> {
     HashMap::from([
@@ -47,9 +50,15 @@ fn variable(
         "deadLetterTargetArn": config.queue_arn(&config.dead_letters_name()),
         "maxReceiveCount": consumer.max_receives,
     });
+    // SQS would also count the receives while an endpoint is away, so the pusher counts instead.
+    // An empty policy removes the one that the queue has.
+    let (visibility, redrive) = match consumer.push {
+        Some(_) => (consumer.visibility_seconds.max(PUSH_VISIBILITY), String::new()),
+        None => (consumer.visibility_seconds, redrive.to_string()),
+    };
     HashMap::from([
-        (Name::VisibilityTimeout, consumer.visibility_seconds.to_string()),
-        (Name::RedrivePolicy, redrive.to_string()),
+        (Name::VisibilityTimeout, visibility.to_string()),
+        (Name::RedrivePolicy, redrive),
         (
             Name::Policy,
             policy::of_queue(config, &arn, &config.topic_arn(workspace), reader),
@@ -151,7 +160,7 @@ async fn create(
     tags: &Tags,
 ) -> Result<Made, StoreError> {
     let mut attributes = fixed();
-    attributes.extend(variable);
+    attributes.extend(variable.into_iter().filter(|(_, value)| !value.is_empty()));
     aws.caller
         .write(|| async {
             let create = aws.sqs.create_queue().queue_name(name).set_tags(tags.for_sqs());

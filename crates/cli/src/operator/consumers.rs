@@ -8,6 +8,7 @@ use super::connections::{body, create, deleted, in_words, list, show_found, stat
 use super::filters;
 use super::flags::{self, Noun, Paging, either};
 use super::names::Kind;
+use super::push;
 use crate::exit::Failure;
 use crate::output::Yes;
 use crate::output::secret::SecretFile;
@@ -50,6 +51,7 @@ A paused consumer receives nothing, and its messages are kept. A disabled consum
 
 Examples:
   storybus consumers update rundown --pause
+  storybus consumers update rundown --push https://cms.example.org/hooks/storybus
   storybus consumers update rundown --type 'story.*,link.*' --max-receives 10"
     )]
     Update {
@@ -63,7 +65,7 @@ Examples:
         /// Stop delivering messages, and keep them
         #[arg(long, conflicts_with = "unpause")]
         pause: bool,
-        /// Deliver messages again
+        /// Deliver messages again; also ends a pause of its push endpoint
         #[arg(long)]
         unpause: bool,
         /// Block its access
@@ -103,6 +105,9 @@ pub struct Settings {
     /// AWS role that may read the SQS queue directly; in an update an empty value ('') removes it
     #[arg(long, value_name = "ARN")]
     reader_role_arn: Option<String>,
+    /// Post its messages to this HTTPS endpoint as signed webhooks; in an update an empty value ('') lets it pull again
+    #[arg(long = "push", value_name = "URL")]
+    push_url: Option<String>,
 }
 
 impl Settings {
@@ -122,13 +127,17 @@ impl Settings {
                 "reader_role_arn",
                 self.reader_role_arn.as_deref().map(flags::or_null),
             ),
+            ("push_url", self.push_url.as_deref().map(flags::or_null)),
         ]
     }
 }
 
 impl Settings {
-    /// Warns about a filter that was given and does not do what it seems to.
-    fn check(&self, api: &mut Api) {
+    /// Warns about a filter that was given and does not do what it seems to, and names the next step for an endpoint.
+    fn check(&self, api: &mut Api, consumer: &str) {
+        if self.push_url.as_ref().is_some_and(|url| !url.trim().is_empty()) {
+            push::point_to_secret(api, consumer);
+        }
         for (flag, given) in [
             ("--type", &self.message_types),
             ("--topic-prefix", &self.topic_prefixes),
@@ -158,7 +167,17 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
         ConsumersVerb::List { paging } => list(&mut api, kind, paging, json, table),
         ConsumersVerb::Show { consumer } => {
             let found = api.named(kind, consumer)?;
-            show_found(&found.document, json, |one| fields(&in_words(&mut api, one)))
+            let endpoint = if json {
+                Vec::new()
+            } else {
+                push::fields(&mut api, &found)?
+            };
+            show_found(&found.document, json, |one| {
+                fields(&in_words(&mut api, one))
+                    .into_iter()
+                    .chain(endpoint)
+                    .collect()
+            })
         }
         ConsumersVerb::Create {
             name,
@@ -169,7 +188,7 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             members.push(("name", Some(name.as_str().into())));
             let file = secret.secret_file.as_deref();
             create(&mut api, kind, &Value::Object(body(members)), file, json, fields)?;
-            settings.check(&mut api);
+            settings.check(&mut api, name);
             Ok(())
         }
         ConsumersVerb::Update {
@@ -188,7 +207,7 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             let found = api.named(kind, consumer)?;
             let answer = written(&mut api, &found, body(members))?;
             show_found(&answer, json, fields)?;
-            settings.check(&mut api);
+            settings.check(&mut api, consumer);
             Ok(())
         }
         ConsumersVerb::Delete { consumer, yes } => {
@@ -251,6 +270,9 @@ fn fields(c: &Value) -> Vec<(&'static str, Cell)> {
         ("role", Cell::of(c, "reader_role_arn")),
         ("created", Cell::of(c, "created_at")),
     ];
+    if c["push_url"].is_string() {
+        fields.push(("push to", Cell::of(c, "push_url")));
+    }
     if c.get("settled_by").is_some() {
         fields.push(("settled by", Cell::of(c, "settled_by")));
     }

@@ -26,6 +26,7 @@ mod names;
 mod operators;
 mod producers;
 mod profiles;
+mod push;
 mod queue;
 mod redeliver;
 mod secrets;

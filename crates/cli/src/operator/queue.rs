@@ -151,6 +151,18 @@ impl Level {
                 Some(format!("consumers show {id}")),
                 "show its visibility timeout and its limit of receives",
             ),
+            Problem::PushGone => (
+                "push_gone",
+                "its endpoint answered 410 Gone".to_owned(),
+                Some(format!("consumers update {id} --unpause")),
+                "push again, once the endpoint is back",
+            ),
+            Problem::PushStalled => (
+                "push_stalled",
+                format!("{oldest}its endpoint fails or is slow"),
+                Some(format!("consumers show {id}")),
+                "show the last answer and the next attempt",
+            ),
             Problem::DeadLetters => (
                 "dead_letters",
                 output::count(self.dead_lettered, "dead letter", "dead letters"),

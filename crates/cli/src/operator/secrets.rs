@@ -19,6 +19,9 @@ pub enum SecretsVerb {
     List {
         /// ID or name of a producer, consumer or operator
         connection: String,
+        /// The secrets that sign a push consumer's webhooks, which can be shown again
+        #[arg(long)]
+        push: bool,
     },
     /// Create a second secret, and print it once
     #[command(
@@ -32,6 +35,9 @@ Example:
     Create {
         /// ID or name of a producer, consumer or operator
         connection: String,
+        /// The secrets that sign a push consumer's webhooks, which can be shown again
+        #[arg(long)]
+        push: bool,
         #[command(flatten)]
         secret: SecretFile,
     },
@@ -42,6 +48,9 @@ Example:
     Delete {
         /// ID or name of a producer, consumer or operator
         connection: String,
+        /// The secrets that sign a push consumer's webhooks, which can be shown again
+        #[arg(long)]
+        push: bool,
         /// Secret ID
         secret_id: String,
         #[command(flatten)]
@@ -53,7 +62,10 @@ Example:
 pub(super) fn run(noun: &Noun<SecretsVerb>) -> Result<(), Failure> {
     let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        SecretsVerb::List { connection } => {
+        SecretsVerb::List { push: true, .. }
+        | SecretsVerb::Create { push: true, .. }
+        | SecretsVerb::Delete { push: true, .. } => super::push::secrets(&mut api, &noun.verb, json),
+        SecretsVerb::List { connection, .. } => {
             let found = api.connection(connection)?;
             let all = api.get(&format!("{}/secrets", found.path))?;
             if json {
@@ -72,7 +84,9 @@ pub(super) fn run(noun: &Noun<SecretsVerb>) -> Result<(), Failure> {
                 found.id
             ))
         }
-        SecretsVerb::Create { connection, secret } => {
+        SecretsVerb::Create {
+            connection, secret, ..
+        } => {
             let file = secret.secret_file.as_deref();
             secret::check(file)?;
             let found = api.connection(connection)?;
@@ -93,6 +107,7 @@ pub(super) fn run(noun: &Noun<SecretsVerb>) -> Result<(), Failure> {
             connection,
             secret_id,
             yes,
+            ..
         } => {
             let found = api.connection(connection)?;
             let live = api.get(&format!("{}/secrets", found.path))?.value()?;

@@ -21,8 +21,8 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus replay CONSUMER --last 1h            deliver messages from the archive again
 
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
-oldest_age_seconds?, hints: [{code, why, command?}]}]}. A code is disabled, paused, no_secret, not_reading, not_acknowledging
-or dead_letters.
+oldest_age_seconds?, hints: [{code, why, command?}]}]}. A code is disabled, paused, no_secret, not_reading, not_acknowledging,
+push_gone, push_stalled or dead_letters.
 
 Example:
   storybus status -w \"Harbour News\"";

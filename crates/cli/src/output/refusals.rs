@@ -183,6 +183,7 @@ fn flag_of(path: &str) -> &'static str {
         "sources" => " (--source)",
         "max_receives" => " (--max-receives)",
         "visibility_seconds" => " (--visibility)",
+        "push_url" => " (--push)",
         "rate" => " (--rate)",
         "limit" | "max" => " (--limit)",
         _ => "",

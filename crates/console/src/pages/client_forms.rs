@@ -150,6 +150,13 @@ pub(crate) async fn consumer(v: &Visit) -> Answer {
             old.map(|old| old.visibility_seconds),
         )
         .help("1 to 43,200. Empty: 60."),
+        Field::text(
+            "push_url",
+            "Push endpoint",
+            old.and_then(|old| old.push.as_ref())
+                .map(|push| push.url.as_str()),
+        )
+        .help("An https:// URL that the bus posts each message to. Empty: the consumer pulls."),
     ];
     let form = editor.form(
         fields,
@@ -168,6 +175,7 @@ pub(crate) async fn consumer(v: &Visit) -> Answer {
             max_receives: Some(editor.number("max_receives")?),
             visibility_seconds: Some(editor.number("visibility_seconds")?),
             reader_role_arn: editor.optional("reader_role_arn"),
+            push_url: editor.optional("push_url"),
             disabled: editor.disabled(),
             paused: None,
         };

@@ -87,6 +87,7 @@ fn settings(v: &Visit, client: &Connection) -> Vec<(&'static str, String)> {
             &o.role_arn,
         ),
     };
+    settings.extend(client.push().map(|push| ("Push endpoint", push.url.clone())));
     settings.extend(role_arn.clone().map(|arn| ("AWS role", arn)));
     settings
 }

@@ -63,7 +63,7 @@ async fn set_paused(v: &Visit, paused: bool) -> Answer {
 pub(crate) async fn pause(v: &Visit) -> Answer {
     let form = confirmation(v, "Pause")
         .await?
-        .says("Its receives return nothing until you resume it. Messages wait for up to 14 days.");
+        .says("It gets no messages until you resume it. Messages wait for up to 14 days.");
     form.handle(v, set_paused(v, true)).await
 }
 

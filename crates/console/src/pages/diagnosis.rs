@@ -35,6 +35,7 @@ impl Diagnosis {
             .collect();
         if findings.is_empty() {
             let sentence = match health.last_receive_at {
+                _ if health.push.is_some() => format!("The bus pushes to the endpoint of {}.", health.name),
                 Some(at) => format!(
                     "{} last asked for messages at {}.",
                     health.name,
@@ -103,7 +104,7 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
             "Paused",
             "warn",
             "is paused".to_owned(),
-            "Its receives return nothing until an operator resumes it.",
+            "It gets no messages until an operator resumes it.",
             step(v.may_operate(), "Resume", "resume"),
         ),
         Problem::NoSecret => (
@@ -149,6 +150,23 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
             ),
             "Look in the consumer's log. It may need a longer visibility timeout.",
             None,
+        ),
+        Problem::PushGone => (
+            "Endpoint gone",
+            "bad",
+            "has an endpoint that answered 410 Gone".to_owned(),
+            "The bus sends nothing until you resume the consumer or change its endpoint.",
+            step(v.may_operate(), "Resume", "resume"),
+        ),
+        Problem::PushStalled => (
+            "Stalled",
+            "bad",
+            match health.push.as_ref().and_then(|push| push.last_answer.as_ref()) {
+                Some(last) => format!("has an endpoint that fails or is slow (last answer: {last})"),
+                None => "has an endpoint that has not answered yet".to_owned(),
+            },
+            "The bus keeps trying. Check the endpoint and its log. Messages wait for 14 days.",
+            open_oldest,
         ),
         Problem::DeadLetters => {
             return Finding {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use storybus_protocol::admin::Rate;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId, WorkspaceId};
+use storybus_protocol::push::PushSecret;
 use storybus_protocol::rights::Rights;
 
 use super::filter::{Filter, TypePattern};
@@ -80,6 +81,15 @@ impl Connection {
         match &self.role {
             Role::Operator(operator) => operator.role_arn.as_deref(),
             Role::Producer(_) | Role::Consumer(_) => None,
+        }
+    }
+
+    /// Its endpoint, if it is a consumer whose messages are pushed.
+    #[must_use]
+    pub fn push(&self) -> Option<&Push> {
+        match &self.role {
+            Role::Consumer(consumer) => consumer.push.as_ref(),
+            Role::Producer(_) | Role::Operator(_) => None,
         }
     }
 
@@ -240,6 +250,21 @@ pub struct Consumer {
     /// The former filters, oldest first. They tell whether an earlier message was delivered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_filters: Vec<FormerFilter>,
+    /// Its endpoint, if the bus pushes its messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push: Option<Push>,
+}
+
+/// Where a consumer's messages are pushed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Push {
+    /// The endpoint.
+    pub url: String,
+    /// The secrets that sign each request, oldest first: one, or two during a rotation.
+    pub secrets: Vec<PushSecret>,
+    /// The version of the connection that last set the URL or resumed it. What the endpoint
+    /// answered before that is forgotten.
+    pub revision: u64,
 }
 
 /// A filter that a consumer had.

@@ -20,9 +20,9 @@ pub const MAX_DEPTH: usize = 128;
 /// The body of a request, as far as the host could read it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Body {
-    /// All of it, at most [`MAX_BODY`] bytes; empty when there was none.
+    /// All of it; empty when there was none.
     Complete(Bytes),
-    /// It has more than [`MAX_BODY`] bytes. The host keeps none of them.
+    /// It has more bytes than its route takes. The host keeps none of them.
     TooLarge,
     /// It is not what the client sent: a gateway replaced bytes that are not UTF-8.
     Altered,

@@ -9,9 +9,11 @@ pub mod delivery;
 pub mod filter;
 pub mod job;
 pub mod message;
+pub mod networks;
 pub mod record;
 pub mod refusal;
 pub mod trace;
 pub mod trace_context;
+pub mod webhook;
 
 pub use storybus_protocol::time;

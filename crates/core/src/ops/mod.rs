@@ -9,6 +9,7 @@ pub mod jobs;
 pub mod message_state;
 pub mod publish;
 pub mod pull;
+pub mod push;
 mod scan;
 pub mod session;
 pub mod token;

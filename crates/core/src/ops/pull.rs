@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use storybus_protocol::rule;
+
 use super::health::Call;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::{Consumer, Role};
 use crate::domain::delivery::{Delivery, QueueKey, Settled};
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ports::StoreError;
 use crate::ports::queues::{MAX_VISIBILITY, Receive};
 
@@ -67,9 +69,16 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `400 request.invalid` for a parameter out of its range; `503` when the queue cannot be reached.
+    /// `400 request.invalid` for a parameter out of its range; `409 consumer.push_enabled`; `503` when the queue cannot be reached.
     pub async fn receive(&self, caller: &Caller, request: &ReceiveRequest) -> Result<Vec<Delivery>, Refusal> {
         let (queue, consumer) = consumer_of(caller)?;
+        if consumer.push.is_some() {
+            return Err(Refusal::policy(
+                RefusalKind::Conflict,
+                rule::CONSUMER_PUSH_ENABLED,
+                "the bus pushes this consumer's messages to its endpoint; to pull them, an admin removes its push URL",
+            ));
+        }
         let max = within(request.max, 1..=MAX_BATCH as u64, MAX_BATCH as u64, "/max")?;
         let wait = within(request.wait_seconds, 0..=MAX_WAIT.as_secs(), 0, "/wait")?;
         let default = u64::from(consumer.visibility_seconds);

@@ -73,7 +73,7 @@ pub(super) struct LoadedKeys {
 }
 
 /// Locks a part of the cache.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No statement leaves a half-written entry, so the cache is intact even after a panic.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

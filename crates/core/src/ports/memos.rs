@@ -1,11 +1,12 @@
-//! Small values that expire: a consumer's last receive, samples of its queue, sign-in tickets.
+//! Small values that expire: a consumer's last receive, samples of its queue, the answers of its push
+//! endpoint, sign-in tickets.
 
 use async_trait::async_trait;
 
 use super::StoreError;
 use crate::domain::time::Millis;
 
-/// Texts by key. No delivery depends on them. An expired memo is never returned.
+/// Texts by key. Losing one loses no message. An expired memo is never returned.
 #[async_trait]
 pub trait Memos: Send + Sync {
     /// Writes the value under each key, not atomically. The keys differ from each other.

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST};
 use lambda_http::aws_lambda_events::apigw::ApiGatewayV2httpRequest;
-use storybus_api::{Body, MAX_BODY};
+use storybus_api::{Body, max_body};
 
 use super::uri;
 
@@ -55,7 +55,7 @@ fn take_body(event: &mut ApiGatewayV2httpRequest) -> Body {
     let declared: usize = declared
         .and_then(|length| length.trim().parse().ok())
         .unwrap_or(bytes.len());
-    if declared.max(bytes.len()) > MAX_BODY {
+    if declared.max(bytes.len()) > max_body(event.raw_path.as_deref().unwrap_or_default()) {
         Body::TooLarge
     } else if declared != bytes.len() {
         Body::Altered

@@ -83,6 +83,7 @@ impl World {
             reader_role_arn: None,
             paused: false,
             reader_renewals: 0,
+            push: None,
             former_filters: Vec::new(),
         });
         for (id, role) in [

@@ -159,14 +159,19 @@ impl Relay {
                 Some(Standing::Good)
             }
             (About::Sender, _) if answer.retry != Retry::Backoff => Some(Standing::Refused),
-            // The bus is not sure about this one message alone.
-            _ if policy::is_later(&answer) && answer.rule.as_deref() != Some(rule::MESSAGE_IN_FLIGHT) => {
-                Some(Standing::Later {
-                    began,
-                    requested: policy::requested_wait(&answer),
-                    limits,
-                })
+            // These are about one message alone.
+            _ if matches!(
+                answer.rule.as_deref(),
+                Some(rule::MESSAGE_IN_FLIGHT | rule::BATCH_NOT_ATTEMPTED)
+            ) =>
+            {
+                None
             }
+            _ if policy::is_later(&answer) => Some(Standing::Later {
+                began,
+                requested: policy::requested_wait(&answer),
+                limits,
+            }),
             _ => None,
         };
         made(

@@ -11,7 +11,8 @@ use storybus_client::{Producer, message_id_of, text};
 
 pub use storybus_client::{BusConfig, BusConfigError};
 
-use super::{Attempt, Outgoing, Transport};
+use super::batches::Batches;
+use super::{Attempt, Claimed, Delivery, Outgoing, Transport};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::ports::Clock;
 
@@ -22,12 +23,13 @@ pub const KEY_MISMATCH: &str = "sender.key_mismatch";
 
 /// A bus. All attempts share one access token. They need a Tokio runtime.
 #[derive(Debug)]
-pub struct BusTransport(Producer);
+pub struct BusTransport(Producer, Batches);
 
 impl BusTransport {
     /// A transport to this bus. Nothing is sent before the first attempt.
     pub fn new(config: BusConfig, clock: Arc<dyn Clock>) -> Result<Self, BusConfigError> {
-        Producer::with_ports(config, clock, Arc::new(SystemRandom)).map(Self)
+        Producer::with_ports(config, clock, Arc::new(SystemRandom))
+            .map(|producer| Self(producer, Batches::default()))
     }
 }
 
@@ -42,6 +44,20 @@ impl Transport for BusTransport {
             Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id),
             id => self.0.attempt(id, message.body, how.timeout).await,
         }
+    }
+
+    /// A relay's first attempts go in batches. A retry goes alone, so that one message that makes a
+    /// whole request fail cannot hold up the others twice.
+    async fn deliver(&self, claimed: Claimed<'_>, how: Attempt) -> Delivery {
+        let Outgoing { key, body, .. } = claimed.message;
+        if claimed.is_first
+            && self.0.takes_batches()
+            && message_id_of(body).is_some_and(|id| id.eq_ignore_ascii_case(key))
+            && let Some(answer) = self.1.attempt(&self.0, key, body, how.timeout).await
+        {
+            return Delivery::Answered(answer);
+        }
+        Delivery::Answered(self.attempt(claimed.message, how).await)
     }
 
     /// 7 days.

@@ -1,5 +1,6 @@
 //! One attempt to send one message: the port that each kind of partner implements.
 
+mod batches;
 pub mod bus;
 mod delivery;
 pub mod rest;

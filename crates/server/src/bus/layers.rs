@@ -206,7 +206,11 @@ async fn read_body<F: Future<Output = Response>>(
     next: impl FnOnce(Request) -> F,
 ) -> Response {
     let (mut head, body) = request.into_parts();
-    let body = match shared.bodies.read(body).await {
+    let body = match shared
+        .bodies
+        .read(body, storybus_api::max_body(head.uri.path()))
+        .await
+    {
         Ok(body) => body,
         Err(refused) => return refused.answer(&head.method, &head.uri),
     };

@@ -21,7 +21,8 @@ use crate::refusals::{self, Refused};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of a body that are read: 262,144. More is too large unread, and the connection closes. (A message has at most
-    /// 240,000: a body in between is read and refused, and the connection goes on.)
+    /// 240,000: a body in between is read and refused, and the connection goes on.) A batch may have as many more as its limit
+    /// is higher.
     pub body_bytes: usize,
     /// How long a body may take to come: 30 s, else `408`, and the connection closes.
     pub body_time: Duration,
@@ -90,19 +91,28 @@ impl Bodies {
         }
     }
 
-    /// Reads a body. Its share of the memory is free again when the last of it is dropped.
-    pub(super) async fn read(&self, body: Body) -> Result<storybus_api::Body, Refused> {
+    /// Reads a body of at most `most` bytes. Its share of the memory is free again when the last of it is dropped.
+    pub(super) async fn read(&self, body: Body, most: usize) -> Result<storybus_api::Body, Refused> {
         let declared = body.size_hint().exact().unwrap_or(0);
-        if declared > self.limits.body_bytes as u64 {
+        if declared > self.most_read(most) as u64 {
             // Before a client that waits for `100 Continue` has sent any of it.
             return Ok(storybus_api::Body::TooLarge);
         }
-        timeout(self.limits.body_time, self.collect(body, declared))
+        timeout(self.limits.body_time, self.collect(body, declared, most))
             .await
             .unwrap_or_else(|_| Err(refusals::slow_body()))
     }
 
-    async fn collect(&self, mut body: Body, declared: u64) -> Result<storybus_api::Body, Refused> {
+    fn most_read(&self, most: usize) -> usize {
+        self.limits.body_bytes + most.saturating_sub(MAX_BODY)
+    }
+
+    async fn collect(
+        &self,
+        mut body: Body,
+        declared: u64,
+        most: usize,
+    ) -> Result<storybus_api::Body, Refused> {
         // A declared length costs the client nothing, so at most this much is set aside before the bytes come.
         let expected = usize::try_from(declared).unwrap_or(0).min(FREE_BODY);
         let mut read = BytesMut::with_capacity(expected);
@@ -111,7 +121,7 @@ impl Bodies {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| refusals::broken_body())?;
             let Ok(data) = frame.into_data() else { continue };
-            if read.len() + data.len() > self.limits.body_bytes {
+            if read.len() + data.len() > self.most_read(most) {
                 return Ok(storybus_api::Body::TooLarge);
             }
             read.extend_from_slice(&data);
@@ -126,7 +136,7 @@ impl Bodies {
             }
         }
         // It was read to its end, so the connection can go on.
-        if read.len() > MAX_BODY {
+        if read.len() > most {
             return Ok(storybus_api::Body::TooLarge);
         }
         let read = read.freeze();

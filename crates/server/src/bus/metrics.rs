@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
+use storybus_core::domain::webhook::Outcome;
 
 use crate::process::ProcessMetrics;
 
@@ -32,6 +33,11 @@ struct RequestLabels {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PushLabels {
+    result: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BuildLabels {
     version: &'static str,
 }
@@ -39,6 +45,7 @@ struct BuildLabels {
 /// The counters and gauges.
 pub struct Metrics {
     requests: Family<RequestLabels, Counter>,
+    pushes: Family<PushLabels, Counter>,
     publish_seconds: Histogram,
     /// Requests that are being worked on.
     pub in_flight: Gauge,
@@ -126,6 +133,12 @@ impl Default for Metrics {
             "Requests by route, method, status and first rule",
             requests.clone(),
         );
+        let pushes = Family::<PushLabels, Counter>::default();
+        registry.register("pushes", "Requests to push endpoints, by result", pushes.clone());
+        // A rate needs the series from the start.
+        for result in ["delivered", "rejected", "failed"] {
+            pushes.get_or_create(&PushLabels { result }).inc_by(0);
+        }
         let publish_seconds = Histogram::new(PUBLISH_BUCKETS);
         registry.register(
             "publish_seconds",
@@ -141,6 +154,7 @@ impl Default for Metrics {
         );
         Self {
             requests,
+            pushes,
             publish_seconds,
             in_flight,
             connections,
@@ -189,6 +203,16 @@ impl Metrics {
             }
             _ => {}
         }
+    }
+
+    /// Counts a request to a push endpoint.
+    pub fn pushed(&self, outcome: Outcome) {
+        let result = match outcome {
+            Outcome::Delivered => "delivered",
+            Outcome::Rejected => "rejected",
+            Outcome::Gone | Outcome::Throttled | Outcome::Failed => "failed",
+        };
+        self.pushes.get_or_create(&PushLabels { result }).inc();
     }
 
     /// All of it in the text format, with the metrics that were read from the store.

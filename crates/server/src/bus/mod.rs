@@ -18,6 +18,7 @@ mod log;
 pub mod metrics;
 mod monitoring;
 pub mod ports;
+mod push;
 mod sqs;
 #[cfg(feature = "sso")]
 mod sso;
@@ -32,10 +33,11 @@ use std::time::Duration;
 use axum::Router;
 use storybus_api::Api;
 use storybus_core::domain::connection::Credential;
+use storybus_core::domain::networks::Networks;
 use storybus_core::{Bus, Ports, Settings};
 use storybus_sqlite::{OpenError, Store, StoreOptions};
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -47,6 +49,7 @@ use self::layers::Disk;
 use self::metrics::Metrics;
 use self::monitoring::Monitoring;
 use self::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
+use self::push::ReportingConnections;
 use crate::credentials::{Clients, Credentials, Handover};
 use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS};
 use crate::definitions::Definitions;
@@ -79,6 +82,8 @@ pub struct Options {
     pub connections: usize,
     /// Proxies that are believed when they say who their client is.
     pub proxies: Vec<IpAddr>,
+    /// Where push endpoints may be, besides the public internet.
+    pub push_networks: Networks,
     /// The base URL under which clients reach the bus, if it is not that of `address`.
     pub public_url: Option<String>,
     /// Workspaces and clients to create or update before the first request.
@@ -159,6 +164,8 @@ pub struct Running {
     store: Store,
     /// Ends after its step when the server stops.
     jobs: JoinHandle<()>,
+    /// Ends after its running requests.
+    pushers: JoinHandle<()>,
 }
 
 impl Running {
@@ -182,6 +189,7 @@ impl Running {
         let close = async {
             // a step that is cut off is taken again by the next start
             let _ = self.jobs.await;
+            let _ = self.pushers.await;
             self.store.close().await;
         };
         if timeout(CLOSING, close).await.is_err() {
@@ -247,9 +255,13 @@ pub async fn start_on(
     let (metrics, stopping) = (Arc::new(Metrics::default()), watch::Sender::new(false));
     let wake = Arc::new(Notify::new());
     let sqs_origin = options.sqs.then(|| origin(&base_url));
-    let ports = ports(&store, clock, keys, &metrics, &stopping, &wake, sqs_origin);
+    let mut ports = ports(&store, clock, keys, &metrics, &stopping, &wake, sqs_origin);
+    let (written, changed_clients) = mpsc::unbounded_channel();
+    let inner = store.connections();
+    ports.connections = Arc::new(ReportingConnections { inner, written });
     let settings = Settings {
         issuer: options.public_url.clone(),
+        push_networks: options.push_networks.clone(),
         ..Settings::with_window(options.in_flight)
     };
     let bus = Bus::new(ports, settings);
@@ -278,7 +290,9 @@ pub async fn start_on(
         evicted: metrics.connections_evicted.clone(),
         refused: metrics.connections_refused.clone(),
     };
-    let router = router(bus.clone(), &store, disk(&store), metrics, sso, options);
+    let (disk, stop) = (disk(&store), stopping.subscribe());
+    let pushers = push::start(bus.clone(), disk.clone(), metrics.clone(), changed_clients, stop);
+    let router = router(bus.clone(), &store, disk, metrics, sso, options);
     let listener = Listener::start(socket, router, limits, counts, stopping);
     tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");
 
@@ -299,6 +313,7 @@ pub async fn start_on(
         listener,
         store,
         jobs,
+        pushers,
     })
 }
 

@@ -82,6 +82,7 @@ struct Consumer {
     #[serde(default = "number::<DEFAULT_VISIBILITY_SECONDS>")]
     visibility_seconds: i64,
     reader_role_arn: Option<String>,
+    push_url: Option<String>,
     paused: Option<bool>,
     disabled: Option<bool>,
 }

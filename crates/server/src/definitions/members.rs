@@ -55,6 +55,7 @@ pub(crate) fn consumer(settings: &Settings) -> ConsumerMembers {
         max_receives: get(settings, "max_receives"),
         visibility_seconds: get(settings, "visibility_seconds"),
         reader_role_arn: get(settings, "reader_role_arn"),
+        push_url: get(settings, "push_url"),
         disabled: get(settings, "disabled"),
         paused: get(settings, "paused"),
     }

@@ -56,6 +56,7 @@ async fn serve() -> Served {
         new_operator: false,
         in_flight: Duration::from_secs(30),
         connections: 64,
+        push_networks: Default::default(),
         proxies: Vec::new(),
         public_url: None,
         definitions: None,

@@ -93,6 +93,7 @@ pub fn consumer(id: &str, workspace: &WorkspaceId, filter: Filter, now: Millis) 
         reader_role_arn: None,
         paused: false,
         reader_renewals: 0,
+        push: None,
         former_filters: Vec::new(),
     });
     connection(id, Some(workspace), role, now)

@@ -19,6 +19,8 @@ pub(super) enum Fate {
     Cut,
     /// The proxy says no in its own words.
     Busy,
+    /// The proxy does not pass so large a request.
+    TooLarge,
     /// It goes through after so many milliseconds.
     Slow(u64),
 }
@@ -27,6 +29,8 @@ struct Shared {
     bus: String,
     /// The fates of the next publishes, then of all others.
     script: Mutex<(VecDeque<Fate>, Fate)>,
+    /// The fate of the next batch, instead of the script's.
+    batch: Mutex<Option<Fate>>,
     /// The bodies that came.
     bodies: Mutex<Vec<Vec<u8>>>,
 }
@@ -44,6 +48,7 @@ impl Proxy {
         let shared = Arc::new(Shared {
             bus: bus.to_owned(),
             script: Mutex::new((script.iter().copied().collect(), then)),
+            batch: Mutex::default(),
             bodies: Mutex::default(),
         });
         let all = shared.clone();
@@ -59,6 +64,10 @@ impl Proxy {
 
     pub(super) fn then(&self, fate: Fate) {
         *self.shared.script.lock().unwrap() = (VecDeque::new(), fate);
+    }
+
+    pub(super) fn first_batch(&self, fate: Fate) {
+        *self.shared.batch.lock().unwrap() = Some(fate);
     }
 
     pub(super) fn bodies(&self) -> Vec<Vec<u8>> {
@@ -95,14 +104,20 @@ fn converse(client: &TcpStream, shared: &Shared) {
         let fate = if head.starts_with("POST /v1/jwt/messages") {
             shared.bodies.lock().unwrap().push(body.clone());
             let mut script = shared.script.lock().unwrap();
-            script.0.pop_front().unwrap_or(script.1)
+            let of_batch = shared.batch.lock().unwrap().take_if(|_| head.contains(":batch "));
+            of_batch.or_else(|| script.0.pop_front()).unwrap_or(script.1)
         } else {
             Fate::Through
         };
         match fate {
             Fate::Cut => return,
-            Fate::Busy => {
-                let busy = "HTTP/1.1 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nbusy";
+            Fate::Busy | Fate::TooLarge => {
+                let status = if fate == Fate::Busy {
+                    "503 Service Unavailable"
+                } else {
+                    "413 Content Too Large"
+                };
+                let busy = format!("HTTP/1.1 {status}\r\ncontent-length: 4\r\n\r\nbusy");
                 if { client }.write_all(busy.as_bytes()).is_err() {
                     return;
                 }

@@ -11,6 +11,7 @@ use super::{Actor, Page, Purpose, Warning, details, limits, refuse_faults, warni
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, Role};
 use crate::domain::filter::Filter;
+use crate::domain::networks::Networks;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ports::queues::MAX_VISIBILITY;
@@ -46,6 +47,9 @@ pub struct ConsumerMembers {
     /// Its AWS role. Kept by every engine, used on AWS alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reader_role_arn: Option<Option<String>>,
+    /// The endpoint that the bus posts its messages to; `null` to let it pull.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub push_url: Option<Option<String>>,
     /// Whether it is shut out; only in a change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disabled: Option<bool>,
@@ -97,12 +101,18 @@ impl ConsumerMembers {
         if let Some(Some(arn)) = &self.reader_role_arn {
             limits::role_arn(&mut faults, "/reader_role_arn", arn);
         }
+        faults.extend(self.push_fault(&Networks::all()));
         if purpose == Purpose::Create {
             let mut consumer = new_consumer();
             self.apply(&mut consumer);
             combinations_once(&mut faults, &consumer.filter);
         }
         faults
+    }
+
+    fn push_fault(&self, networks: &Networks) -> Option<Violation> {
+        let why = networks.endpoint(self.push_url.as_ref()?.as_ref()?).err()?;
+        Some(limits::fault("/push_url", why))
     }
 
     /// Entries of the filter that match no message.
@@ -167,10 +177,11 @@ fn new_consumer() -> Consumer {
         paused: false,
         reader_renewals: 0,
         former_filters: Vec::new(),
+        push: None,
     }
 }
 
-fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
+pub(super) fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
     ConnectionPath {
         kind: ConnectionKind::Consumer,
         tenant: Some(tenant),
@@ -183,6 +194,9 @@ impl Bus {
         let mut faults = members.faults(purpose);
         let arn = members.reader_role_arn.as_ref().and_then(Option::as_deref);
         self.role_place(&mut faults, "/reader_role_arn", arn);
+        if members.push_fault(&Networks::all()).is_none() {
+            faults.extend(members.push_fault(&self.settings.push_networks));
+        }
         faults
     }
 
@@ -201,6 +215,7 @@ impl Bus {
         refuse_faults(self.consumer_faults(members, Purpose::Create))?;
         let mut consumer = new_consumer();
         members.apply(&mut consumer);
+        self.set_push(&mut consumer, members, 1)?;
         let name = members.name.clone().unwrap_or_default();
         let issued = self
             .connection_create(
@@ -278,6 +293,7 @@ impl Bus {
                 if let Role::Consumer(consumer) = &mut connection.role {
                     let mut changed = consumer.clone();
                     members.apply(&mut changed);
+                    self.set_push(&mut changed, members, connection.version + 1)?;
                     let filter = std::mem::replace(&mut changed.filter, consumer.filter.clone());
                     filter_changed.store(filter != changed.filter, Ordering::Relaxed);
                     changed.set_filter(filter, self.ports.clock.now());

@@ -25,6 +25,7 @@ pub mod limits;
 pub mod operators;
 mod page_builder;
 pub mod producers;
+mod push;
 pub mod queue;
 pub mod secrets;
 pub mod tenants;

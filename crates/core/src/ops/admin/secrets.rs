@@ -9,7 +9,7 @@ use crate::bus::Bus;
 use crate::domain::connection::{MAX_SECRETS, Secret};
 use crate::domain::refusal::{Refusal, RefusalKind};
 
-fn secret_limit() -> Refusal {
+pub(super) fn secret_limit() -> Refusal {
     Refusal::policy(
         RefusalKind::Conflict,
         rule::SECRET_LIMIT,
@@ -17,7 +17,7 @@ fn secret_limit() -> Refusal {
     )
 }
 
-fn secret_not_found() -> Refusal {
+pub(super) fn secret_not_found() -> Refusal {
     Refusal::policy(
         RefusalKind::NotFound,
         rule::SECRET_NOT_FOUND,

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use storybus_protocol::health::{Depth, Problem};
+use storybus_protocol::push::PushState;
 
 use super::evidence::{Evidence, RESOLUTION};
 use crate::domain::connection::{Connection, Consumer};
 use crate::domain::time::Millis;
 use crate::ops::admin::QueueStatus;
+use crate::ops::push::Pace;
 
 /// A consumer that runs takes a waiting message within this time.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -20,11 +22,12 @@ pub(super) fn problems(
     consumer: &Consumer,
     queue: &QueueStatus,
     evidence: &Evidence,
+    push: Option<&Pace>,
     now: Millis,
 ) -> Vec<Problem> {
     let reads_sqs = consumer.reader_role_arn.is_some() && queue.url.is_some() && queue.oldest_age.is_none();
     // With messages in flight, it still has a token.
-    let no_secret = connection.secrets.is_empty() && queue.in_flight == 0 && !reads_sqs;
+    let no_secret = connection.secrets.is_empty() && queue.in_flight == 0 && !reads_sqs && push.is_none();
     let settings = [
         (connection.disabled, Problem::Disabled),
         (consumer.paused, Problem::Paused),
@@ -34,7 +37,46 @@ pub(super) fn problems(
         .into_iter()
         .filter_map(|(has, problem)| has.then_some(problem))
         .collect();
+    if problems.is_empty() {
+        problems.extend(match push {
+            Some(pace) => push_problem(pace, queue, evidence, now),
+            None => pull_problem(connection, consumer, queue, evidence, reads_sqs, now),
+        });
+    }
+    if queue.dead_lettered > 0 {
+        problems.push(Problem::DeadLetters);
+    }
+    problems
+}
 
+fn push_problem(pace: &Pace, queue: &QueueStatus, evidence: &Evidence, now: Millis) -> Option<Problem> {
+    let longer = |since: Option<Millis>, span| since.is_some_and(|at| at.until(now) >= span);
+    let depth = queue.visible + queue.in_flight;
+    let is_behind = match queue.oldest_age {
+        Some(age) => age >= PATIENCE,
+        // SQS does not say how old its oldest message is.
+        None => {
+            longer(not_shrinking_since(&evidence.depth, depth), PATIENCE_BY_SAMPLES)
+                && (pace.last.as_ref()).is_none_or(|last| longer(Some(last.at), PATIENCE_BY_SAMPLES))
+        }
+    };
+    match pace.status(now).state {
+        PushState::Gone => Some(Problem::PushGone),
+        PushState::Paused => Some(Problem::PushStalled),
+        _ => {
+            (depth > 0 && (is_behind || longer(pace.failing_since, PATIENCE))).then_some(Problem::PushStalled)
+        }
+    }
+}
+
+fn pull_problem(
+    connection: &Connection,
+    consumer: &Consumer,
+    queue: &QueueStatus,
+    evidence: &Evidence,
+    reads_sqs: bool,
+    now: Millis,
+) -> Option<Problem> {
     let (stall, patience, last_call) = if queue.in_flight == 0 {
         (Problem::NotReading, PATIENCE, evidence.received_at)
     } else {
@@ -59,13 +101,7 @@ pub(super) fn problems(
         // A consumer that had no messages could not acknowledge any.
         None => silent && longer(not_shrinking, patience),
     };
-    if problems.is_empty() && depth > 0 && stalled {
-        problems.push(stall);
-    }
-    if queue.dead_lettered > 0 {
-        problems.push(Problem::DeadLetters);
-    }
-    problems
+    (depth > 0 && stalled).then_some(stall)
 }
 
 /// Since when the queue has had messages and has not become shorter.

@@ -62,8 +62,18 @@ impl Bus {
             Some(_) => self.ports.queue_control.oldest(&key).await.map_err(refused)?,
             None => None,
         };
+        let pace = match &consumer.push {
+            Some(push) => Some(
+                self.pace_of(&connection.id, push.revision)
+                    .await
+                    .map_err(refused)?,
+            ),
+            None => None,
+        };
+        let now = self.ports.clock.now();
         Ok(Health {
-            problems: diagnose::problems(connection, consumer, &queue, &evidence, self.ports.clock.now()),
+            problems: diagnose::problems(connection, consumer, &queue, &evidence, pace.as_ref(), now),
+            push: pace.map(|pace| pace.status(now)),
             client_id: key.consumer,
             tenant: key.workspace,
             name: connection.name.clone(),

@@ -475,13 +475,6 @@ impl Bus {
         };
         publish_failed(after)
     }
-
-    /// A pause between half and the whole of `span`, so that rivals do not meet again.
-    fn spread(&self, span: Duration) -> Duration {
-        let mut byte = [0];
-        self.ports.random.fill(&mut byte);
-        span / 2 + span * u32::from(byte[0]) / 512
-    }
 }
 
 /// What RECORD came to.

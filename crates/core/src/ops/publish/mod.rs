@@ -2,8 +2,10 @@
 //!
 //! `check` does the checks that need no stored data: bytes, schema, permissions. `decide` is the
 //! publish protocol as a pure function, from what the ledger knows to the next step. `commit` takes
-//! the steps on the ports. `refused` makes the activity's entry for a refusal.
+//! the steps on the ports. `refused` makes the activity's entry for a refusal. `batch` publishes
+//! many messages of one request.
 
+mod batch;
 mod check;
 mod commit;
 mod decide;
@@ -51,13 +53,24 @@ impl Bus {
     /// Every refusal of the contract. Only `503 bus.publish_failed` may leave a record behind,
     /// which later retries find.
     pub async fn publish(&self, caller: &Caller, request: &PublishRequest) -> Result<Published, Refusal> {
+        self.publish_parsed(caller, request, || check::parse(&request.body))
+            .await
+    }
+
+    /// The same, where `parse` gives the body as JSON. It is not called for a producer over its rate.
+    async fn publish_parsed<'r>(
+        &self,
+        caller: &Caller,
+        request: &PublishRequest,
+        parse: impl FnOnce() -> Result<check::Text<'r>, Refusal>,
+    ) -> Result<Published, Refusal> {
         let noted = |root: Option<Value<'_>>, refusal: Refusal| {
             let now = self.ports.clock.now();
             self.ports.activity.note(refused::of(caller, root, &refusal, now));
             refusal.of_message(root.and_then(check::message_id))
         };
         let text = match self.rate(caller).await {
-            Ok(()) => check::parse(&request.body),
+            Ok(()) => parse(),
             Err(refusal) => Err(refusal),
         };
         let text = text.map_err(|refusal| noted(None, refusal))?;

@@ -1,38 +1,44 @@
-//! `storybus publish`: publishes one message from each file, in order.
+//! `storybus publish`: publishes the messages of files, each story in order.
 
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+mod input;
+
+use std::collections::VecDeque;
+use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use clap::Args;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use storybus_client::{Error, Producer, Published, Reason, Rejection};
+use storybus_client::{Error, Producer, Published, Reason, Rejection, batch};
+use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::rule;
 
+use self::input::{Checked, Message};
 use crate::exit::{self, Failure};
 use crate::output::json::plain;
 use crate::output::times::patience;
 use crate::output::{self, refusals};
 use crate::runtime::block_on;
 use crate::settings::{BusArgs, Who};
-use crate::text_file::{self, Text, TextError};
 
 /// `storybus publish`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "A file contains one SOM envelope, and the bus validates it. Its bytes are sent unchanged; only a byte-order mark is removed, and
-UTF-16 converted to UTF-8, with a note.
+    after_help = "A file contains one SOM envelope, or one on each line (up to 64 MiB), and the bus validates them. The bytes are sent unchanged; only
+a byte-order mark is removed, and UTF-16 converted to UTF-8, with a note. Messages of one line each go in batches, without their
+line ends. Each story keeps the order of the files and lines.
 
 Timeouts, network errors, 408, 429, 5xx and 409 commit.contention are retried with the same bytes until --patience is over;
-the bus recognizes a message that it has accepted before. If a message gets no final answer, the files after it are not sent.
+the bus recognizes a message that it has accepted before. If a message gets no final answer, nothing more is sent.
 
 Exit codes: 0 all accepted, or duplicates; 3 some rejected; 4 no final answer; 2 a file, a flag or the credentials cannot be used.
 
 Examples:
   storybus publish story.json
+  storybus publish day.ndjson
   storybus publish --dry-run --json story.json
   storybus example story.context | storybus publish -"
 )]
@@ -46,26 +52,12 @@ pub struct PublishArgs {
     /// Let the bus check each message against its current state, and publish nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
-    /// Print one line of JSON for each file
+    /// Print one line of JSON for each message
     #[arg(long)]
     json: bool,
     /// The bus.
     #[command(flatten)]
     bus: BusArgs,
-}
-
-/// The longest request body that a bus takes. It answers a message over 240,000 bytes with a rejection; what is longer than this
-/// it would cut off.
-const MAX_BODY: usize = 262_144;
-/// How many bytes of files are kept between the check and the publish; the others are read again.
-const KEPT_BYTES: usize = 16 * 1024 * 1024;
-
-/// A file that was checked.
-struct Message<'a> {
-    name: String,
-    file: &'a Path,
-    /// Unless there are too many to keep them.
-    text: Option<String>,
 }
 
 /// Runs it.
@@ -80,66 +72,113 @@ pub fn publish(args: &PublishArgs) -> Result<u8, Failure> {
 
 fn run(args: &PublishArgs) -> Result<u8, Failure> {
     let config = args.bus.config(Who::Producer)?;
-    let messages = check(&args.files).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
+    let files = input::check(&args.files).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
     let producer = Producer::new(config).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
-    block_on(publish_all(args, &producer.patience(args.patience), &messages))
+    block_on(publish_all(args, &producer.patience(args.patience), files))
 }
 
 async fn publish_all(
     args: &PublishArgs,
     producer: &Producer,
-    messages: &[Message<'_>],
+    files: Vec<Checked<'_>>,
 ) -> Result<u8, Failure> {
-    let mut code = exit::DONE;
-    for (number, Message { name, file, text }) in messages.iter().enumerate() {
-        let text = match text {
-            Some(text) => text.clone(),
-            None => read(file)?.text,
-        };
-        let label = name.clone();
-        let producer = producer
-            .clone()
-            .on_retry(move |retry| output::again(&format!("{label}: {}", retry.reason), retry.pause));
-        let result = match args.dry_run {
-            true => producer.validate(&text).await,
-            false => producer.publish(&text).await,
-        };
-        let document = args.json.then(|| document(name, &result, args.dry_run));
-        let (line, ended) = match result {
-            Ok(published) => (accepted(name, &published, &text, args.dry_run), None),
-            Err(Error::Rejected(rejection)) => {
-                code = exit::REFUSED;
-                (refused(name, &rejection, &producer.client_id(), &text), None)
-            }
-            Err(Error::Unavailable { reason, sent }) => {
-                let left = match messages.len() - number - 1 {
-                    0 => String::new(),
-                    left => format!("; {left} more not sent"),
-                };
-                let certain = if args.dry_run {
-                    "it was not checked"
-                } else if sent {
-                    "the result is unknown: publish the same file again later"
-                } else {
-                    "nothing was sent"
-                };
-                let line = format!("gave up    {name}: {}; {certain}{left}\n", plain(&reason));
-                (line, Some(exit::GAVE_UP))
-            }
-            Err(error) => return Err(refusals::failed(error, &producer.client_id(), "")),
-        };
-        let line = document.map_or(line, |document| output::line(&document.to_string()) + "\n");
-        output::stdout()
-            .write_all(line.as_bytes())
-            .context("cannot write")?;
-        if let Some(code) = ended {
+    let mut unsent: usize = files.iter().map(|file| file.count).sum();
+    let (mut files, mut waiting, mut code) = (files.into_iter(), VecDeque::new(), exit::DONE);
+    loop {
+        while waiting.len() < MAX_LINES
+            && let Some(file) = files.next()
+        {
+            waiting.extend(file.messages()?);
+        }
+        if waiting.is_empty() {
+            return Ok(code);
+        }
+        let lines = batch::fitting(waiting.iter().map(|message| as_line(message).as_bytes()));
+        let count = if args.dry_run { 1 } else { lines.max(1) };
+        let messages: Vec<Message> = waiting.drain(..count).collect();
+        let results = send(args, producer, &messages).await;
+        unsent = unsent.saturating_sub(results.len());
+        for (message, result) in messages.iter().zip(results) {
+            code = code.max(report(args, producer, message, result, unsent)?);
+        }
+        if code == exit::GAVE_UP {
             return Ok(code);
         }
     }
+}
+
+/// A message without the line end of its file.
+fn as_line(message: &Message) -> &str {
+    message.text.trim_end_matches(['\r', '\n'])
+}
+
+/// Sends one message, or the lines of one batch.
+async fn send(
+    args: &PublishArgs,
+    producer: &Producer,
+    messages: &[Message],
+) -> Vec<Result<Published, Error>> {
+    let label = match messages {
+        [] => String::new(),
+        [only] => only.name.clone(),
+        [first, others @ ..] => format!("{} and {} more", first.name, others.len()),
+    };
+    let producer = producer
+        .clone()
+        .on_retry(move |retry| output::again(&format!("{label}: {}", retry.reason), retry.pause));
+    match messages {
+        [only] if args.dry_run => vec![producer.validate(&only.text).await],
+        [only] => vec![producer.publish(&only.text).await],
+        _ => {
+            producer
+                .publish_all(&messages.iter().map(as_line).collect::<Vec<_>>())
+                .await
+        }
+    }
+}
+
+/// Prints the result of a message, and returns its exit code. `unsent` more have not been sent yet.
+fn report(
+    args: &PublishArgs,
+    producer: &Producer,
+    Message { name, text }: &Message,
+    result: Result<Published, Error>,
+    unsent: usize,
+) -> Result<u8, Failure> {
+    let document = args.json.then(|| document(name, &result, args.dry_run));
+    let (line, code) = match result {
+        Ok(published) => (accepted(name, &published, text, args.dry_run), exit::DONE),
+        Err(Error::Rejected(rejection)) => (
+            refused(name, &rejection, &producer.client_id(), text),
+            exit::REFUSED,
+        ),
+        Err(Error::Unavailable { reason, sent }) => {
+            let left = match unsent {
+                0 => String::new(),
+                left => format!("; {left} more not sent"),
+            };
+            let certain = if args.dry_run {
+                "it was not checked"
+            } else if sent {
+                "the result is unknown: publish the same file again later"
+            } else {
+                "nothing was sent"
+            };
+            (
+                format!("gave up    {name}: {}; {certain}{left}\n", plain(&reason)),
+                exit::GAVE_UP,
+            )
+        }
+        Err(error) => return Err(refusals::failed(error, &producer.client_id(), "")),
+    };
+    let line = document.map_or(line, |document| output::line(&document.to_string()) + "\n");
+    output::stdout()
+        .write_all(line.as_bytes())
+        .context("cannot write")?;
     Ok(code)
 }
 
-/// The line of `--json` for one file.
+/// The line of `--json` for one message.
 fn document(name: &str, result: &Result<Published, Error>, dry_run: bool) -> Value {
     let mut document = match result {
         Ok(published) => json!({
@@ -157,51 +196,6 @@ fn document(name: &str, result: &Result<Published, Error>, dry_run: bool) -> Val
     document["file"] = name.into();
     document["dry_run"] = dry_run.into();
     document
-}
-
-/// Reads all files before the first is published: a wrong name should not be found half-way.
-fn check(files: &[PathBuf]) -> anyhow::Result<Vec<Message<'_>>> {
-    let (mut messages, mut kept) = (Vec::new(), 0);
-    for file in files {
-        let name = file.display().to_string();
-        let Text { text, recoded } = read(file)?;
-        if let Some(recoded) = recoded {
-            output::note(&format!("{name}: {recoded}"));
-        }
-        // Only a regular file gives its content twice.
-        let keep = kept + text.len() <= KEPT_BYTES || !file.is_file();
-        if keep {
-            kept += text.len();
-        }
-        messages.push(Message {
-            name,
-            file,
-            text: keep.then_some(text),
-        });
-    }
-    Ok(messages)
-}
-
-fn read(file: &Path) -> anyhow::Result<Text> {
-    let read = if file.as_os_str() == "-" {
-        text_file::read_from(io::stdin().lock(), MAX_BODY)
-    } else {
-        text_file::read(file, MAX_BODY)
-    };
-    read.map_err(|error| {
-        let advice = match error {
-            TextError::TooLarge { .. } => {
-                "; a message may have 240,000 bytes: send references instead of content"
-            }
-            _ => "",
-        };
-        let name = if file.as_os_str() == "-" {
-            "standard input".to_owned()
-        } else {
-            file.display().to_string()
-        };
-        anyhow!("{}{advice}", error.of(name))
-    })
 }
 
 fn place(violation: &Reason) -> String {

@@ -1,0 +1,70 @@
+//! Publishes many messages with one request.
+
+use http::StatusCode;
+use serde::Serialize;
+use storybus_core::Bus;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::publish::Published;
+use storybus_protocol::Violation;
+use storybus_protocol::answer::{Accepted, Duplicate, Refused};
+use storybus_protocol::batch::{LineResult, Results};
+
+use crate::answer::{Answer, json};
+use crate::extract::{Call, Outcome, producer};
+use crate::publish::request;
+use crate::refusal::{retry_after, status};
+
+/// About the most bytes of one line's violations, so that a hundred fit into the 6 MB that a Lambda
+/// function may answer.
+const MAX_VIOLATION_BYTES: usize = 16 * 1024;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum LineBody {
+    Accepted(Accepted),
+    Duplicate(Duplicate),
+    Refused(Refused),
+}
+
+/// `POST /tenants/{tenant}/messages:batch` and `POST /jwt/messages:batch`.
+pub(crate) async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let caller = producer(bus, call, outcome, call.path.first().map(String::as_str)).await?;
+    let results = bus.publish_batch(&caller, &request(call)?).await?;
+    let results = results.into_iter().map(line_result).collect();
+    json(StatusCode::OK, &Results { results })
+}
+
+fn line_result(published: Result<Published, Refusal>) -> LineResult<LineBody> {
+    let (status, retry_after, body) = match published {
+        Ok(Published::Accepted(mut accepted)) => {
+            shorten(&mut accepted.tolerated);
+            (StatusCode::ACCEPTED, None, LineBody::Accepted(accepted))
+        }
+        Ok(Published::Duplicate(duplicate)) => (StatusCode::OK, None, LineBody::Duplicate(duplicate)),
+        Err(mut refusal) => {
+            shorten(&mut refusal.violations);
+            let (status, retry_after) = (status(refusal.kind), retry_after(&refusal));
+            let refused = Refused {
+                accepted: false,
+                violations: refusal.violations,
+            };
+            (status, retry_after, LineBody::Refused(refused))
+        }
+    };
+    LineResult {
+        status: status.as_u16(),
+        retry_after,
+        body,
+    }
+}
+
+/// Keeps the first violation, and as many more as there is room for.
+fn shorten(violations: &mut Vec<Violation>) {
+    let mut bytes = 0;
+    let fitting = violations.iter().take_while(|violation| {
+        bytes += serde_json::to_vec(violation).map_or(0, |json| json.len());
+        bytes <= MAX_VIOLATION_BYTES
+    });
+    let fitting = fitting.count();
+    violations.truncate(fitting.max(1));
+}

@@ -1,0 +1,209 @@
+//! Publishes many messages with one request, if the bus offers that.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use serde_json::value::RawValue;
+use storybus_protocol::batch::{LineResult, MAX_BYTES, MAX_LINES, Results};
+use storybus_protocol::rule;
+
+use crate::answer::{About, Answer};
+use crate::attempt::{answer_of, too_slow};
+use crate::connection::{Call, Failed, MAX_ANSWER};
+use crate::error::Error;
+use crate::http::{Reply, within};
+use crate::producer::{Producer, Published, message_id_of, published};
+use crate::retry_after::LONGEST;
+
+/// How much longer than a single publish the bus may take for a batch.
+const WORK: Duration = Duration::from_secs(5);
+
+/// Whether these bytes can be a line of a batch, and arrive unchanged.
+#[must_use]
+pub fn is_line(envelope: &[u8]) -> bool {
+    envelope.len() < MAX_BYTES
+        && !envelope.trim_ascii().is_empty()
+        && !envelope.contains(&b'\n')
+        && !envelope.ends_with(b"\r")
+}
+
+/// How many of the first envelopes fit into one batch.
+pub fn fitting<'a>(envelopes: impl IntoIterator<Item = &'a [u8]>) -> usize {
+    let mut bytes = 0;
+    let lines = envelopes.into_iter().take(MAX_LINES).take_while(|envelope| {
+        bytes += envelope.len() + 1;
+        bytes <= MAX_BYTES && is_line(envelope)
+    });
+    lines.count()
+}
+
+/// The results of a batch as the answers to single publishes. `None` if it is not the bus's answer.
+fn replies(reply: &Reply, lines: usize) -> Option<Vec<Reply>> {
+    let read: Results<Box<RawValue>> = serde_json::from_slice(&reply.body).ok()?;
+    let reply_of = |line: LineResult<Box<RawValue>>| Reply {
+        status: line.status,
+        headers: HeaderMap::new(),
+        retry_after: line
+            .retry_after
+            .map(|seconds| Duration::from_secs(seconds).min(LONGEST)),
+        body: line.body.get().into(),
+    };
+    (reply.status == 200 && read.results.len() == lines)
+        .then(|| read.results.into_iter().map(reply_of).collect())
+}
+
+impl Producer {
+    /// Publishes envelopes as [`publish`](Self::publish) would one after the other, with far fewer
+    /// requests. Each story keeps its order. An envelope with a line break needs a request of its own.
+    ///
+    /// Returns a result for each envelope. A rejected one does not hold back the others. After any
+    /// other error no more is sent, and the list may end early.
+    pub async fn publish_all<E: AsRef<[u8]> + Sync>(&self, envelopes: &[E]) -> Vec<Result<Published, Error>> {
+        let envelopes: Vec<&[u8]> = envelopes.iter().map(AsRef::as_ref).collect();
+        let mut results = Vec::with_capacity(envelopes.len());
+        while results.len() < envelopes.len() {
+            let (rest, done) = (&envelopes[results.len()..], results.len());
+            match fitting(rest.iter().copied()) {
+                0 | 1 => results.push(self.publish(rest[0]).await),
+                lines => results.extend(self.publish_lines(&rest[..lines]).await),
+            }
+            if results[done..].iter().any(ends_all) {
+                break;
+            }
+        }
+        results
+    }
+
+    /// Sends the lines of one batch, then again those without a final answer.
+    async fn publish_lines(&self, lines: &[&[u8]]) -> Vec<Result<Published, Error>> {
+        let mut results: Vec<Option<Result<Published, Error>>> = vec![None; lines.len()];
+        let mut retries = self.0.retries(true);
+        loop {
+            let open: Vec<usize> = (0..lines.len()).filter(|n| results[*n].is_none()).collect();
+            if open.is_empty() {
+                break;
+            }
+            let sent: Vec<&[u8]> = open.iter().map(|n| lines[*n]).collect();
+            let failed = match self.send_lines(&sent).await {
+                Ok(Some(answers)) => {
+                    let mut failures = Vec::new();
+                    for (n, answer) in open.iter().zip(answers) {
+                        match answer {
+                            Err(failed) if failed.temporary => failures.push(failed),
+                            answer => results[*n] = Some(answer.map_err(|failed| failed.error)),
+                        }
+                    }
+                    // The patience is that of each message, and what was not attempted has not failed.
+                    if failures.len() < open.len() {
+                        retries = self.0.retries(true);
+                        failures.retain(|failed| !failed.has(rule::BATCH_NOT_ATTEMPTED));
+                    }
+                    failures.into_iter().next()
+                }
+                Ok(None) => {
+                    for n in open {
+                        if ends_all(results[n].insert(self.publish(lines[n]).await)) {
+                            break;
+                        }
+                    }
+                    break;
+                }
+                Err(failed) => Some(failed),
+            };
+            if let Some(failed) = failed
+                && let Err(error) = retries.after(failed).await
+            {
+                let was_sent = matches!(error, Error::Unavailable { sent: true, .. });
+                let open = results.iter_mut().filter(|result| result.is_none());
+                for result in open.take(if was_sent { MAX_LINES } else { 1 }) {
+                    *result = Some(Err(error.clone()));
+                }
+                break;
+            }
+        }
+        // Lines before the last result that have none share the error that ended the work.
+        let end = results
+            .iter()
+            .rposition(Option::is_some)
+            .map_or(0, |last| last + 1);
+        let ended = results.iter().flatten().find(|result| ends_all(result)).cloned();
+        results
+            .into_iter()
+            .take(end)
+            .filter_map(|result| result.or_else(|| ended.clone()))
+            .collect()
+    }
+
+    /// One request. `None` if the lines must be sent one by one.
+    async fn send_lines(&self, lines: &[&[u8]]) -> Result<Option<Vec<Result<Published, Failed>>>, Failed> {
+        let token = self.0.token().await?;
+        if !token.takes_batches() {
+            return Ok(None);
+        }
+        let body = lines.join(&b'\n');
+        let answers = match self.0.call(&Call::publish_batch(&body).work(WORK)).await {
+            Ok(reply) => replies(&reply, lines.len()),
+            Err(failed) if failed.temporary => return Err(failed),
+            Err(_) => None,
+        };
+        let Some(answers) = answers else {
+            token.stop_batches();
+            return Ok(None);
+        };
+        let answer = |(reply, line): (Reply, &&[u8])| match reply.status {
+            200..=299 => published(&reply, message_id_of(line).as_deref(), false),
+            _ => Err(self.0.rejected(&reply, &token)),
+        };
+        Ok(Some(answers.into_iter().zip(lines).map(answer).collect()))
+    }
+
+    /// Whether [`attempt_batch`](Self::attempt_batch) is worth calling: the client has an access token,
+    /// and the bus has offered batches with it.
+    #[must_use]
+    pub fn takes_batches(&self) -> bool {
+        self.0.tokens.held().is_some_and(|token| token.takes_batches())
+    }
+
+    /// Sends envelopes with their message ids once, as [`attempt`](Self::attempt) sends one. They must
+    /// be [`fitting`]. `None` if they must be sent one by one instead, as when a proxy blocks batches.
+    pub async fn attempt_batch(&self, messages: &[(&str, &[u8])], timeout: Duration) -> Option<Vec<Answer>> {
+        let token = self.0.tokens.held().filter(|token| token.takes_batches())?;
+        let for_all = |answer: Answer| Some(vec![answer; messages.len()]);
+        let body = messages
+            .iter()
+            .map(|(_, envelope)| *envelope)
+            .collect::<Vec<_>>()
+            .join(&b'\n');
+        let call = Call::publish_batch(&body);
+        let reply = match within(
+            self.0.http.clock(),
+            timeout,
+            self.0.send(&call, &token, MAX_ANSWER),
+        )
+        .await
+        {
+            Some(Ok(reply)) => reply,
+            Some(Err(no_reply)) => return for_all(no_reply.answer()),
+            None => return for_all(too_slow(timeout)),
+        };
+        if let Some(answers) = replies(&reply, messages.len()) {
+            let answers = answers.iter().zip(messages);
+            return Some(
+                answers
+                    .map(|(reply, (id, _))| answer_of(self, reply, Some(id), &token))
+                    .collect(),
+            );
+        }
+        let whole = answer_of(self, &reply, None, &token);
+        if reply.status == 401 || (reply.status >= 408 && whole.about == About::Moment) {
+            return for_all(whole);
+        }
+        token.stop_batches();
+        None
+    }
+}
+
+/// Whether nothing may be sent after this result, because it could overtake the message.
+fn ends_all(result: &Result<Published, Error>) -> bool {
+    !matches!(result, Ok(_) | Err(Error::Rejected(_)))
+}

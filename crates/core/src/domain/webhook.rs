@@ -1,0 +1,155 @@
+//! A message as a request to a consumer's endpoint, and what the answer means.
+//!
+//! Headers and signatures follow [Standard Webhooks](https://www.standardwebhooks.com) 1.0.
+
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use storybus_protocol::admin::ClientSecret;
+use storybus_protocol::id::MessageId;
+
+use super::time::Millis;
+use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
+
+/// The longest time that an endpoint has for its answer.
+pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);
+const SECRET_PREFIX: &str = "whsec_";
+
+/// A key that signs webhooks.
+pub struct SigningKey(hmac::Key);
+
+impl SigningKey {
+    /// The secret for these bytes, as consumers get it.
+    #[must_use]
+    pub fn secret_of(bytes: &[u8]) -> ClientSecret {
+        ClientSecret(format!("{SECRET_PREFIX}{}", STANDARD.encode(bytes)))
+    }
+
+    /// A secret that follows from another one and does not reveal it.
+    #[must_use]
+    pub fn secret_derived_from(other: &str) -> ClientSecret {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, other.as_bytes());
+        Self::secret_of(hmac::sign(&key, b"webhook secret").as_ref())
+    }
+
+    /// The key of a secret. `None` unless it is `whsec_` and 24 to 64 bytes in base64.
+    #[must_use]
+    pub fn of(secret: &ClientSecret) -> Option<Self> {
+        let bytes = STANDARD.decode(secret.0.strip_prefix(SECRET_PREFIX)?).ok()?;
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &bytes);
+        (24..=64).contains(&bytes.len()).then_some(Self(key))
+    }
+
+    fn sign(&self, id: &str, timestamp: &str, body: &[u8]) -> String {
+        let mut signed = hmac::Context::with_key(&self.0);
+        for part in [id.as_bytes(), b".", timestamp.as_bytes(), b".", body] {
+            signed.update(part);
+        }
+        format!("v1,{}", STANDARD.encode(signed.sign()))
+    }
+}
+
+/// A message for an endpoint.
+#[derive(Debug, Clone)]
+pub struct Webhook {
+    /// The message id.
+    pub message_id: MessageId,
+    /// The producer's bytes.
+    pub body: Bytes,
+    /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
+    pub redelivery: Option<String>,
+    /// The trace context of its publish.
+    pub trace: Option<TraceContext>,
+}
+
+/// A signed `POST`.
+pub struct Request<'a> {
+    /// Where to.
+    pub url: &'a str,
+    /// Its headers.
+    pub headers: Vec<(&'static str, String)>,
+    /// Its body.
+    pub body: Bytes,
+}
+
+impl Webhook {
+    /// The request for an attempt at this time, with a signature by each key.
+    #[must_use]
+    pub fn signed<'a>(&self, url: &'a str, keys: &[SigningKey], now: Millis) -> Request<'a> {
+        let (id, timestamp) = (self.message_id.to_string(), (now.0 / 1000).to_string());
+        let signatures: Vec<_> = keys
+            .iter()
+            .map(|key| key.sign(&id, &timestamp, &self.body))
+            .collect();
+        let trace = self.trace.as_ref();
+        let headers = [
+            ("content-type", Some("application/json".to_owned())),
+            ("webhook-id", Some(id)),
+            ("webhook-timestamp", Some(timestamp)),
+            ("webhook-signature", Some(signatures.join(" "))),
+            ("storybus-redelivery", self.redelivery.clone()),
+            (TRACEPARENT, trace.map(|trace| trace.parent().to_owned())),
+            (TRACESTATE, trace.and_then(TraceContext::state).map(str::to_owned)),
+        ];
+        let given = headers
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)));
+        Request {
+            url,
+            headers: given.collect(),
+            body: self.body.clone(),
+        }
+    }
+}
+
+/// How a request to an endpoint ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    /// The endpoint answered.
+    Answered {
+        /// The HTTP status.
+        status: u16,
+        /// How long it asks to wait.
+        retry_after: Option<Duration>,
+    },
+    /// There was no answer, for this reason. It names neither the path nor the query of the URL.
+    Silent(String),
+}
+
+/// What a reply means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Outcome {
+    /// The endpoint has the message.
+    Delivered,
+    /// The endpoint does not take this message. Only this counts towards the dead letters.
+    Rejected,
+    /// The endpoint takes no messages any more.
+    Gone,
+    /// The endpoint asks for fewer requests.
+    Throttled,
+    /// The endpoint is away, broken or set up wrongly.
+    Failed,
+}
+
+impl Reply {
+    /// What it means.
+    #[must_use]
+    pub fn outcome(&self) -> Outcome {
+        let Self::Answered { status, retry_after } = self else {
+            return Outcome::Failed;
+        };
+        match status {
+            200..=299 => Outcome::Delivered,
+            410 => Outcome::Gone,
+            429 => Outcome::Throttled,
+            _ if retry_after.is_some() => Outcome::Throttled,
+            // A wrong secret, a missing route or a slow network would hit every message.
+            401 | 404 | 405 | 407 | 408 => Outcome::Failed,
+            400..=499 => Outcome::Rejected,
+            _ => Outcome::Failed,
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The function `push`: Lambda hands it messages from the queue of a push consumer.
+//!
+//! It acknowledges each message at once, so that a story does not wait for the slowest one of its
+//! batch, and a crash repeats only the requests that were running. It reports the others as failed,
+//! after it has set the time of their next attempt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use storybus_aws::{Arrived, SqsQueues};
+use storybus_core::Bus;
+use storybus_core::domain::time::Millis;
+use storybus_core::domain::webhook::{Outcome, Reply, Request};
+use storybus_core::ops::push::Pusher;
+use storybus_core::ports::Endpoints;
+use storybus_webhook::HttpEndpoints;
+
+use crate::metrics::Meter;
+use crate::runtime::Deployment;
+use crate::wiring;
+
+/// Pushes batches.
+pub struct Push {
+    bus: Bus,
+    queues: Arc<SqsQueues>,
+    endpoints: Arc<dyn Endpoints>,
+    meter: Arc<Meter>,
+}
+
+impl Push {
+    pub(crate) fn new(deployment: &Deployment) -> Self {
+        let (ports, queues) = wiring::push(deployment);
+        let settings = deployment.settings.bus();
+        Self {
+            endpoints: Arc::new(Counted {
+                inner: HttpEndpoints::new(settings.push_networks.clone()),
+                meter: Arc::clone(&deployment.meter),
+            }),
+            bus: Bus::new(ports, settings),
+            queues,
+            meter: Arc::clone(&deployment.meter),
+        }
+    }
+
+    /// Pushes the messages. Returns SQS's ids of those that stay in the queue.
+    pub(crate) async fn push(&self, messages: Vec<Arrived>, deadline: Millis) -> Vec<String> {
+        let all: Vec<String> = messages.iter().map(|m| m.sqs_message_id.clone()).collect();
+        let (queue, handed) = match self.queues.handed(messages).await {
+            Ok(handed) => handed,
+            Err(error) => {
+                tracing::error!(%error, "cannot push a batch; its messages come again");
+                return all;
+            }
+        };
+        // The queue has no limit of receives that would ever take these away.
+        if handed.len() < all.len() {
+            self.meter.count("MessagesForeign", all.len() - handed.len());
+        }
+        let (ids, deliveries): (Vec<_>, Vec<_>) = handed.into_iter().unzip();
+        let pusher = Pusher::new(self.bus.clone(), Arc::clone(&self.endpoints), queue);
+        let left = pusher.push_batch(&deliveries, deadline).await;
+        let messages = ids.into_iter().zip(&deliveries);
+        let stays =
+            messages.filter(|(_, message)| left.iter().any(|m| m.receipt_handle == message.receipt_handle));
+        stays.map(|(id, _)| id).collect()
+    }
+}
+
+struct Counted {
+    inner: HttpEndpoints,
+    meter: Arc<Meter>,
+}
+
+#[async_trait]
+impl Endpoints for Counted {
+    async fn post(&self, request: Request<'_>, timeout: Duration) -> Reply {
+        let reply = self.inner.post(request, timeout).await;
+        match reply.outcome() {
+            Outcome::Delivered => self.meter.count("PushesDelivered", 1),
+            Outcome::Rejected => self.meter.count("PushesRejected", 1),
+            Outcome::Gone | Outcome::Throttled | Outcome::Failed => self.meter.count("PushesFailed", 1),
+        }
+        reply
+    }
+}

@@ -1,0 +1,105 @@
+"""Pushes to an endpoint on this machine that is away at first, and then fails now and then."""
+
+import json
+import random
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+from .bus import Workspace
+from .checks import check, wait_for
+from .stack import Json, Stack, verifier
+
+
+class Endpoint(ThreadingHTTPServer):
+    """Answers 503 while it is away, and 422 to the first message of a story that it rejects."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.lock, self.dice = threading.Lock(), random.Random(1)
+        self.webhook: Any = None
+        self.is_away, self.rejects = True, ""
+        self.requests = self.rejections = 0
+        self.handled: list[Json] = []
+        self.failed_once: set[str] = set()
+
+    def answer(self, body: bytes, headers: dict[str, str]) -> int:
+        with self.lock:
+            self.requests += 1
+            if self.is_away:
+                return 503
+            envelope = self.webhook.verify(body, headers)
+            if headers["webhook-id"] == self.rejects:
+                self.rejections += 1
+                return 422
+            if self.dice.random() < 0.15 and headers["webhook-id"] not in self.failed_once:
+                self.failed_once.add(headers["webhook-id"])
+                return 500
+            self.handled.append(envelope)
+            return 204
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Endpoint
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["content-length"]))
+        self.send_response(self.server.answer(body, dict(self.headers)))
+        self.end_headers()
+
+    def log_message(self, format: str, *args: object) -> None:
+        """The drill reports by itself."""
+
+
+def short(stack: Stack) -> str:
+    return run(stack, away_seconds=5, stories=2)
+
+
+def long(stack: Stack) -> str:
+    return run(stack, away_seconds=3600, stories=20)
+
+
+def run(stack: Stack, away_seconds: int, stories: int) -> str:
+    def mappings() -> list[str]:
+        path, function = "EventSourceMappings[].UUID", f"{stack.name}-push"
+        return stack.search("lambda", "list_event_source_mappings", path, FunctionName=function)
+
+    before = set(mappings())
+    with Endpoint() as endpoint:
+        threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+        workspace = Workspace(stack)
+        url = f"http://127.0.0.1:{endpoint.server_port}/hook"
+        consumer = workspace.connect("consumers", push_url=url, max_receives=2)
+        path = f"consumers/{consumer.id}"
+        endpoint.webhook = verifier(workspace.admin(f"{path}/push-secrets")["secrets"][0]["secret"])
+        sent = [workspace.publish(12) for _ in range(stories)]
+        endpoint.rejects = sent[0].pop(0)["message_id"]
+
+        back_at = time.monotonic() + away_seconds
+        wait_for("the first requests", lambda: endpoint.requests >= 3 * min(stories, 2))
+        time.sleep(max(0, back_at - time.monotonic()))
+        status, unanswered = workspace.admin(f"{path}/health")["push"], endpoint.requests
+        check(status["last_answer"]["status"] == 503, f"the operator sees {status}")
+        (lost,) = set(mappings()) - before
+        stack.aws("lambda").delete_event_source_mapping(UUID=lost)
+        sweep = {"FunctionName": f"{stack.name}-setup", "Payload": json.dumps({"sweep": True})}
+        stack.aws("lambda").invoke(**sweep)
+        check(len(set(mappings()) - before) == 1, "the sweep did not create the mapping again")
+
+        endpoint.is_away = False
+        total = sum(map(len, sent))
+        wait_for("all messages", lambda: len(endpoint.handled) >= total, 900)
+        endpoint.shutdown()
+    for story in sent:
+        got = [e for e in endpoint.handled if e["correlation_id"] == story[0]["correlation_id"]]
+        check(got == story, "a story did not arrive once and in order")
+    dead = [letter["message_id"] for letter in workspace.admin(f"{path}/dead-letters")["messages"]]
+    check(dead == [endpoint.rejects], f"the dead letters are {dead}")
+    check(endpoint.rejections == 2, f"a dead letter after {endpoint.rejections} rejections")
+
+    workspace.operator.patch(f"admin/tenants/{workspace.id}/{path}", {"push_url": None})
+    check(set(mappings()) == before, "a consumer that pulls again still has its mapping")
+    later = workspace.publish(2)
+    check(workspace.drain(consumer) == later, "the consumer cannot pull again")
+    return f"{total} messages once and in order, after {unanswered} requests in {away_seconds} s away"
