@@ -250,11 +250,14 @@ def main():
     form = "application/x-www-form-urlencoded"
     login = f"grant_type=client_credentials&client_id={PRODUCER}&client_secret={SECRET}"
     handles = compact({"receipt_handles": [handle(id) for id in message_ids()]})
+    ids = [f"0199a1c4-7a2e-7b31-8c55-{n:012x}" for n in range(100)]
+    lines = "\n".join(compact(telling(snapshot) | {"message_id": id, "correlation_id": id}) for id in ids)
     token_request = request("POST", "/v1/oauth/token", login, form)
     del token_request["headers"]["authorization"]
     measured = [
         ("publish-event", "publish", "producer", request("POST", "/v1/jwt/messages", compact(telling(snapshot) | new))),
         ("publish-snapshot", "publish", "producer", request("POST", "/v1/jwt/messages", compact(snapshot | new))),
+        ("publish-batch-100", "publish", "producer", request("POST", "/v1/jwt/messages:batch", lines, "application/x-ndjson")),
         ("pull-receive-10", "pull", "consumer", request("GET", f"{queue}/messages", query="max=10&wait=0")),
         ("pull-ack-10", "pull", "consumer", request("POST", f"{queue}/ack", handles)),
         ("token", "token", "consumer", token_request),

@@ -14,7 +14,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 out=$target/bench-lambda
-ours=(publish-event publish-snapshot pull-receive-10 pull-ack-10 token archive-10)
+ours=(publish-event publish-snapshot publish-batch-100 pull-receive-10 pull-ack-10 token archive-10)
 functions=(publish pull token archive)
 
 # shellcheck disable=SC1091

@@ -105,6 +105,15 @@ impl FakeClock {
         true
     }
 
+    /// Runs a future on this thread. Time passes only when all of it waits.
+    ///
+    /// # Panics
+    ///
+    /// When it waits for something else than time.
+    pub fn drive<F: Future>(&self, future: F) -> F::Output {
+        crate::executor::run_until_idle(future, || self.advance_to_next())
+    }
+
     /// When the earliest sleep ends.
     #[must_use]
     pub fn next_wake(&self) -> Option<Millis> {

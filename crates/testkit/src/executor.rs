@@ -45,15 +45,19 @@ impl Wake for Flag {
 ///
 /// When it waits and nobody is left who could wake it: a test fails then instead of hanging.
 pub fn run_alone<F: Future>(future: F) -> F::Output {
+    run_until_idle(future, || false)
+}
+
+/// Like [`run_alone`], but calls `idle` whenever everything waits. `idle` says whether it changed anything.
+pub(crate) fn run_until_idle<F: Future>(future: F, mut idle: impl FnMut() -> bool) -> F::Output {
     let flag = Arc::new(Flag(AtomicBool::new(true)));
     let waker = Waker::from(Arc::clone(&flag));
     let mut cx = Context::from_waker(&waker);
     let mut future = pin!(future);
     loop {
-        assert!(
-            flag.0.swap(false, Ordering::AcqRel),
-            "everything waits for something that nobody does"
-        );
+        while !flag.0.swap(false, Ordering::AcqRel) {
+            assert!(idle(), "everything waits for something that nobody does");
+        }
         if let Poll::Ready(output) = future.as_mut().poll(&mut cx) {
             return output;
         }

@@ -13,7 +13,6 @@ use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock as _, Endpoints};
 use storybus_testkit::FakeClock;
 use storybus_testkit::clock::START;
-use storybus_testkit::executor::run;
 
 use crate::world::{Answer, Room, World, ask, note};
 
@@ -87,7 +86,7 @@ struct Pushed {
 
 impl Pushed {
     fn new(script: impl Fn(u64, u64) -> Reply + Send + Sync + 'static) -> Self {
-        let world = World::new();
+        let world = World::on(FakeClock::new());
         let endpoint = Arc::new(Endpoint {
             clock: world.clock.clone(),
             script: Box::new(script),
@@ -147,7 +146,9 @@ impl Pushed {
 
     /// Pushes as a process does.
     fn run(&self, seconds: u32) {
-        run(self.pusher().run(self.world.clock.sleep(SECOND * seconds)));
+        self.world
+            .clock
+            .drive(self.pusher().run(self.world.clock.sleep(SECOND * seconds)));
     }
 
     /// Pushes as functions do, which are handed batches and have a minute for each.
@@ -156,15 +157,23 @@ impl Pushed {
         let end = clock.now().plus(SECOND * seconds);
         let receive = Receive {
             max: 10,
-            wait: SECOND,
+            wait: Duration::ZERO,
             visibility: SECOND * 90,
             max_receives: u32::MAX,
             attempt: None,
         };
         while clock.now() < end {
-            let messages = run(queues.receive(&self.queue(), &receive)).expect("messages");
+            let messages = clock
+                .drive(queues.receive(&self.queue(), &receive))
+                .expect("messages");
+            if messages.is_empty() {
+                clock.advance(SECOND);
+                continue;
+            }
             let deadline = clock.now().plus(SECOND * 60);
-            run(self.pusher().push_batch(&messages, deadline));
+            self.world
+                .clock
+                .drive(self.pusher().push_batch(&messages, deadline));
             assert!(clock.now() <= deadline);
         }
     }
@@ -284,7 +293,11 @@ fn only_rejections_count_towards_the_dead_letters() {
         let before = pushed.attempts(1);
         let job = pushed.admin("POST", "/redrives", Some(json!({}))).text("/job_id");
         for _ in 0..3 {
-            run(pushed.world.api.bus().job_step(&job.parse().expect("an id"))).expect("a step");
+            pushed
+                .world
+                .clock
+                .drive(pushed.world.api.bus().job_step(&job.parse().expect("an id")))
+                .expect("a step");
         }
         host(&pushed, 60);
         assert_eq!(pushed.attempts(1), before + 3);

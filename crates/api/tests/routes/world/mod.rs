@@ -67,7 +67,10 @@ impl Default for World {
 
 impl World {
     pub(crate) fn new() -> Self {
-        let clock = FakeClock::automatic();
+        Self::on(FakeClock::automatic())
+    }
+
+    pub(crate) fn on(clock: FakeClock) -> Self {
         let memory = Memory::new(Arc::new(clock.clone()));
         let engine = Arc::new(memory.clone());
         let ports = Ports {
