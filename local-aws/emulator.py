@@ -382,6 +382,7 @@ lambda_svc._dispatch_esm_batch = dispatch
 RECORD = os.environ.get("STORYBUS_RECORD")
 evaluate_any = original(iam_evaluator, "evaluate")
 _recorded = set()
+_mapped_function: contextvars.ContextVar[str | None] = contextvars.ContextVar("function of a mapping", default=None)
 
 # A batch needs the permission of its single action; there is none of its own.
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-api-permissions-reference.html
@@ -390,6 +391,8 @@ BATCHES = {f"sqs:{action}Batch": f"sqs:{action}" for action in ("SendMessage", "
 
 def evaluate(context, policies, *limits):
     context.action = BATCHES.get(context.action, context.action)
+    if context.action.endswith("EventSourceMapping") and (function := _mapped_function.get()):
+        context.service_context["lambda:functionarn"] = function
     result = evaluate_any(context, policies, *limits)
     entry = json.dumps([context.principal_arn, context.action, context.resource_arn, result.decision])
     if RECORD and entry not in _recorded:
@@ -408,7 +411,19 @@ parameter = original(iam_actions, "_param")
 TAGGED = {"sns": "ResourceArn", "monitoring": "ResourceARN"}
 
 
+def function_of_mapping(path: str, body: bytes, region: str, account: str) -> str | None:
+    """The condition key lambda:FunctionArn, which MiniStack does not supply.
+
+    https://docs.aws.amazon.com/lambda/latest/dg/lambda-api-permissions-ref.html
+    """
+    mapping = lambda_svc._esms.get(path.rstrip("/").rpartition("/")[2]) or {}
+    name = mapping.get("FunctionArn") or parameter(body, {}, "FunctionName")
+    return name if not name or name.startswith("arn:") else f"arn:aws:lambda:{region}:{account}:function:{name}"
+
+
 def resource(service: str, method: str, path: str, headers: dict[str, str], body: bytes, query: dict[str, list[str]], *place: str) -> str:
+    if service == "lambda" and "/event-source-mappings" in path:
+        _mapped_function.set(function_of_mapping(path, body, *place))
     tagged = service in TAGGED and parameter(body, query, TAGGED[service])
     return tagged or resource_any(service, method, path, headers, body, query, *place)
 
