@@ -3,9 +3,12 @@
 
 pub(crate) mod ber;
 pub(crate) mod cms;
+pub(crate) mod gzip;
 pub(crate) mod mdn;
 pub(crate) mod mime;
+pub(crate) mod soap;
 pub(crate) mod x509;
+pub(crate) mod xml;
 
 /// Why input cannot be read. The text is fixed, so it never discloses decrypted content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
