@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus, for relays with AS2 partners.
+# Alerting rules for Prometheus, for relays with AS2 or AS4 partners.
 groups:
   - name: storybus-edi
     rules:

@@ -49,9 +49,9 @@ pub enum Command {
     Outbox(OutboxNoun),
     /// Send the messages of an outbox or a directory continuously
     Relay(RelayArgs),
-    /// Add and check AS2 partners
+    /// Add and check AS2 and AS4 partners
     Partners(PartnersNoun),
-    /// Receive AS2 messages into a directory, each exactly once
+    /// Receive AS2 and AS4 messages into a directory, each exactly once
     Receive(ReceiveArgs),
     /// Back up the data directory of a running bus
     Backup(BackupArgs),

@@ -1,14 +1,15 @@
 //! A partner's settings, as a file has them. `docs/edi-reference.md` describes each.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use storybus_sender::transport::rest::{HeaderText, Span};
 
 use crate::checks::Checks;
 
-/// The table `[partners.NAME]` of an AS2 partner. [`Partner::new`](crate::Partner::new) validates it.
+/// The table `[partners.NAME]` of an AS2 or AS4 partner. [`Partner::new`](crate::Partner::new)
+/// validates it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartnerConfig {
@@ -24,7 +25,8 @@ pub struct PartnerConfig {
     pub(crate) headers: BTreeMap<String, HeaderText>,
     #[serde(default)]
     pub(crate) retry: RetryConfig,
-    pub(crate) as2: As2Config,
+    pub(crate) as2: Option<As2Config>,
+    pub(crate) as4: Option<As4Config>,
     pub(crate) edi: Option<Checks>,
 }
 
@@ -63,6 +65,71 @@ pub(crate) struct As2Config {
     #[serde(default)]
     pub(crate) partner_receipt_urls: Vec<String>,
 }
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct As4Config {
+    pub(crate) from: String,
+    pub(crate) from_type: Option<String>,
+    pub(crate) from_role: Option<String>,
+    pub(crate) to: String,
+    pub(crate) to_type: Option<String>,
+    pub(crate) to_role: Option<String>,
+    pub(crate) service: TypedConfig,
+    pub(crate) action: String,
+    pub(crate) agreement: Option<TypedConfig>,
+    pub(crate) conversation_id: Option<String>,
+    #[serde(default)]
+    pub(crate) properties: BTreeMap<String, TypedConfig>,
+    pub(crate) key: KeyFile,
+    pub(crate) certificate: PathBuf,
+    #[serde(default)]
+    pub(crate) other_keys: Vec<OtherKey>,
+    pub(crate) partner_certificates: Vec<PathBuf>,
+    pub(crate) encryption_certificate: Option<PathBuf>,
+    pub(crate) domain: Option<String>,
+    #[serde(default)]
+    pub(crate) reject_expired: bool,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "write a text, or { value = \"…\", type = \"…\" }"
+)]
+pub(crate) enum TypedConfig {
+    Plain(String),
+    Typed { value: String, r#type: String },
+}
+
+/// The settings that both tables have. With serde's `flatten`, unknown settings would pass.
+pub(crate) struct KeyFiles<'a> {
+    pub(crate) key: &'a KeyFile,
+    pub(crate) certificate: &'a Path,
+    pub(crate) other_keys: &'a [OtherKey],
+    pub(crate) partner_certificates: &'a [PathBuf],
+    pub(crate) encryption_certificate: Option<&'a PathBuf>,
+    pub(crate) reject_expired: bool,
+}
+
+macro_rules! key_files {
+    ($($table:ty),*) => {$(
+        impl $table {
+            pub(crate) fn key_files(&self) -> KeyFiles<'_> {
+                KeyFiles {
+                    key: &self.key,
+                    certificate: &self.certificate,
+                    other_keys: &self.other_keys,
+                    partner_certificates: &self.partner_certificates,
+                    encryption_certificate: self.encryption_certificate.as_ref(),
+                    reject_expired: self.reject_expired,
+                }
+            }
+        }
+    )*};
+}
+key_files!(As2Config, As4Config);
 
 // Untagged, because serde's own error would quote a key that was pasted in.
 #[derive(Debug, Clone, Deserialize)]

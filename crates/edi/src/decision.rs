@@ -3,6 +3,7 @@
 use storybus_client::text::clean;
 use storybus_sender::answer::{About, Answer, Left, Outcome, Retry};
 
+use crate::protocol::Protocol;
 use crate::rule;
 
 /// What a receipt for a request must show. It is stored with the request and never changes.
@@ -33,6 +34,8 @@ pub(crate) enum Disposition {
     Processed,
     Duplicate,
     SenderRejected,
+    /// AS4: the partner has a fault of its own, and asks for a retry.
+    Unavailable,
     Failed,
 }
 
@@ -45,12 +48,14 @@ pub(crate) enum Signature {
 
 #[derive(Debug)]
 pub(crate) struct Receipt {
+    pub(crate) protocol: Protocol,
     pub(crate) disposition: Disposition,
     /// The disposition in the partner's words.
     pub(crate) text: String,
     pub(crate) mic: Option<String>,
     pub(crate) signature: Signature,
-
+    /// The partner's free text. It may quote the payload, so only a test message shows it.
+    pub(crate) explanation: String,
     /// The evidence.
     pub(crate) content: Vec<u8>,
 }
@@ -69,35 +74,27 @@ pub(crate) enum Verdict {
     Superseded,
     /// It reports an error after an earlier receipt has delivered the message.
     Contradicted,
+    /// AS4: an error about the sender. The same request follows after a pause.
+    Paused,
+    /// AS4: the same request follows, as after a status 503.
+    Deferred,
 }
 
 impl Verdict {
-    /// As it is stored. A rejection has the name of its rule.
-    pub(crate) fn name(self) -> &'static str {
+    fn name(self, protocol: Protocol) -> &'static str {
+        let terms = protocol.terms();
         match self {
             Self::Delivered => "delivered",
             Self::Duplicate => "duplicate",
-            Self::SenderRejected => rule::SENDER_REJECTED,
-            Self::Error => rule::ERROR_MDN,
-            Self::MicMismatch => rule::MIC_MISMATCH,
-            Self::IdTaken => rule::ID_TAKEN,
-            Self::Unverified => rule::MDN_UNVERIFIED,
+            Self::SenderRejected | Self::Paused => terms.sender_rejected,
+            Self::Error => terms.error,
+            Self::MicMismatch => terms.mismatch,
+            Self::IdTaken => terms.id_taken,
+            Self::Unverified => terms.unverified,
             Self::Superseded => "superseded",
             Self::Contradicted => rule::CONTRADICTED,
+            Self::Deferred => rule::AS4_PARTNER_UNAVAILABLE,
         }
-    }
-
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        [
-            Self::Delivered,
-            Self::Duplicate,
-            Self::SenderRejected,
-            Self::Error,
-            Self::MicMismatch,
-            Self::IdTaken,
-        ]
-        .into_iter()
-        .find(|verdict| verdict.name() == name)
     }
 
     pub(crate) fn delivers(self) -> bool {
@@ -105,23 +102,43 @@ impl Verdict {
     }
 
     pub(crate) fn parks(self) -> bool {
-        rule::needs_operator(self.name())
+        matches!(self, Self::Error | Self::MicMismatch | Self::IdTaken)
     }
 
     pub(crate) fn counts(self) -> bool {
-        !matches!(self, Self::Unverified | Self::Superseded | Self::Contradicted)
+        self.delivers() || self.parks() || self == Self::SenderRejected
     }
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Decision {
+    pub(crate) protocol: Protocol,
     pub(crate) verdict: Verdict,
     pub(crate) detail: String,
 }
 
 impl Decision {
+    /// As it is stored. A rejection has the name of its rule.
+    pub(crate) fn name(&self) -> &'static str {
+        self.verdict.name(self.protocol)
+    }
+
+    /// A stored decision. Only those that count are stored.
+    pub(crate) fn named(name: &str, detail: String) -> Option<Self> {
+        use Verdict::{Delivered, Duplicate, Error, IdTaken, MicMismatch, SenderRejected};
+        let (protocol, verdict) = [Delivered, Duplicate, SenderRejected, Error, MicMismatch, IdTaken]
+            .into_iter()
+            .flat_map(|verdict| [(Protocol::As2, verdict), (Protocol::As4, verdict)])
+            .find(|(protocol, verdict)| verdict.name(*protocol) == name)?;
+        Some(Self {
+            protocol,
+            verdict,
+            detail,
+        })
+    }
+
     pub(crate) fn answer(&self) -> Answer {
-        let no = |about, left| rejection(self.verdict.name(), &self.detail, about, left);
+        let no = |about, left| rejection(self.name(), &self.detail, about, left);
         let yes = |outcome| Answer {
             outcome,
             rule: None,
@@ -132,7 +149,8 @@ impl Decision {
             Verdict::Duplicate => yes(Outcome::Duplicate),
             Verdict::SenderRejected => no(About::Sender, Left::Nothing),
             Verdict::Error | Verdict::MicMismatch | Verdict::IdTaken => no(About::Message, Left::Maybe),
-            Verdict::Unverified | Verdict::Superseded | Verdict::Contradicted => {
+            Verdict::Paused => no(About::Sender, Left::Maybe),
+            Verdict::Unverified | Verdict::Superseded | Verdict::Contradicted | Verdict::Deferred => {
                 no(About::Moment, Left::Maybe)
             }
         }
@@ -161,9 +179,10 @@ impl Progress {
     pub(crate) fn decide(&mut self, expected: &Expected, receipt: &Receipt, requires_mic: bool) -> Decision {
         let is_error = matches!(
             receipt.disposition,
-            Disposition::SenderRejected | Disposition::Failed
+            Disposition::SenderRejected | Disposition::Unavailable | Disposition::Failed
         );
         let (verdict, remark) = match receipt.signature {
+            _ if receipt.protocol == Protocol::As4 => self.judge_signal(expected, receipt),
             Signature::Invalid(reason) => (Verdict::Unverified, reason),
             Signature::Absent if expected.is_signed => (Verdict::Unverified, "a signed one was requested"),
             Signature::Absent | Signature::Valid => self.judge(expected, receipt, requires_mic),
@@ -174,8 +193,13 @@ impl Progress {
             Signature::Invalid(_) => "unverified",
         };
         let decision = Decision {
+            protocol: receipt.protocol,
             verdict,
-            detail: format!("{signature} MDN: {}; {remark}", receipt.text),
+            detail: format!(
+                "{signature} {}: {}; {remark}",
+                receipt.protocol.terms().answer,
+                receipt.text
+            ),
         };
         if verdict.counts() {
             self.is_spent = is_error || (verdict == Verdict::IdTaken && self.is_doubtful);
@@ -187,7 +211,7 @@ impl Progress {
     }
 
     fn judge(&self, expected: &Expected, receipt: &Receipt, requires_mic: bool) -> (Verdict, &'static str) {
-        use Disposition::{Duplicate, Failed, Processed, SenderRejected};
+        use Disposition::{Duplicate, Failed, Processed, SenderRejected, Unavailable};
         let unpadded = |mic: &String| mic.trim_end_matches('=').to_owned();
         let mic_is_equal = receipt
             .mic
@@ -213,7 +237,7 @@ impl Progress {
                 Verdict::SenderRejected,
                 "compare names, certificates and algorithms",
             ),
-            (Failed, _) => (Verdict::Error, "ask the partner before a resend"),
+            (Failed | Unavailable, _) => (Verdict::Error, "ask the partner before a resend"),
             (_, Some(false)) => (Verdict::MicMismatch, "the MIC differs from ours"),
             (_, None) if earlier == Some(Verdict::MicMismatch) => {
                 (Verdict::MicMismatch, "no MDN has had the right MIC")
@@ -231,6 +255,36 @@ impl Progress {
                 (Verdict::MicMismatch, "it has no MIC, and require_mic is set")
             }
             (Processed, None) => (Verdict::Delivered, "no MIC, so it does not prove the content"),
+        }
+    }
+
+    /// Only a signed receipt with our digests delivers. An error never proves that the partner lacks
+    /// the message: many are unsigned, and a signed one may answer a damaged copy. So an error
+    /// repeats the request or parks it, and only an operator's resend gets a new wire id.
+    fn judge_signal(&self, expected: &Expected, receipt: &Receipt) -> (Verdict, &'static str) {
+        use Disposition::{Duplicate, Failed, Processed, SenderRejected, Unavailable};
+        let is_delivered = self.decision.as_ref().is_some_and(|it| it.verdict.delivers());
+        let is_equal = receipt
+            .mic
+            .as_ref()
+            .is_some_and(|mic| expected.mics.contains(mic));
+        match (receipt.disposition, receipt.signature) {
+            _ if is_delivered => (Verdict::Superseded, "an earlier receipt confirmed the delivery"),
+            (Processed, Signature::Valid) if is_equal => (Verdict::Delivered, "digests equal"),
+            _ if self.is_spent => (Verdict::Superseded, "an earlier signal reported an error"),
+            (Processed, Signature::Valid) => (Verdict::MicMismatch, "it does not have our digests"),
+            (Processed, Signature::Absent) => (Verdict::Unverified, "it must be signed"),
+            (Processed, Signature::Invalid(reason)) => (Verdict::Unverified, reason),
+            (Duplicate, _) => (
+                Verdict::IdTaken,
+                "only a receipt proves a delivery, so ask the partner",
+            ),
+            (SenderRejected, _) => (Verdict::Paused, "compare party ids, service and certificates"),
+            (Unavailable, _) => (Verdict::Deferred, "the partner asks for a retry"),
+            (Failed, _) if self.arrivals > 1 => {
+                (Verdict::Error, "an earlier attempt may have been processed")
+            }
+            (Failed, _) => (Verdict::Error, "ask the partner before a resend"),
         }
     }
 }

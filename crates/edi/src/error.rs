@@ -6,14 +6,14 @@ use storybus_sender::outbox::{EnqueueError, OperatorError, OutboxError};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {reason}")]
 pub struct ConfigError {
-    setting: &'static str,
+    setting: String,
     reason: String,
 }
 
 impl ConfigError {
-    pub(crate) fn new(setting: &'static str, reason: impl Into<String>) -> Self {
+    pub(crate) fn new(setting: impl Into<String>, reason: impl Into<String>) -> Self {
         Self {
-            setting,
+            setting: setting.into(),
             reason: reason.into(),
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! - [`Partner`]: the configuration of one trading partner.
 //! - [`next_number`] and [`enqueue`]: what an application calls in its own transaction.
-//! - [`As2Transport`]: sends for a relay. It stores each request first, and every retry repeats it.
+//! - [`EdiTransport`]: sends over AS2 or AS4 for a relay. It stores each request first, and every
+//!   retry repeats it.
 //! - [`Receipts`]: applies MDNs and acknowledgments that arrive later.
 //! - [`Store`]: the tables next to the outbox, with references and evidence.
 //! - [`receiver`]: verifies and deduplicates incoming messages.
@@ -25,39 +26,49 @@
 //! # }
 //! ```
 
+mod agreement;
 mod as2;
+mod as4;
 mod checks;
 mod config;
 mod crypto;
 mod decision;
 mod error;
 mod format;
+mod http_entity;
 pub mod interchange;
+mod names;
+mod part;
 mod partner;
+mod protocol;
 mod receipts;
 pub mod receiver;
 pub mod rule;
 mod store;
 mod transport;
 
-pub use as2::{MAX_MDN, file_name};
+pub use as2::MAX_MDN;
 pub use checks::Checks;
 pub use config::PartnerConfig;
 pub use crypto::certificate::Certificate;
 pub use crypto::identity::SelfSigned;
 pub use error::{ConfigError, Error};
+pub use names::file_name;
 pub use partner::Partner;
 pub use receipts::{Applied, Receipts};
 pub use store::history::{Evidence, History, Overdue, Wait};
 pub use store::numbers::next_number;
 pub use store::references::enqueue;
 pub use store::{SCHEMA, Store};
-pub use transport::As2Transport;
+pub use transport::EdiTransport;
 
 use std::time::Duration;
 
 use storybus_protocol::time::Millis;
 use storybus_sender::ports::Clock;
+
+/// The earlier name of [`EdiTransport`].
+pub type As2Transport = EdiTransport;
 
 /// The time of a clock, as certificates and signatures need it.
 #[must_use]

@@ -16,14 +16,13 @@ use storybus_sender::transport::rest::Span;
 use storybus_sender::{Key, Message, Target};
 use url::Url;
 
-use crate::as2::profile::Profile;
-use crate::as2::{self, names};
+use crate::agreement::Agreement;
 use crate::checks::Checks;
 use crate::config::{PartnerConfig, http_url};
 use crate::crypto::certificate::Certificate;
 use crate::error::{ConfigError, Error};
 use crate::format::mime::Entity;
-use crate::rule;
+use crate::{as2, as4, http_entity, names, rule};
 
 /// How much longer than its HTTP exchange an attempt may take: it also signs, and writes the database.
 const OVERHEAD: Duration = Duration::from_secs(2);
@@ -39,7 +38,7 @@ pub struct Partner {
     pub(crate) resends: i64,
     pub(crate) content_type: Option<String>,
     pub(crate) checks: Option<Checks>,
-    pub(crate) as2: Profile,
+    pub(crate) agreement: Agreement,
     headers: HeaderMap,
     http: Http,
 }
@@ -53,8 +52,8 @@ impl Partner {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ConfigError> {
         let url = http_url(&config.url).map_err(|why| ConfigError::new("url", why))?;
-        let as2 = Profile::new(&config.as2, directory)?;
-        let schedule = schedule(&config, as2.receipt_within)?;
+        let agreement = Agreement::new(&config, directory)?;
+        let schedule = schedule(&config, agreement.receipt_within())?;
         let memory = match config.dedupes {
             Some(false) => Duration::ZERO,
             _ => config.memory.map_or(Duration::from_hours(5 * 24), |span| span.0),
@@ -80,21 +79,38 @@ impl Partner {
             url,
             schedule,
             memory,
-            as2,
+            agreement,
         })
     }
 
-    /// Validates what a new partner needs first, before its certificates exist.
+    /// Validates what a new AS2 partner needs first, before its certificates exist.
     pub fn check_address(url: &str, from: &str, to: &str) -> Result<(), ConfigError> {
         http_url(url).map_err(|why| ConfigError::new("url", why))?;
-        names::check("from", from)?;
-        names::check("to", to)
+        as2::names::check("from", from)?;
+        as2::names::check("to", to)
+    }
+
+    /// The same for a new AS4 partner, whose service has no type.
+    pub fn check_as4_address(
+        url: &str,
+        [from, to]: [&str; 2],
+        service: &str,
+        action: &str,
+    ) -> Result<(), ConfigError> {
+        http_url(url).map_err(|why| ConfigError::new("url", why))?;
+        as4::profile::check_address([from, to], service, action)
     }
 
     /// Its name in the outbox.
     #[must_use]
     pub fn target(&self) -> &Target {
         &self.target
+    }
+
+    /// `as2` or `as4`: the table that has its names and keys.
+    #[must_use]
+    pub fn protocol(&self) -> &'static str {
+        self.agreement.protocol().terms().table
     }
 
     /// The checks of its interchanges. `None`: it takes any payload.
@@ -106,28 +122,24 @@ impl Partner {
     /// Whether its receipts arrive in requests of their own.
     #[must_use]
     pub fn sends_receipts_later(&self) -> bool {
-        self.as2.receipt_url.is_some()
+        self.agreement.as2().is_some_and(|as2| as2.receipt_url.is_some())
     }
 
     /// Whether a receiver would take equal keys of the two partners for one message.
     #[must_use]
     pub fn shares_message_ids(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.as2, &other.as2);
-        ours.from == theirs.from && ours.to == theirs.to && ours.domain.eq_ignore_ascii_case(&theirs.domain)
+        self.agreement.shares_message_ids(&other.agreement)
     }
 
     /// Our certificate, then the partner's.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
-        let as2 = &self.as2;
-        std::iter::once(&as2.identity.certificate)
-            .chain(&as2.trusted)
-            .chain(&as2.encryption_certificate)
+        self.agreement.keys().certificates()
     }
 
     /// Names an invalid certificate that a new message would use.
     #[must_use]
     pub fn certificate_fault(&self) -> Option<String> {
-        self.as2.certificate_fault(self.now())
+        self.agreement.keys().certificate_fault(self.now())
     }
 
     /// Makes a message for this partner, as [`Checks::message`] does. Without checks it needs a key.
@@ -147,7 +159,7 @@ impl Partner {
                 return Err(Error::refused(rule::KEY_MISMATCH, detail));
             }
         };
-        names::message_id(message.key.as_str(), 1, &self.as2.domain)?;
+        names::message_id(message.key.as_str(), 1, self.agreement.domain())?;
         Ok(message)
     }
 
@@ -171,7 +183,7 @@ impl Partner {
         let mut request = self
             .http
             .request(Method::POST, url.clone())
-            .headers(as2::header_map(&entity));
+            .headers(http_entity::header_map(&entity));
         if url.origin() == self.url.origin() {
             request = request.headers(self.headers.clone());
         }
@@ -190,7 +202,7 @@ impl Partner {
 /// The names and the security settings in one line.
 impl fmt::Display for Partner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.as2.fmt(f)
+        self.agreement.fmt(f)
     }
 }
 

@@ -11,7 +11,7 @@ use storybus_sender::outbox::{Conn, State};
 use storybus_sender::relay::{Policy, Rounds};
 use storybus_sender::{Key, Target};
 
-use crate::as2::{self, mdn::Mdn};
+use crate::as2::mdn::Mdn;
 use crate::crypto::offload;
 use crate::decision::{Decision, Receipt, Verdict};
 use crate::error::Error;
@@ -19,10 +19,11 @@ use crate::format::Malformed;
 use crate::format::mime::Entity;
 use crate::interchange::{Acknowledgment, Interchange};
 use crate::partner::Partner;
+use crate::protocol::MDN;
 use crate::store::Store;
 use crate::store::references::holders;
-use crate::store::requests::{self, MDN, Record, Request};
-use crate::{millis, rule};
+use crate::store::requests::{self, Record, Request};
+use crate::{http_entity, millis, rule};
 
 /// A file of acknowledgments is stored with each message that it names, up to this many bytes in all.
 const MAX_COPIES: usize = 16 * 1024 * 1024;
@@ -69,7 +70,7 @@ impl Receipts {
 
     /// Applies an MDN that was posted. It returns after the commit: only then answer with success.
     pub async fn posted(&self, headers: &HeaderMap, body: &[u8]) -> Result<Applied, Error> {
-        self.apply(as2::entity(headers, body)).await
+        self.apply(http_entity::entity(headers, body)).await
     }
 
     /// Applies an MDN that was saved with its header, and perhaps with an HTTP start line.
@@ -88,7 +89,7 @@ impl Receipts {
             )
         };
         let entity = Entity::parse(file).map_err(no_header)?;
-        self.posted(&as2::header_map(&entity), entity.body).await
+        self.posted(&http_entity::header_map(&entity), entity.body).await
     }
 
     async fn apply(&self, entity: Entity<'_>) -> Result<Applied, Error> {
@@ -105,7 +106,7 @@ impl Receipts {
             return Err(Error::refused(rule::UNMATCHED, detail));
         };
         let decision = request
-            .receive(conn, &receipt, partner.as2.require_mic, now)
+            .receive(conn, &receipt, partner.agreement.requires_mic(), now)
             .await?;
         request.save(conn).await?;
         let mut state = None;
@@ -115,7 +116,8 @@ impl Receipts {
         }
         turn.commit().await?;
         self.store.outbox.wake();
-        let (Request { target, key, .. }, Decision { verdict, detail }) = (request, decision);
+        let result = decision.name();
+        let (Request { target, key, .. }, Decision { verdict, detail, .. }) = (request, decision);
         if verdict == Verdict::Unverified {
             return Err(Error::refused(
                 rule::MDN_UNVERIFIED,
@@ -126,7 +128,7 @@ impl Receipts {
             target,
             key,
             kind: MDN.to_owned(),
-            result: verdict.name(),
+            result,
             detail,
             state,
         })
@@ -136,10 +138,11 @@ impl Receipts {
     fn choose(&self, mdn: &Mdn<'_>, requests: Vec<Request>) -> Option<(Request, &Partner, Receipt)> {
         let mut candidates = requests.into_iter().filter_map(|request| {
             let partner = self.partners.get(&request.target)?;
-            mdn.is_from(&partner.as2).then_some((request, partner))
+            let profile = partner.agreement.as2()?;
+            mdn.is_from(profile).then_some((request, partner, profile))
         });
-        let (request, partner) = candidates.next().filter(|_| candidates.next().is_none())?;
-        Some((request, partner, mdn.verify(&partner.as2, partner.now())))
+        let (request, partner, profile) = candidates.next().filter(|_| candidates.next().is_none())?;
+        Some((request, partner, mdn.verify(profile, partner.now())))
     }
 
     fn conclusion(

@@ -78,6 +78,38 @@ rules! {
     RECEIPT_OVERDUE = "as2.receipt_overdue",
     "The partner took the request each time, but no valid MDN arrived. A late MDN still counts.",
     "check that the partner reaches the receipt URL. storybus outbox receipt FILE reads an MDN.";
+
+    AS4_CERTIFICATE = "as4.certificate",
+    "The request cannot be signed or encrypted with the configured certificates.",
+    "run storybus partners check FILE, replace the certificate, and restart the relay.";
+
+    AS4_SENDER_REJECTED = "as4.sender_rejected",
+    "The partner rejects our party id, service, certificate or algorithms. The relay repeats the stored request after a pause, and then parks it.",
+    "compare the settings with the partner. A change on your side applies to this message only after it is parked and resent.";
+
+    AS4_PARTNER_UNAVAILABLE = "as4.partner_unavailable",
+    "The partner reported a failure of its own, with a status that asks for a retry. The relay repeats the stored request.",
+    "if it lasts, ask the partner. storybus outbox evidence KEY has the partner's text.";
+
+    AS4_ERROR_SIGNAL = "as4.error_signal",
+    "The partner reported an error, and may have processed the message nevertheless.",
+    "ask the partner, then drop the message or resend it with --yes. A resend has a new MessageId and the current settings.";
+
+    AS4_DIGEST_MISMATCH = "as4.digest_mismatch",
+    "The partner signed a receipt for the MessageId, but its digests differ from ours or are missing.",
+    "ask the partner what arrived. Then drop the message; if need be, release it and send a new one.";
+
+    AS4_ID_TAKEN = "as4.id_taken",
+    "The partner reports that it knows the MessageId, but sends no receipt.",
+    "ask the partner. Drop the message if an earlier attempt delivered it; otherwise release it and send it under a new key.";
+
+    AS4_RECEIPT_INVALID = "as4.receipt_invalid",
+    "The receipt is missing, unreadable, too large, or about another message.",
+    "check the URL, and ask the partner whether it sends receipts in the HTTP answer.";
+
+    AS4_RECEIPT_UNVERIFIED = "as4.receipt_unverified",
+    "The receipt has no valid signature of a configured certificate, so it proves nothing.",
+    "ask whether the partner has a new certificate, add it to partner_certificates, and resend.";
 }
 
 /// The outbox's rule that makes a resend ask for confirmation.
@@ -88,4 +120,5 @@ pub(crate) const MAY_REPEAT: &str = "sender.partner_may_have_forgotten";
 #[must_use]
 pub fn needs_operator(rule: &str) -> bool {
     matches!(rule, ERROR_MDN | MIC_MISMATCH | ID_TAKEN | MAY_REPEAT)
+        || matches!(rule, AS4_ERROR_SIGNAL | AS4_DIGEST_MISMATCH | AS4_ID_TAKEN)
 }

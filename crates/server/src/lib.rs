@@ -3,7 +3,7 @@
 //!
 //! - [`bus`]: the bus on one machine. The routes of `/v1` on a data directory, behind a [`listener`].
 //! - [`relay`]: sends what is in an outbox.
-//! - [`receive`]: receives AS2 messages into a directory.
+//! - [`receive`]: receives AS2 and AS4 messages into a directory.
 //! - [`listener`]: serves any axum router over HTTP/1.1, with limits on each connection.
 //! - [`data`]: the files of a data directory: backup, restore, check.
 //! - [`credentials`]: the file that a first start hands its clients' secrets over in.

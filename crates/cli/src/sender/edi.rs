@@ -1,4 +1,4 @@
-//! What the commands share for AS2 partners.
+//! What the commands share for AS2 and AS4 partners.
 
 use std::net::SocketAddr;
 

@@ -1,7 +1,7 @@
 //! The idempotent sender's verbs: `storybus send`, `storybus outbox`, `storybus relay`.
 //!
-//! - `settings`: which outbox, which bus, how often an attempt is repeated. `partners`: REST and AS2 partners.
-//! - `receive`: the AS2 receiver. `edi`: what the commands share for AS2.
+//! - `settings`: which outbox, which bus, how often an attempt is repeated. `partners`: REST and EDI partners.
+//! - `receive`: the EDI receiver. `edi`: what the commands share for AS2 and AS4.
 //! - `send`: enqueue files, send them, end. `relay`: send for as long as it runs.
 //! - `outbox`: the operator's verbs on an outbox.
 //! - `rules`: what `storybus explain` says of the sender's own rules.

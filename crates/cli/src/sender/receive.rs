@@ -1,4 +1,4 @@
-//! `storybus receive`: an AS2 endpoint that writes each message into a directory once.
+//! `storybus receive`: an AS2 and AS4 endpoint that writes each message into a directory once.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,9 +19,9 @@ use crate::runtime::block_on;
 /// `storybus receive`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The receiver decrypts and verifies a message, stores it, and then sends the MDN. A repetition gets the
-same MDN and no second file. Files appear complete, as DIR/PARTNER.NAME.RANDOM.EXTENSION; move or
-delete them when you have read them. Keep DIR/.storybus, which remembers the Message-IDs.
+The receiver decrypts and verifies a message, stores it, and then sends the receipt. A repetition gets
+the same receipt and no second file. Files appear complete, as DIR/PARTNER.NAME.RANDOM.EXTENSION; move or
+delete them when you have read them. Keep DIR/.storybus, which remembers the message ids.
 
 It speaks plain HTTP at every path. Put a proxy with TLS in front of it.
 
@@ -32,7 +32,7 @@ Exit codes:
 Example:
   storybus receive --partners partners.toml --into inbox")]
 pub struct ReceiveArgs {
-    /// Accept messages from the AS2 partners in this TOML file
+    /// Accept messages from the AS2 and AS4 partners in this TOML file
     #[arg(long, value_name = "FILE", default_value = partners::DEFAULT_FILE)]
     partners: PathBuf,
     /// Write the messages into this directory
@@ -41,7 +41,7 @@ pub struct ReceiveArgs {
     /// Listen at this address; port 0 lets the system choose one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:4080", value_parser = parse_addr)]
     listen: SocketAddr,
-    /// Recognise a repeated Message-ID for this long, at least 1d
+    /// Recognise a repeated message id for this long, at least 1d
     #[arg(long, value_name = "SPAN", default_value = "90d")]
     memory: Span,
     /// Match incoming CONTRL, APERAK, 997, 999 and TA1 to the messages of this outbox
@@ -67,7 +67,7 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
     let partners = partners::read(&args.partners)?.as2;
     if partners.is_empty() {
         return Err(Failure::unusable(format_args!(
-            "{} has no AS2 partner: `storybus partners add` writes one",
+            "{} has no AS2 or AS4 partner: `storybus partners add` writes one",
             args.partners.display()
         )));
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Args, ValueEnum};
-use storybus_edi::{As2Transport, Partner, Receipts, Store};
+use storybus_edi::{EdiTransport, Partner, Receipts, Store};
 use storybus_protocol::rule;
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{SystemClock, SystemRandom};
@@ -58,7 +58,7 @@ pub struct RelayArgs {
     /// Send the files that are renamed into this directory, and move them to done/ or failed/ with their answers
     #[arg(long, value_name = "DIR")]
     spool: Option<PathBuf>,
-    /// Also send to the REST and AS2 partners in this TOML file: [partners.NAME] with url, headers…
+    /// Also send to the REST, AS2 and AS4 partners in this TOML file: [partners.NAME] with url, headers…
     #[arg(long, value_name = "FILE")]
     partners: Option<PathBuf>,
     /// Receive the asynchronous MDNs of AS2 partners at this address, over plain HTTP
@@ -150,7 +150,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     let store = Store::new(outbox.clone());
     for partner in &partners.as2 {
         targets.push(partner.target().to_string());
-        let transport = As2Transport::new(partner.clone(), store.clone());
+        let transport = EdiTransport::new(partner.clone(), store.clone());
         relay = relay.transport(partner.target().clone(), Arc::new(transport));
     }
     for rule in args.park.iter().filter(|rule| rule::about(rule).is_none()) {
@@ -171,7 +171,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
-    let edi = as2(args, &outbox, store, partners.as2).await?;
+    let edi = edi_duties(args, &outbox, store, partners.as2).await?;
 
     let options = Options {
         relay,
@@ -202,23 +202,23 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     }
 }
 
-/// What the relay does for AS2 partners apart from sending.
-async fn as2(
+/// What the relay does for EDI partners apart from sending.
+async fn edi_duties(
     args: &RelayArgs,
     outbox: &Outbox,
     store: Store,
     partners: Vec<Arc<Partner>>,
 ) -> Result<Option<Edi>, Failure> {
+    if args.receipts_listen.is_some() && !partners.iter().any(|partner| partner.protocol() == "as2") {
+        return Err(Failure::unusable(
+            "--receipts-listen needs an AS2 partner in the file of --partners",
+        ));
+    }
     if partners.is_empty() {
-        return match args.receipts_listen {
-            Some(_) => Err(Failure::unusable(
-                "--receipts-listen needs an AS2 partner in the file of --partners",
-            )),
-            None => Ok(None),
-        };
+        return Ok(None);
     }
     if let Err(failure) = edi::prepare(outbox, &store).await {
-        tracing::error!(error = %failure, "messages to AS2 partners wait; other targets go on");
+        tracing::error!(error = %failure, "messages to AS2 and AS4 partners wait; other targets go on");
     }
     let mut receipts = None;
     if let Some(address) = args.receipts_listen {

@@ -99,9 +99,7 @@ impl Layers {
         };
         match cms::parse(&bytes).map_err(&unreadable)? {
             Content::Enveloped(envelope) if is_outermost => {
-                let ours: Vec<_> = std::iter::once(&profile.identity)
-                    .chain(&profile.other_identities)
-                    .collect();
+                let ours: Vec<_> = profile.keys.identities().collect();
                 let allows_3des = profile.encrypt == Some(Cipher::TripleDes);
                 let plain = encryption::decrypt(envelope, &ours, allows_3des).map_err(&unreadable)?;
                 if !Entity::parse(&plain.content).is_ok_and(|inner| inner.header("content-type").is_some()) {

@@ -7,13 +7,14 @@ use storybus_sender::message::PayloadHash;
 
 use super::incoming::Fault;
 use super::profile::Profile;
-use super::smime::{self, Part};
-use super::{MAX_MDN, names};
+use super::{MAX_MDN, names, smime};
 use crate::crypto::algorithm::Digest;
 use crate::decision::{Disposition, Receipt, Signature};
 use crate::format::mdn::{self, Report};
 use crate::format::mime::Entity;
 use crate::format::{Malformed, Parsed};
+use crate::part::Part;
+use crate::protocol::Protocol;
 
 /// Errors that every message would get, and that a partner reports before it processes anything.
 const ABOUT_THE_SENDER: [&str; 5] = [
@@ -65,11 +66,12 @@ impl<'a> Mdn<'a> {
             _ => Signature::Absent,
         };
         Receipt {
+            protocol: Protocol::As2,
             disposition: classify(&self.report.disposition),
             text: clean(&format!("{:.300}", self.report.disposition)),
             mic: self.report.mic.clone(),
             signature,
-
+            explanation: String::new(),
             content: self.entity.to_bytes(),
         }
     }

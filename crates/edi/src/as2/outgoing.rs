@@ -4,16 +4,17 @@ use storybus_protocol::time::Millis;
 use storybus_sender::message::PayloadHash;
 use storybus_sender::transport::Outgoing;
 
-use super::names;
 use super::profile::Profile;
-use super::smime::{self, Part};
+use super::smime;
 use crate::crypto::algorithm::Digest;
 use crate::crypto::encryption;
 use crate::decision::Expected;
 use crate::error::Error;
 use crate::interchange::Standard;
-use crate::rule;
+use crate::part::Part;
+use crate::protocol::Protocol;
 use crate::store::requests::{NewRequest, Signed};
+use crate::{names, rule};
 
 pub(crate) fn build(
     profile: &Profile,
@@ -22,7 +23,7 @@ pub(crate) fn build(
     is_async: bool,
     now: Millis,
 ) -> Result<NewRequest, Error> {
-    if let Some(fault) = profile.certificate_fault(now).filter(|_| profile.reject_expired) {
+    if let Some(fault) = profile.keys.refusal(now) {
         return Err(Error::refused(rule::CERTIFICATE, fault));
     }
     let failed = |_| {
@@ -55,7 +56,7 @@ pub(crate) fn build(
     }
     if let Some(cipher) = profile.encrypt {
         let encrypted =
-            encryption::encrypt(part.to_bytes(), profile.recipient(now), cipher).map_err(failed)?;
+            encryption::encrypt(part.to_bytes(), profile.keys.recipient(now), cipher).map_err(failed)?;
         part = Part::cms("enveloped-data", "smime.p7m", encrypted);
     }
     part = part
@@ -74,6 +75,7 @@ pub(crate) fn build(
         part = part.with("Receipt-Delivery-Option", url.as_str());
     }
     Ok(NewRequest {
+        protocol: Protocol::As2,
         content: part.to_bytes(),
         signed,
         expected: Expected {

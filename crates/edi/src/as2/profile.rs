@@ -1,18 +1,17 @@
 //! What two AS2 parties have agreed on: names, certificates, algorithms and receipts.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use storybus_protocol::time::Millis;
 use url::Url;
 
 use super::names;
-use crate::config::{As2Config, KeyFile, ReceiptConfig, ReceiptMode, http_url};
+use crate::config::{As2Config, ReceiptConfig, ReceiptMode, http_url};
 use crate::crypto::algorithm::{Cipher, Digest};
-use crate::crypto::certificate::Certificate;
-use crate::crypto::identity::Identity;
+use crate::crypto::keys::Keys;
 use crate::error::ConfigError;
+use crate::names::file_name;
 
 pub(crate) struct Profile {
     /// Our name, also when we receive.
@@ -20,11 +19,7 @@ pub(crate) struct Profile {
     /// The partner's name.
     pub(crate) to: String,
     pub(crate) domain: String,
-    pub(crate) identity: Identity,
-    /// They only decrypt.
-    pub(crate) other_identities: Vec<Identity>,
-    pub(crate) trusted: Vec<Certificate>,
-    pub(crate) encryption_certificate: Option<Certificate>,
+    pub(crate) keys: Keys,
     pub(crate) sign: Option<Digest>,
     pub(crate) encrypt: Option<Cipher>,
     pub(crate) compress: bool,
@@ -33,7 +28,6 @@ pub(crate) struct Profile {
     pub(crate) receipt_within: Duration,
     pub(crate) signed_receipt: bool,
     pub(crate) require_mic: bool,
-    pub(crate) reject_expired: bool,
     pub(crate) partner_receipt_urls: Vec<Url>,
 }
 
@@ -41,22 +35,7 @@ impl Profile {
     pub(crate) fn new(config: &As2Config, directory: &Path) -> Result<Self, ConfigError> {
         names::check("as2.from", &config.from)?;
         names::check("as2.to", &config.to)?;
-        if config.partner_certificates.is_empty() {
-            return Err(ConfigError::new(
-                "as2.partner_certificates",
-                "name at least one file",
-            ));
-        }
-        let identity = |setting, KeyFile::At { file }: &KeyFile, certificate: &Path| {
-            Identity::read(&directory.join(file), &directory.join(certificate))
-                .map_err(|why| ConfigError::new(setting, why))
-        };
-        let certificate = |setting| {
-            move |file: &PathBuf| {
-                Certificate::read(&directory.join(file)).map_err(|why| ConfigError::new(setting, why))
-            }
-        };
-        let url = |setting, text: &str| http_url(text).map_err(|why| ConfigError::new(setting, why));
+        let url = |setting: &str, text: &str| http_url(text).map_err(|why| ConfigError::new(setting, why));
         let (receipt_url, within) = match &config.receipt {
             None | Some(ReceiptConfig::Named(ReceiptMode::Sync)) => (None, None),
             Some(ReceiptConfig::Async { url: text, within }) => {
@@ -80,56 +59,18 @@ impl Profile {
                     "give aes-256-cbc, aes-192-cbc, aes-128-cbc, 3des or none",
                 ),
             )?,
-            identity: identity("as2.key and as2.certificate", &config.key, &config.certificate)?,
-            other_identities: config
-                .other_keys
-                .iter()
-                .map(|other| identity("as2.other_keys", &other.key, &other.certificate))
-                .collect::<Result<_, _>>()?,
-            trusted: config
-                .partner_certificates
-                .iter()
-                .map(certificate("as2.partner_certificates"))
-                .collect::<Result<_, _>>()?,
-            encryption_certificate: config
-                .encryption_certificate
-                .as_ref()
-                .map(certificate("as2.encryption_certificate"))
-                .transpose()?,
+            keys: Keys::read("as2", &config.key_files(), directory)?,
             compress: config.compress,
             receipt_url,
             receipt_within,
             signed_receipt: config.signed_receipt.unwrap_or(true),
             require_mic: config.require_mic,
-            reject_expired: config.reject_expired,
             partner_receipt_urls: config
                 .partner_receipt_urls
                 .iter()
                 .map(|text| url("as2.partner_receipt_urls", text))
                 .collect::<Result<_, _>>()?,
         })
-    }
-
-    /// The partner's certificates: valid ones first, and of those the newest first.
-    pub(crate) fn preferred(&self, now: Millis) -> Vec<&Certificate> {
-        let mut all: Vec<&Certificate> = self.trusted.iter().collect();
-        all.sort_by_key(|certificate| (certificate.is_valid(now), certificate.not_before));
-        all.reverse();
-        all
-    }
-
-    /// The certificate that new messages are encrypted for.
-    pub(crate) fn recipient(&self, now: Millis) -> &Certificate {
-        self.encryption_certificate
-            .as_ref()
-            .unwrap_or_else(|| self.preferred(now)[0])
-    }
-
-    pub(crate) fn certificate_fault(&self, now: Millis) -> Option<String> {
-        let used = [&self.identity.certificate, self.recipient(now)];
-        used.iter()
-            .find(|certificate| !certificate.is_valid(now))?
-            .warning(now)
     }
 
     /// The digest of signed MDNs, unless a message asks for another.
@@ -173,17 +114,12 @@ fn algorithm<T>(given: Option<&str>, default: T, named: fn(&str) -> Option<T>) -
 
 /// The default has both names, since one provider may receive for several partners with equal keys.
 fn domain(config: &As2Config) -> Result<String, ConfigError> {
-    let is_label = |label: &str| !label.is_empty() && names::file_name(label) == label;
     match &config.domain {
         None => Ok(format!(
             "{:.40}.{:.40}.storybus",
-            names::file_name(&config.to),
-            names::file_name(&config.from)
+            file_name(&config.to),
+            file_name(&config.from)
         )),
-        Some(domain) if domain.len() <= 100 && domain.split('.').all(is_label) => Ok(domain.clone()),
-        Some(_) => Err(ConfigError::new(
-            "as2.domain",
-            "give a domain name such as hub.example",
-        )),
+        Some(domain) => crate::names::domain("as2.domain", domain),
     }
 }

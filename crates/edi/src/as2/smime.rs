@@ -5,7 +5,6 @@ use std::time::UNIX_EPOCH;
 
 use aws_lc_rs::error::Unspecified;
 use storybus_protocol::time::Millis;
-use storybus_sender::message::PayloadHash;
 
 use super::names;
 use super::profile::Profile;
@@ -15,54 +14,12 @@ use crate::crypto::signature::{self, Unverified};
 use crate::format::ber::{CONTEXT, INTEGER, OCTETS, SEQUENCE, der, identified};
 use crate::format::cms;
 use crate::format::mime::{self, Entity};
-
-/// A MIME entity under construction.
-pub(super) struct Part {
-    headers: Vec<(String, String)>,
-    body: Vec<u8>,
-}
+use crate::part::Part;
 
 impl Part {
-    /// Always name the encoding: without `binary`, some partners change the line ends.
-    pub(super) fn new(content_type: &str, encoding: &str, body: impl Into<Vec<u8>>) -> Self {
-        let part = Self {
-            headers: Vec::new(),
-            body: body.into(),
-        };
-        part.with("Content-Type", content_type)
-            .with("Content-Transfer-Encoding", encoding)
-    }
-
-    pub(super) fn multipart(content_type: &str, parts: [&[u8]; 2]) -> Self {
-        // Content cannot contain its own hash.
-        let [first, second] = parts.map(|part| PayloadHash::of(part).to_string());
-        let boundary = format!("storybus-{first:.24}{second:.24}");
-        let mut body = Vec::new();
-        for part in parts {
-            for piece in [b"--", boundary.as_bytes(), b"\r\n", part, b"\r\n"] {
-                body.extend_from_slice(piece);
-            }
-        }
-        body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
-        Self {
-            headers: Vec::new(),
-            body,
-        }
-        .with("Content-Type", format!("{content_type}; boundary=\"{boundary}\""))
-    }
-
     pub(super) fn cms(kind: &str, file: &str, body: Vec<u8>) -> Self {
         let content_type = format!("application/pkcs7-mime; smime-type=\"{kind}\"; name=\"{file}\"");
         Self::new(&content_type, "binary", body).named(file)
-    }
-
-    pub(super) fn with(mut self, name: &str, value: impl Into<String>) -> Self {
-        self.headers.push((name.to_owned(), value.into()));
-        self
-    }
-
-    pub(super) fn named(self, file: &str) -> Self {
-        self.with("Content-Disposition", format!("attachment; filename=\"{file}\""))
     }
 
     /// Adds the headers that every AS2 message and MDN has.
@@ -74,14 +31,6 @@ impl Part {
             .with("AS2-To", names::quote(&profile.to))
             .with("Message-ID", format!("<{message_id}>"))
             .with("Date", httpdate::fmt_http_date(UNIX_EPOCH + Millis(0).until(now)))
-    }
-
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
-        Entity {
-            headers: self.headers.clone(),
-            body: &self.body,
-        }
-        .to_bytes()
     }
 }
 
@@ -106,7 +55,10 @@ pub(super) fn sign(
     now: Millis,
 ) -> Result<Part, Unspecified> {
     // Some partners do not find a binary signature.
-    let signature = base64_lines(&signature::sign(content, &profile.identity, digest, now)?, "\r\n");
+    let signature = base64_lines(
+        &signature::sign(content, &profile.keys.identity, digest, now)?,
+        "\r\n",
+    );
     let signature = Part::new(
         "application/pkcs7-signature; name=\"smime.p7s\"",
         "base64",
@@ -127,7 +79,7 @@ pub(super) fn verify<'a>(
     now: Millis,
 ) -> Result<(Cow<'a, [u8]>, Digest), Unverified> {
     let (content, signature) = entity.signed_parts()?;
-    let (mut content, trusted) = (Cow::Borrowed(content), profile.preferred(now));
+    let (mut content, trusted) = (Cow::Borrowed(content), profile.keys.preferred(now));
     let (digest, certificate) = match signature::verify(&content, &signature, &trusted) {
         // Text is signed with CR LF, and some systems then send or save it with LF.
         Err(Unverified::Altered) => {
@@ -141,10 +93,8 @@ pub(super) fn verify<'a>(
             "the signature uses SHA-1, which the partner's configuration does not name",
         ));
     }
-    if profile.reject_expired && !certificate.is_valid(now) {
-        return Err(Unverified::Because(
-            "the signer's certificate has expired, or is not valid yet",
-        ));
+    if profile.keys.reject_expired && !certificate.is_valid(now) {
+        return Err(signature::EXPIRED_SIGNER);
     }
     Ok((content, digest))
 }

@@ -26,7 +26,7 @@ pub struct Certificate {
     path: PathBuf,
     pub(crate) not_before: Millis,
     not_after: Millis,
-    pub(super) der: Vec<u8>,
+    pub(crate) der: Vec<u8>,
     pub(super) fields: Fields,
     pub(super) key: PublicEncryptingKey,
 }

@@ -91,7 +91,7 @@ pub struct SelfSigned {
 }
 
 impl SelfSigned {
-    /// Creates them for this AS2 name.
+    /// Creates them for this AS2 name or AS4 party id.
     pub fn generate(name: &str, now: Millis, valid_for: Duration) -> std::io::Result<Self> {
         Self::build(name, now, valid_for).map_err(|_| std::io::Error::other("cannot generate an RSA key"))
     }

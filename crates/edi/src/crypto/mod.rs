@@ -1,11 +1,13 @@
-//! Keys, certificates, and the CMS operations of S/MIME.
+//! Keys, certificates, the CMS operations of S/MIME, and the algorithms of AS4.
 
 pub(crate) mod algorithm;
 pub(crate) mod certificate;
 pub(crate) mod encryption;
 pub(crate) mod identity;
+pub(crate) mod keys;
 mod legacy;
 pub(crate) mod signature;
+pub(crate) mod xml_security;
 
 use std::num::NonZero;
 use std::sync::LazyLock;

@@ -11,6 +11,11 @@ use crate::format::Malformed;
 use crate::format::ber::{self, CONTEXT, INTEGER, NULL, OCTETS, OID, SEQUENCE, SET, der, identified};
 use crate::format::cms::{self, Content, Signer};
 
+pub(crate) const UNKNOWN_SIGNER: Unverified =
+    Unverified::Because("the signature matches none of the configured partner_certificates");
+pub(crate) const EXPIRED_SIGNER: Unverified =
+    Unverified::Because("the signer's certificate has expired, or is not valid yet");
+
 /// Why a signature does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unverified {
@@ -111,8 +116,7 @@ fn verify_signer<'c>(
                 key.verify(signed, &signer.signature).is_ok()
             })
     };
-    let unknown = Unverified::Because("the signature matches none of the configured partner_certificates");
-    let certificate = trusted.iter().copied().find(has_signed).ok_or(unknown)?;
+    let certificate = trusted.iter().copied().find(has_signed).ok_or(UNKNOWN_SIGNER)?;
     match &signer.attributes {
         Some(attributes) if attributes.message_digest != digest.of(content).as_ref() => {
             Err(Unverified::Altered)

@@ -67,9 +67,10 @@ impl Inbox {
              WHERE sender = $1 AND recipient = $2 AND receipt_url IS NOT NULL AND received_at >= $3 AND received_at < $4
              ORDER BY received_at DESC LIMIT 1000"
         );
+        let (sender, recipient) = partner.agreement.inbox_names();
         let args = [
-            Arg::Text(&partner.as2.to),
-            Arg::Text(&partner.as2.from),
+            Arg::Text(&sender),
+            Arg::Text(&recipient),
             Arg::Int(received.start.0),
             Arg::Int(received.end.0),
         ];
@@ -134,9 +135,10 @@ async fn set_due(conn: &mut Conn<'_>, reply: &Reply, is_due: bool) -> Result<(),
         "UPDATE edi_inbox SET receipt_url = $5
          WHERE sender = $1 AND recipient = $2 AND wire_id = $3 AND receipt = $4"
     );
+    let (sender, recipient) = partner.agreement.inbox_names();
     let args = [
-        Arg::Text(&partner.as2.to),
-        Arg::Text(&partner.as2.from),
+        Arg::Text(&sender),
+        Arg::Text(&recipient),
         Arg::Text(wire_id),
         Arg::Bytes(mdn),
         Arg::TextOrNull(is_due.then_some(url.as_str())),

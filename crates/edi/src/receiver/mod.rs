@@ -1,4 +1,4 @@
-//! The idempotent receiver: each message is processed once, and each repetition gets the same MDN.
+//! The idempotent receiver: each message is processed once, and each repetition gets the same receipt.
 //!
 //! An application records a message in the transaction that processes it, and answers after the
 //! commit. A rollback leaves the message's id unused. [`SCHEMA`] creates the table.
@@ -30,6 +30,8 @@
 
 mod inbox;
 mod message;
+mod open;
+mod origin;
 mod reply;
 
 use std::collections::BTreeMap;
@@ -45,6 +47,9 @@ pub use crate::as2::incoming::MAX_REQUEST;
 use crate::as2::names;
 use crate::crypto::offload;
 use crate::error::ConfigError;
+pub use crate::format::soap::ebms::Collaboration;
+use crate::format::soap::package::{RELATED, SOAP_XML};
+use crate::http_entity::entity;
 use crate::partner::Partner;
 
 /// The SQL that creates the receiver's table, on SQLite and on PostgreSQL.
@@ -55,17 +60,16 @@ pub const SCHEMA: &str = include_str!("../../migrations/0001_receiver.sql");
 pub struct Receiver {
     /// By the partner's AS2 name and ours.
     partners: BTreeMap<(String, String), Arc<Partner>>,
+    as4: Arc<[Arc<Partner>]>,
 }
 
 impl Receiver {
     /// Fails if two partners have the same pair of AS2 names.
     pub fn new(all: &[Arc<Partner>]) -> Result<Self, ConfigError> {
         let mut partners = BTreeMap::new();
-        for partner in all {
-            if let Some(other) = partners.insert(
-                (partner.as2.to.clone(), partner.as2.from.clone()),
-                partner.clone(),
-            ) {
+        let (as2, as4): (Vec<_>, _) = all.iter().cloned().partition(|it| it.agreement.as2().is_some());
+        for partner in &as2 {
+            if let Some(other) = partners.insert(partner.agreement.inbox_names(), partner.clone()) {
                 let why = format!(
                     "{} and {} have the same AS2 names, so a receiver cannot tell them apart",
                     other.target, partner.target
@@ -73,16 +77,35 @@ impl Receiver {
                 return Err(ConfigError::new("as2.to", why));
             }
         }
-        Ok(Self { partners })
+        Ok(Self {
+            partners,
+            as4: as4.into(),
+        })
     }
 
-    /// The partner that a request claims to come from. Call it before reading a large body.
+    /// Refuses what the headers alone show to be from a stranger. Call it before reading a large body.
+    /// `None`: the request looks like AS4, which names its sender only in the body.
+    pub fn admit(&self, headers: &HeaderMap) -> Result<Option<&Arc<Partner>>, Box<Rejected>> {
+        let head = entity(headers, &[]);
+        if head.header("as2-from").is_some() || !matches!(head.media_type().as_str(), RELATED | SOAP_XML) {
+            return self.partner(headers).map(Some);
+        }
+        if self.as4.is_empty() {
+            return Err(Rejected::http(
+                StatusCode::FORBIDDEN,
+                "no AS4 partner is configured",
+            ));
+        }
+        Ok(None)
+    }
+
+    /// The AS2 partner that a request claims to come from.
     pub fn partner(&self, headers: &HeaderMap) -> Result<&Arc<Partner>, Box<Rejected>> {
         let name = |header| Some(names::unquote(headers.get(header)?.to_str().ok()?.trim()));
         let Some(names) = name("as2-from").zip(name("as2-to")) else {
             return Err(Rejected::http(
                 StatusCode::BAD_REQUEST,
-                "this is not an AS2 message: AS2-From or AS2-To is missing",
+                "this is not an AS2 message, since AS2-From or AS2-To is missing, and not AS4 with SOAP 1.2",
             ));
         };
         self.partners.get(&names).ok_or_else(|| {
@@ -96,13 +119,18 @@ impl Receiver {
 
     /// Decrypts and verifies a request. It stores nothing.
     pub async fn open(&self, headers: &HeaderMap, body: Bytes) -> Result<Incoming, Box<Rejected>> {
-        let (partner, headers) = (self.partner(headers)?.clone(), headers.clone());
+        let (partner, headers) = (self.admit(headers)?.cloned(), headers.clone());
         if body.len() > MAX_REQUEST {
             return Err(Rejected::http(
                 StatusCode::PAYLOAD_TOO_LARGE,
                 "the request is larger than 24 MiB",
             ));
         }
-        offload(move || Incoming::open(partner, &crate::as2::entity(&headers, &body))).await
+        let as4 = self.as4.clone();
+        offload(move || match partner {
+            Some(partner) => open::as2(&partner, &entity(&headers, &body)),
+            None => open::as4(&as4, &entity(&headers, &body)),
+        })
+        .await
     }
 }

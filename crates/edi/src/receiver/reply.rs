@@ -8,9 +8,9 @@ use http::{Response, StatusCode};
 use storybus_client::text::clean;
 use url::Url;
 
-use crate::as2;
 use crate::config::http_url;
 use crate::format::mime::Entity;
+use crate::http_entity::header_map;
 use crate::partner::Partner;
 
 /// The answer to a request, and perhaps an MDN to post afterwards.
@@ -20,8 +20,8 @@ pub struct Reply(pub(super) Kind);
 #[derive(Debug, Clone)]
 pub(super) enum Kind {
     Text(StatusCode, String),
-    /// The header and body of an MDN. Empty if none was requested.
-    Synchronous(Bytes),
+    /// The header and body of an MDN or an AS4 signal. Empty if no MDN was requested.
+    Synchronous(StatusCode, Bytes),
     Asynchronous {
         mdn: Bytes,
         partner: Arc<Partner>,
@@ -46,9 +46,10 @@ impl Reply {
                 );
                 headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
             }
-            Kind::Synchronous(mdn) => match Entity::parse(mdn) {
+            Kind::Synchronous(status, mdn) => match Entity::parse(mdn) {
                 Ok(entity) => {
-                    *response.headers_mut() = as2::header_map(&entity);
+                    *response.status_mut() = *status;
+                    *response.headers_mut() = header_map(&entity);
                     *response.body_mut() = mdn.slice_ref(entity.body);
                 }
                 Err(_) => *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR,
@@ -89,29 +90,43 @@ impl Reply {
 
 /// No signature covers the header that names this URL, so only configured servers are allowed.
 pub(super) fn allowed_url(partner: &Partner, text: &str) -> Option<Url> {
-    let mut known = std::iter::once(&partner.url).chain(&partner.as2.partner_receipt_urls);
+    let mut known = std::iter::once(&partner.url).chain(&partner.agreement.as2()?.partner_receipt_urls);
     http_url(text)
         .ok()
         .filter(|url| known.any(|known| known.origin() == url.origin()))
 }
 
-/// A request that is not accepted. Its id stays unused.
+/// A request that has no message to process. Its id stays unused.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{reason}")]
 #[non_exhaustive]
 pub struct Rejected {
     /// Names the partner and the fault.
     pub reason: String,
-    /// An error MDN, or an HTTP error.
+    /// An error MDN, an AS4 signal, or an HTTP error.
     pub reply: Reply,
+    /// It is a valid AS4 test message, and the reply is its receipt.
+    pub is_test: bool,
 }
 
 impl Rejected {
-    pub(super) fn http(status: StatusCode, reason: &str) -> Box<Self> {
-        let reason = clean(reason);
+    pub(super) fn new(reason: &str, reply: Reply) -> Box<Self> {
         Box::new(Self {
-            reply: Reply(Kind::Text(status, reason.clone())),
-            reason,
+            reason: clean(reason),
+            reply,
+            is_test: false,
         })
+    }
+
+    /// With the header and body of an AS4 error.
+    pub(super) fn signal(reason: &str, error: Vec<u8>) -> Box<Self> {
+        Self::new(
+            reason,
+            Reply(Kind::Synchronous(StatusCode::BAD_REQUEST, error.into())),
+        )
+    }
+
+    pub(super) fn http(status: StatusCode, reason: &str) -> Box<Self> {
+        Self::new(reason, Reply(Kind::Text(status, clean(reason))))
     }
 }

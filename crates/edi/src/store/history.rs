@@ -6,8 +6,9 @@ use storybus_protocol::time::Millis;
 use storybus_sender::outbox::extension::{Arg, Session};
 
 use super::Store;
-use super::requests::{HEAD, MDN, REQUEST, Request, SIGNED};
+use super::requests::{HEAD, REQUEST, Request, SIGNED};
 use crate::error::Error;
+use crate::protocol::{MDN, SIGNAL};
 
 /// How long a missing acknowledgment is reported. Some never come, and an alarm must end.
 const ACK_REPORTED: Duration = Duration::from_hours(7 * 24);
@@ -16,7 +17,7 @@ const ACK_REPORTED: Duration = Duration::from_hours(7 * 24);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct History {
-    /// The `Message-ID` of the latest request, without angle brackets.
+    /// The `Message-ID` or `eb:MessageId` of the latest request, without angle brackets.
     pub wire_id: String,
     /// Whether the partner reported an error, so that a resend gets a new wire id.
     pub needs_new_id: bool,
@@ -32,7 +33,7 @@ pub struct History {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Evidence {
-    /// `request`, `MDN`, or the kind of an acknowledgment.
+    /// `request`, `MDN`, `signal` (an AS4 receipt or error), or the kind of an acknowledgment.
     pub kind: String,
     /// When it was stored.
     pub recorded_at: Millis,
@@ -47,7 +48,7 @@ impl Evidence {
     /// Whether its content is an interchange. Otherwise it is a MIME header and body.
     #[must_use]
     pub fn is_acknowledgment(&self) -> bool {
-        !matches!(self.kind.as_str(), REQUEST | MDN)
+        !matches!(self.kind.as_str(), REQUEST | MDN | SIGNAL)
     }
 }
 
@@ -114,7 +115,8 @@ impl Store {
             .0)
     }
 
-    /// Of a signed request with this payload: the bytes whose digest is the MIC.
+    /// Of a signed request with this payload: the bytes whose digest the receipt confirms. For AS4
+    /// they are the payload in gzip form.
     pub async fn signed_content(&self, request: &Evidence, payload: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let stored = self.read(request, SIGNED).await?;
         Ok(stored.map(|(content, result)| {

@@ -5,14 +5,14 @@ use std::time::Duration;
 use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::{Arg, Row};
 
-use crate::decision::{Decision, Expected, Progress, Receipt, Verdict};
+use crate::decision::{Decision, Expected, Progress, Receipt};
 use crate::error::Error;
 use crate::millis;
+use crate::protocol::Protocol;
 
-/// The kinds of evidence, apart from those of acknowledgments.
+/// The kinds of evidence, apart from those of receipts and acknowledgments.
 pub(crate) const REQUEST: &str = "request";
 pub(super) const SIGNED: &str = "signed";
-pub(crate) const MDN: &str = "MDN";
 
 /// The result of evidence that is a [`Signed::Head`].
 pub(super) const HEAD: &str = "head";
@@ -26,6 +26,7 @@ const SELECT: &str =
 /// A complete request that is not stored yet.
 #[derive(Debug)]
 pub(crate) struct NewRequest {
+    pub(crate) protocol: Protocol,
     /// Header and body.
     pub(crate) content: Vec<u8>,
     pub(crate) expected: Expected,
@@ -61,7 +62,7 @@ pub(crate) struct Request {
 
 impl Request {
     fn read(row: &Row) -> Result<Self, Error> {
-        let verdict = row.text_or_null(12)?.and_then(|name| Verdict::named(&name));
+        let decision = row.text_or_null(12)?.zip(row.text_or_null(13)?);
         Ok(Self {
             message_id: row.int(0)?,
             revision: row.int(1)?,
@@ -78,9 +79,7 @@ impl Request {
                 arrivals: row.int(9)?,
                 is_doubtful: row.int(10)? != 0,
                 is_spent: row.int(11)? != 0,
-                decision: verdict
-                    .zip(row.text_or_null(13)?)
-                    .map(|(verdict, detail)| Decision { verdict, detail }),
+                decision: decision.and_then(|(name, detail)| Decision::named(&name, detail)),
             },
             decided_in: row.int_or_null(14)?,
             unconfirmed: row.int(15)?,
@@ -116,6 +115,7 @@ impl Request {
         conn: &mut Conn<'_>,
         (id, revision): (i64, i64),
         NewRequest {
+            protocol,
             content,
             expected,
             signed,
@@ -152,7 +152,12 @@ impl Request {
             };
             record.insert(conn, (id, revision), now).await?;
         }
-        let detail = format!("<{}>, MIC {}", expected.wire_id, expected.mics.join(" or "));
+        let detail = format!(
+            "<{}>, {} {}",
+            expected.wire_id,
+            protocol.terms().digest,
+            expected.mics.join(" or ")
+        );
         let record = Record {
             kind: REQUEST,
             fingerprint: "",
@@ -192,7 +197,7 @@ impl Request {
             Arg::Int(progress.arrivals),
             Arg::Int(progress.is_doubtful.into()),
             Arg::Int(progress.is_spent.into()),
-            Arg::TextOrNull(decision.map(|decision| decision.verdict.name())),
+            Arg::TextOrNull(decision.map(Decision::name)),
             Arg::TextOrNull(decision.map(|decision| decision.detail.as_str())),
             Arg::IntOrNull(self.decided_in),
             Arg::Int(self.unconfirmed),
@@ -222,11 +227,11 @@ impl Request {
         }
         // Strangers can post receipts and vary their unsigned bytes. So of those that say and mean the
         // same, only the first is kept.
-        let fingerprint = format!("{:?} {}", receipt.disposition, verdict.name());
+        let fingerprint = format!("{:?} {}", receipt.disposition, decision.name());
         let record = Record {
-            kind: MDN,
+            kind: receipt.protocol.terms().answer,
             fingerprint: &fingerprint,
-            result: verdict.name(),
+            result: decision.name(),
             detail: &decision.detail,
             content: &receipt.content,
         };

@@ -13,46 +13,45 @@ use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule,
 
 use self::prepare::Prepared;
 use self::reply::Heard;
-use crate::as2::outgoing;
 use crate::decision::{Disposition, Progress, Verdict, rejection};
 use crate::error::Error;
 use crate::partner::Partner;
+use crate::protocol::Protocol;
 use crate::store::Store;
 use crate::store::requests::Request;
 use crate::{millis, rule};
 
-/// Sends the messages of one partner over AS2. Give it to a relay on the store's outbox.
+/// Sends the messages of one partner over AS2 or AS4. Give it to a relay on the store's outbox.
 #[derive(Debug)]
-pub struct As2Transport {
+pub struct EdiTransport {
     partner: Arc<Partner>,
     store: Store,
 }
 
-impl As2Transport {
+impl EdiTransport {
     /// Nothing is sent or read before the first attempt.
     #[must_use]
     pub fn new(partner: Arc<Partner>, store: Store) -> Self {
         Self { partner, store }
     }
 
-    /// Sends a short text once, without an outbox, and asks for a synchronous MDN.
+    /// Sends a test message once, without an outbox, and verifies its synchronous receipt. For AS2 it
+    /// is a short text. For AS4 it goes to the test service, which delivers nothing.
     pub async fn send_test(partner: &Partner) -> Answer {
-        let now = partner.now();
-        let key = format!("storybus-test-{}", now.0);
-        let message = Outgoing {
-            key: &key,
-            body: b"This is a test of the AS2 connection. Please ignore it.\r\n",
-            content_type: None,
-        };
-        let (content, expected) = match outgoing::build(&partner.as2, message, 1, false, now) {
+        let (content, expected) = match partner.agreement.test_request(partner.now()) {
             Ok(request) => (request.content, request.expected),
             Err(error) => return failure(&error, Left::Nothing),
         };
         let reply = partner.post(&partner.url, content.into()).await;
         match reply::read(partner, &expected, reply) {
-            Heard::Receipt(_, receipt) => Progress::default()
-                .decide(&expected, &receipt, partner.as2.require_mic)
-                .answer(),
+            Heard::Receipt(_, receipt) => {
+                let mut decision =
+                    Progress::default().decide(&expected, &receipt, partner.agreement.requires_mic());
+                if !receipt.explanation.is_empty() {
+                    decision.detail += &format!("; the partner says: {}", receipt.explanation);
+                }
+                decision.answer()
+            }
             Heard::NoReceipt(_, answer) | Heard::Failure(answer) => answer,
         }
     }
@@ -84,9 +83,15 @@ impl As2Transport {
                 Delivery::AwaitingReceipt { status, within }
             }
             Heard::NoReceipt(_, answer) => Delivery::Answered(self.unconfirmed(&mut request, answer)),
-            Heard::Receipt(status, receipt) => {
+            Heard::Receipt(status, mut receipt) => {
+                // An AS4 request is never rebuilt without an operator, so its pauses must end.
+                if (receipt.protocol, receipt.disposition) == (Protocol::As4, Disposition::SenderRejected)
+                    && request.unconfirmed >= partner.resends
+                {
+                    receipt.disposition = Disposition::Failed;
+                }
                 let decision = request
-                    .receive(conn, &receipt, partner.as2.require_mic, now)
+                    .receive(conn, &receipt, partner.agreement.requires_mic(), now)
                     .await?;
                 let answer = match (decision.verdict, receipt.disposition) {
                     // A partner that does not know our name cannot sign. That pauses, but proves nothing.
@@ -96,7 +101,10 @@ impl As2Transport {
                         About::Sender,
                         Left::Maybe,
                     ),
-                    (Verdict::Unverified, _) => self.unconfirmed(&mut request, decision.answer()),
+                    (Verdict::Unverified | Verdict::Paused, _) => {
+                        self.unconfirmed(&mut request, decision.answer())
+                    }
+                    (Verdict::Deferred, _) => decision.answer(),
                     _ => request.progress.decision.as_ref().unwrap_or(&decision).answer(),
                 };
                 Delivery::Answered(Answer {
@@ -139,12 +147,12 @@ impl As2Transport {
 }
 
 #[async_trait]
-impl Transport for As2Transport {
+impl Transport for EdiTransport {
     /// Sends nothing: without a relay's claim, a retry could not repeat the request.
     async fn attempt(&self, _: Outgoing<'_>, _: Attempt) -> Answer {
         rejection(
             "request.invalid",
-            "AS2 needs an outbox: enqueue the message and run a relay",
+            "an EDI partner needs an outbox: enqueue the message and run a relay",
             About::Message,
             Left::Nothing,
         )
@@ -201,9 +209,9 @@ fn may_be_remembered_as_failed(answer: &Answer) -> bool {
 fn failure(error: &Error, left: Left) -> Answer {
     match error {
         Error::Refused {
-            rule: rule::CERTIFICATE,
+            rule: rule @ (rule::CERTIFICATE | rule::AS4_CERTIFICATE),
             detail,
-        } => rejection(rule::CERTIFICATE, detail, About::Sender, left),
+        } => rejection(rule, detail, About::Sender, left),
         Error::Refused { rule, detail } => rejection(rule, detail, About::Message, left),
         Error::NoTables => rejection(rule::NO_TABLES, &error.to_string(), About::Sender, left),
         Error::Enqueue(_) | Error::Database(_) => Answer {

@@ -7,7 +7,6 @@ use storybus_sender::answer::{About, Answer, Left};
 use storybus_sender::outbox::Conn;
 use storybus_sender::transport::{Claimed, Outgoing};
 
-use crate::as2::outgoing;
 use crate::crypto::offload;
 use crate::decision::{Expected, rejection};
 use crate::error::Error;
@@ -90,13 +89,7 @@ async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> 
             body: &body,
             content_type: content_type.as_deref(),
         };
-        let request = outgoing::build(
-            &partner.as2,
-            message,
-            revision,
-            partner.sends_receipts_later(),
-            partner.now(),
-        )?;
+        let request = partner.agreement.request(message, revision, partner.now())?;
         Ok(Draft {
             revision,
             request,
@@ -141,7 +134,7 @@ async fn repeat(conn: &mut Conn<'_>, partner: &Partner, mut request: Request) ->
     if let Some(decision) = request.unsettled() {
         return Ok(Prepared::Skip(decision.answer()));
     }
-    let prepared = if request.unconfirmed > partner.resends {
+    let prepared = if request.expected.is_async && request.unconfirmed > partner.resends {
         let detail = format!(
             "{} took the request, but sent no valid MDN in time",
             partner.target

@@ -3,15 +3,14 @@
 use storybus_client::http::{NoReply, Reply};
 use storybus_sender::answer::{About, Answer, Left};
 
-use crate::as2::{self, mdn::Mdn};
 use crate::decision::{Expected, Receipt, rejection};
+use crate::http_entity::entity;
 use crate::partner::Partner;
-use crate::rule;
 
 pub(super) enum Heard {
-    /// An MDN for our message. Some partners send an error MDN with an error status.
+    /// A receipt or an error for our message. Some partners send an error with an error status.
     Receipt(u16, Receipt),
-    /// A status of success without one, and what that means if a synchronous MDN was requested.
+    /// A status of success without one, and what that means if a synchronous one was requested.
     NoReceipt(u16, Answer),
     Failure(Answer),
 }
@@ -22,19 +21,24 @@ pub(super) fn read(partner: &Partner, expected: &Expected, reply: Result<Reply, 
         Err(none) => return Heard::Failure(none.answer()),
     };
     let (target, status) = (&partner.target, reply.status);
-    let fault = match Mdn::read(as2::entity(&reply.headers, &reply.body)) {
-        Ok(mdn) if mdn.original_id() == expected.wire_id => {
-            return Heard::Receipt(status, mdn.verify(&partner.as2, partner.now()));
-        }
-        Ok(_) => "it is about another message",
+    let (entity, terms) = (
+        entity(&reply.headers, &reply.body),
+        partner.agreement.protocol().terms(),
+    );
+    let is_transient = matches!(status, 408 | 425 | 429 | 500..=599);
+    let fault = match partner
+        .agreement
+        .receipt(entity, &expected.wire_id, is_transient, partner.now())
+    {
+        Ok(receipt) => return Heard::Receipt(status, receipt),
         Err(_) if reply.body.is_empty() => "the answer is empty",
         Err(malformed) => malformed.0,
     };
     let (about, left, advice) = match status {
         200..=299 => {
             let answer = rejection(
-                rule::MDN_INVALID,
-                &format!("{target} sent no valid MDN: {fault}"),
+                terms.invalid,
+                &format!("{target} sent no valid {}: {fault}", terms.answer),
                 About::Moment,
                 Left::Maybe,
             );
@@ -54,10 +58,10 @@ pub(super) fn read(partner: &Partner, expected: &Expected, reply: Result<Reply, 
         401 | 403 | 407 => (
             About::Sender,
             Left::Nothing,
-            "; check the AS2 names and the credentials",
+            "; check the names and the credentials",
         ),
         404 | 405 => (About::Sender, Left::Nothing, "; check the URL"),
-        408 | 425 | 429 | 500..=599 => (About::Moment, Left::Maybe, ""),
+        _ if is_transient => (About::Moment, Left::Maybe, ""),
         413 => (About::Message, Left::Nothing, "; the message is too large for it"),
         _ => (About::Message, Left::Maybe, "; ask the partner why"),
     };

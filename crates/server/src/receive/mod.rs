@@ -1,4 +1,4 @@
-//! The AS2 receiver: writes each message of a partner into a directory, exactly once.
+//! The AS2 and AS4 receiver: writes each message of a partner into a directory, exactly once.
 
 mod directory;
 mod upkeep;
@@ -37,7 +37,7 @@ pub struct Options {
     pub directory: PathBuf,
     /// Where partners connect.
     pub listener: TcpListener,
-    /// How long it remembers a `Message-ID`.
+    /// How long it remembers a message's id.
     pub memory: Duration,
     /// The outbox whose messages incoming acknowledgments are matched to.
     pub store: Option<Store>,
@@ -79,7 +79,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<()> {
         bodies: Bodies::new(MAX_REQUEST),
         posts: Arc::new(Semaphore::new(POSTS)),
     });
-    let methods = post(handle).get(async || text(StatusCode::OK, "post AS2 messages here"));
+    let methods = post(handle).get(async || text(StatusCode::OK, "post AS2 and AS4 messages here"));
     let listener = partner_endpoint::serve(
         options.listener,
         Router::new().fallback_service(methods.with_state(endpoint)),
@@ -103,8 +103,8 @@ async fn handle(
 impl Endpoint {
     async fn receive(&self, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let partner = match self.receiver.partner(&head.headers) {
-            Ok(partner) => partner.target().as_str(),
+        let partner = match self.receiver.admit(&head.headers) {
+            Ok(partner) => partner.map(|partner| partner.target().as_str()),
             Err(rejected) => return self.reject(*rejected),
         };
         let (body, _memory) = match self.bodies.read(body).await {
@@ -122,7 +122,7 @@ impl Endpoint {
             Ok(reply) => self.answer(reply),
             Err(error) => {
                 tracing::error!(
-                    partner,
+                    partner = message.partner().as_str(),
                     id = message.wire_id(),
                     "cannot store a message: {error:#}"
                 );
@@ -143,7 +143,10 @@ impl Endpoint {
         let file = directory::new_name(message);
         let (arrival, reply) = self.directory.keep(message, &file).await?;
         match arrival {
-            Arrival::New => tracing::info!(partner, id, file, "received"),
+            Arrival::New => {
+                let action = message.collaboration.as_ref().map(|it| it.action.as_str());
+                tracing::info!(partner, id, action, file, "received")
+            }
             Arrival::Repeated { location } => {
                 tracing::info!(partner, id, file = location, "repetition: no second file")
             }
@@ -167,7 +170,10 @@ impl Endpoint {
     }
 
     fn reject(&self, rejected: Rejected) -> Response {
-        tracing::warn!("{rejected}");
+        match rejected.is_test {
+            true => tracing::info!("{rejected}"),
+            false => tracing::warn!("{rejected}"),
+        }
         self.answer(rejected.reply)
     }
 

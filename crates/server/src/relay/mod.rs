@@ -51,11 +51,11 @@ pub struct Options {
     pub spool: Option<PathBuf>,
     /// Gets one line of JSON for each attempt.
     pub attempts: Option<NonBlockingWriter>,
-    /// For a relay with AS2 partners.
+    /// For a relay with EDI partners.
     pub edi: Option<Edi>,
 }
 
-/// What a relay does for AS2 partners apart from sending.
+/// What a relay does for EDI partners apart from sending.
 pub struct Edi {
     /// Is watched for overdue receipts and acknowledgments.
     pub store: Store,

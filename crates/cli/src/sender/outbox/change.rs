@@ -140,7 +140,7 @@ async fn resend_one(
     done: &mut Done,
 ) -> Result<(), Failure> {
     let mut confirmed = yes.then_some(Confirmed);
-    if !yes && let Some(rule) = parked_by_mdn(outbox, target, key).await? {
+    if !yes && let Some(rule) = parked_by_partner(outbox, target, key).await? {
         let risk = format!("the partner may have processed {key} ({rule}), so a resend can deliver it twice");
         if !confirms_resend(&risk) {
             let message = format!("{risk}: ask the partner, then drop it or resend it with --yes");
@@ -168,8 +168,8 @@ async fn resend_one(
     Ok(())
 }
 
-/// The rule of an MDN that parked the message and left open what the partner has processed.
-async fn parked_by_mdn(outbox: &Outbox, target: &Target, key: &Key) -> Result<Option<String>, Failure> {
+/// The rule of an MDN or AS4 signal that parked the message and left open what the partner has processed.
+async fn parked_by_partner(outbox: &Outbox, target: &Target, key: &Key) -> Result<Option<String>, Failure> {
     if target.as_str() == BUS {
         return Ok(None);
     }
@@ -178,7 +178,7 @@ async fn parked_by_mdn(outbox: &Outbox, target: &Target, key: &Key) -> Result<Op
         Ok(entry) if entry.state == State::Parked => Ok(entry
             .last
             .rule
-            .filter(|name| name.starts_with("as2.") && rule::needs_operator(name))),
+            .filter(|name| rule::explain(name).is_some() && rule::needs_operator(name))),
         Err(error @ OperatorError::Outbox(_)) => Err(not_done(outbox, &error)),
         Ok(_) | Err(_) => Ok(None),
     }

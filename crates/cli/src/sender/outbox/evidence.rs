@@ -19,8 +19,8 @@ use crate::{output, private_file};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The directory gets the payload, each request and MDN with its header, each acknowledgment, and
-summary.json. The digest of a file *-signed.mime is the MIC that the partner's MDN confirms.
+The directory gets the payload, each request, MDN and AS4 signal with its header, each acknowledgment,
+and summary.json. The partner's receipt confirms the digest of a file *-signed.mime or *-signed.gz.
 
 Example:
   storybus outbox evidence 4711 --into dispute")]
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &EvidenceArgs, outbox: &Outbox, json: bool) -> Res
         return Err(Failure::new(
             exit::REFUSED,
             anyhow!(
-                "there is no stored AS2 request of {} for {}",
+                "there is no stored AS2 or AS4 request of {} for {}",
                 entry.key,
                 entry.target
             ),
@@ -89,7 +89,9 @@ pub(super) async fn run(args: &EvidenceArgs, outbox: &Outbox, json: bool) -> Res
             .await
             .map_err(unread)?
         {
-            write(&format!("{number}-signed.mime"), &signed)?;
+            let is_gzip = signed.starts_with(&[0x1f, 0x8b]);
+            let extension = if is_gzip { "gz" } else { "mime" };
+            write(&format!("{number}-signed.{extension}"), &signed)?;
         }
     }
     write("summary.json", format!("{summary:#}\n").as_bytes())?;

@@ -57,7 +57,7 @@ pub(crate) enum OutboxVerb {
     /// Delete messages that were delivered or refused long ago
     #[command(after_help = "\
 Messages are kept for at least 7 days after they were delivered or refused: for so long a bus also
-knows them. A deleted key is not recognised any more. The requests and MDNs of an AS2 message are deleted with it.
+knows them. A deleted key is not recognised any more. The requests and receipts of an EDI message are deleted with it.
 
 Example:
   storybus outbox purge --older-than 30d")]
@@ -74,7 +74,7 @@ On SQLite `storybus send` does this by itself. On PostgreSQL it needs a role tha
 Example:
   storybus outbox migrate")]
     Migrate {
-        /// Also create the tables for AS2 partners
+        /// Also create the tables for AS2 and AS4 partners
         #[arg(long)]
         edi: bool,
     },
@@ -90,7 +90,7 @@ Example:
     Number(references::NumberArgs),
     /// Apply an MDN or an EDI acknowledgment from a file
     Receipt(receipt::ReceiptArgs),
-    /// Write the requests, MDNs and acknowledgments of an AS2 message into a directory
+    /// Write the requests, receipts and acknowledgments of an EDI message into a directory
     Evidence(evidence::EvidenceArgs),
     /// Let another message use the control numbers and document numbers of this one
     Release(references::ReleaseArgs),
@@ -99,8 +99,8 @@ Example:
 const RESEND_HELP: &str = "\
 A resent message is pending again and goes before the later ones of its order group. A running relay
 sends it, or the next `storybus send`. When the partner may have received it, and may have forgotten
-its key since (a bus: after 7 days), the command asks first, or needs --yes. An AS2 message gets
-a new Message-ID only after an error MDN.
+its key since (a bus: after 7 days), the command asks first, or needs --yes. An AS2 or AS4
+message gets a new id only after the partner has reported an error.
 
 Exit codes:
   0  all of them are pending again

@@ -22,7 +22,7 @@ pub(crate) struct SchemaArgs {
     /// Print it for SQLite [default: for the kind of database that --outbox is]
     #[arg(long)]
     sqlite: bool,
-    /// Print the additional tables for AS2 partners instead, for either database
+    /// Print the additional tables for AS2 and AS4 partners instead, for either database
     #[arg(long)]
     edi: bool,
 }

@@ -23,18 +23,19 @@ const VALID_FOR: Duration = Duration::from_hours(3 * 365 * 24);
 The key and the self-signed certificate are FROM.key and FROM.crt next to the file: RSA with 2048 bits,
 valid for three years. If they exist, the new partner uses them too.
 
-Example:
-  storybus partners add acme --url https://as2.acme.example/in --from HUB --to ACME")]
+Examples:
+  storybus partners add acme --url https://as2.acme.example/in --from HUB --to ACME
+  storybus partners add grid --url https://as4.grid.example/in --from HUB --to GRID --as4 --service urn:grid:billing --action invoice")]
 pub(super) struct AddArgs {
     /// Name the partner; this is the target of its messages in the outbox
     name: String,
-    /// Send to this AS2 endpoint of the partner
+    /// Send to this endpoint of the partner
     #[arg(long)]
     url: String,
-    /// Set your own AS2 name
+    /// Set your own AS2 name or AS4 party id
     #[arg(long, value_name = "NAME")]
     from: String,
-    /// Set the partner's AS2 name
+    /// Set the partner's AS2 name or AS4 party id
     #[arg(long, value_name = "NAME")]
     to: String,
     /// Trust this certificate of the partner [default: TO.crt next to the file]
@@ -43,9 +44,28 @@ pub(super) struct AddArgs {
     /// Ask for asynchronous MDNs at this URL, which leads to `storybus relay --receipts-listen`
     #[arg(long, value_name = "URL")]
     receipt_url: Option<String>,
+    /// Use AS4 instead of AS2
+    #[arg(long, requires_all = ["service", "action"], conflicts_with = "receipt_url")]
+    as4: bool,
+    /// Send AS4 messages to this service of the partner
+    #[arg(long, value_name = "URI", requires = "as4")]
+    service: Option<String>,
+    /// Send AS4 messages with this action
+    #[arg(long, requires = "as4")]
+    action: Option<String>,
     /// Append to this file, or create it
     #[arg(long, value_name = "FILE", default_value = DEFAULT_FILE)]
     partners: PathBuf,
+}
+
+impl AddArgs {
+    /// The service and action of an AS4 partner.
+    fn as4(&self) -> Option<(&str, &str)> {
+        self.service
+            .as_deref()
+            .zip(self.action.as_deref())
+            .filter(|_| self.as4)
+    }
 }
 
 pub(super) fn run(args: &AddArgs) -> Result<u8, Failure> {
@@ -62,7 +82,12 @@ pub(super) fn run(args: &AddArgs) -> Result<u8, Failure> {
 fn add(args: &AddArgs) -> Result<String> {
     file::target(&args.name)?;
     for url in std::iter::once(&args.url).chain(&args.receipt_url) {
-        Partner::check_address(url, &args.from, &args.to)?;
+        match args.as4() {
+            Some((service, action)) => {
+                Partner::check_as4_address(url, [&args.from, &args.to], service, action)?
+            }
+            None => Partner::check_address(url, &args.from, &args.to)?,
+        }
     }
     let before = existing(&args.partners)?;
     if file::names(&before)?.contains(&args.name) {
@@ -147,30 +172,60 @@ fn section(args: &AddArgs, ours: &str, theirs: &Path) -> String {
     };
     let [url, from, to, theirs] =
         [args.url.as_str(), &args.from, &args.to, &theirs.to_string_lossy()].map(string);
-    let receipt = match &args.receipt_url {
-        Some(url) => format!("{{ url = {}, within = \"1h\" }}", string(url)),
-        None => string("sync"),
+    let (table, id, settings) = match args.as4() {
+        Some((service, action)) => (
+            "as4",
+            "MessageId",
+            as4_settings(&name, &string(service), &string(action)),
+        ),
+        None => {
+            let receipt = match &args.receipt_url {
+                Some(url) => format!("{{ url = {}, within = \"1h\" }}", string(url)),
+                None => string("sync"),
+            };
+            ("as2", "Message-ID", as2_settings(&name, &receipt))
+        }
     };
     format!(
         r#"[partners.{name}]
 url = {url}
 timeout = "5m"
-# Ask the partner whether it recognises a repeated Message-ID, and for how long.
+# Ask the partner whether it recognises a repeated {id}, and for how long.
 dedupes = true
 memory = "5d"
 
-[partners.{name}.as2]
+[partners.{name}.{table}]
 from = {from}
 to = {to}
 key = {{ file = "{ours}.key" }}
 certificate = "{ours}.crt"
 partner_certificates = [{theirs}]
-receipt = {receipt}
+{settings}"#
+    )
+}
+
+fn as2_settings(name: &str, receipt: &str) -> String {
+    format!(
+        r#"receipt = {receipt}
 
 # Verifies EDIFACT and X12. Remove this table to send other formats.
 [partners.{name}.edi]
 # key = "invoice-{{BGM.1004}}-{{UNB.0020}}"
 # ack = {{ within = "24h" }}
+"#
+    )
+}
+
+fn as4_settings(name: &str, service: &str, action: &str) -> String {
+    format!(
+        r#"service = {service}
+action = {action}
+# Ask the partner for the types of both party ids. This is the default:
+# from_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
+# to_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
+
+# To verify EDIFACT and X12, add this table:
+# [partners.{name}.edi]
 "#
     )
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use storybus_edi::{As2Transport, Partner};
+use storybus_edi::{EdiTransport, Partner};
 use storybus_sender::answer::About;
 use storybus_sender::ports::SystemClock;
 
@@ -26,7 +26,7 @@ pub(super) struct CheckArgs {
     /// Check this file
     #[arg(default_value = DEFAULT_FILE)]
     file: PathBuf,
-    /// Send one line of text to this AS2 partner, and verify its synchronous MDN
+    /// Send a test message to this AS2 or AS4 partner, and verify its receipt
     #[arg(long, value_name = "PARTNER")]
     send_test: Option<String>,
 }
@@ -57,9 +57,12 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
         .iter()
         .find(|partner| partner.target().as_str() == name);
     let partner = partner.ok_or_else(|| {
-        Failure::unusable(format_args!("{} has no AS2 partner {name}", args.file.display()))
+        Failure::unusable(format_args!(
+            "{} has no AS2 or AS4 partner {name}",
+            args.file.display()
+        ))
     })?;
-    let answer = As2Transport::send_test(partner).await;
+    let answer = EdiTransport::send_test(partner).await;
     let (word, code) = match (answer.outcome.is_yes(), answer.about) {
         (true, _) => ("ok", exit::DONE),
         (false, About::Moment) => ("error", exit::GAVE_UP),

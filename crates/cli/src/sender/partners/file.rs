@@ -1,4 +1,5 @@
-//! Reads the file of partners. One with a table `as2` is an AS2 partner, any other a REST partner.
+//! Reads the file of partners. One with a table `as2` or `as4` is an EDI partner, any other a REST
+//! partner.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -33,6 +34,7 @@ struct Outline {
 #[derive(Debug, Default)]
 pub(crate) struct Partners {
     pub(crate) rest: Vec<(Target, RestTransport)>,
+    /// The AS2 and the AS4 partners.
     pub(crate) as2: Vec<Arc<Partner>>,
 }
 
@@ -97,13 +99,22 @@ impl Partners {
     fn add(&mut self, name: &str, table: Spanned<DeValue<'_>>, text: &str, directory: &Path) -> Result<()> {
         let (target, clock) = (target(name)?, Arc::new(SystemClock));
         let invalid = |error| located(text, &error);
-        if table.get_ref().get("as2").is_some() {
+        if ["as2", "as4"]
+            .iter()
+            .any(|name| table.get_ref().get(*name).is_some())
+        {
             let config = PartnerConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
             let partner = Partner::new(target, config, directory, clock)?;
             if let Some(other) = self.as2.iter().find(|other| other.shares_message_ids(&partner)) {
+                let table = partner.protocol();
+                let same = if table == "as2" {
+                    "AS2 names and domain"
+                } else {
+                    "domain"
+                };
                 bail!(
-                    "{} has the same AS2 names and domain, so equal keys would share a Message-ID: \
-                     set a different as2.domain for each, such as \"retailer.hub.example\"",
+                    "{} has the same {same}, so equal keys would share a message id: \
+                     set a different {table}.domain for each, such as \"retailer.hub.example\"",
                     other.target()
                 );
             }

@@ -1,4 +1,4 @@
-//! `storybus partners`, and the file that names REST and AS2 partners.
+//! `storybus partners`, and the file that names REST, AS2 and AS4 partners.
 
 mod add;
 mod check;
@@ -24,7 +24,7 @@ pub struct PartnersNoun {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Add an AS2 partner to the file, and create your key and certificate
+    /// Add an AS2 or AS4 partner to the file, and create your key and certificate
     Add(add::AddArgs),
     /// Validate the file with its keys and certificates, and send a test message if asked
     Check(check::CheckArgs),

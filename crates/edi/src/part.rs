@@ -1,0 +1,58 @@
+//! Builds MIME entities.
+
+use storybus_sender::message::PayloadHash;
+
+use crate::format::mime::Entity;
+
+/// A MIME entity under construction.
+pub(crate) struct Part {
+    headers: Vec<(String, String)>,
+    body: Vec<u8>,
+}
+
+impl Part {
+    /// Always name the encoding: without `binary`, some partners change the line ends.
+    pub(crate) fn new(content_type: &str, encoding: &str, body: impl Into<Vec<u8>>) -> Self {
+        let part = Self {
+            headers: Vec::new(),
+            body: body.into(),
+        };
+        part.with("Content-Type", content_type)
+            .with("Content-Transfer-Encoding", encoding)
+    }
+
+    pub(crate) fn multipart(content_type: &str, parts: [&[u8]; 2]) -> Self {
+        // Content cannot contain its own hash.
+        let [first, second] = parts.map(|part| PayloadHash::of(part).to_string());
+        let boundary = format!("storybus-{first:.24}{second:.24}");
+        let mut body = Vec::new();
+        for part in parts {
+            for piece in [b"--", boundary.as_bytes(), b"\r\n", part, b"\r\n"] {
+                body.extend_from_slice(piece);
+            }
+        }
+        body.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
+        Self {
+            headers: Vec::new(),
+            body,
+        }
+        .with("Content-Type", format!("{content_type}; boundary=\"{boundary}\""))
+    }
+
+    pub(crate) fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.headers.push((name.to_owned(), value.into()));
+        self
+    }
+
+    pub(crate) fn named(self, file: &str) -> Self {
+        self.with("Content-Disposition", format!("attachment; filename=\"{file}\""))
+    }
+
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        Entity {
+            headers: self.headers.clone(),
+            body: &self.body,
+        }
+        .to_bytes()
+    }
+}
