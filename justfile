@@ -100,12 +100,18 @@ proof LENGTH="whole":
 chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test -p storybus-cli --test chaos -- --nocapture
 
-# AS2 against pyas2lib and OpenSSL, with so many invoices in each run of random cuts and kills
+# AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000":
     cargo build --release -p storybus-cli --no-default-features
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/release/storybus
 
-# The parsers of MIME, ASN.1, EDIFACT and X12 under libFuzzer; needs a C++ compiler
+# AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
+as4-interop INVOICES="300":
+    cargo build --no-default-features
+    cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
+    STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
+
+# The parsers of MIME, ASN.1, XML, SOAP, gzip, EDIFACT and X12 under libFuzzer; needs a C++ compiler
 fuzz-edi SECONDS="3600":
     crates/edi/fuzz/run {{ SECONDS }}
 

@@ -1,112 +1,23 @@
-//! A relay and the receiver's library, with the outbox's clock moved by the test.
+//! AS2 between a relay and the receiver's library, with the outbox's clock moved by the test.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use sqlx::Connection as _;
-use storybus_edi::receiver::{self, Arrival, Inbox, Receiver};
-use storybus_edi::{As2Transport, Partner, Receipts, Wait, now, rule};
+use storybus_edi::receiver::{self, Arrival};
+use storybus_edi::{Wait, now, rule};
+use storybus_sender::Key;
 use storybus_sender::outbox::{Entry, State};
-use storybus_sender::ports::{Clock as _, SystemClock, SystemRandom};
-use storybus_sender::relay::Policy;
-use storybus_sender::{Key, Relay};
-use tokio::net::TcpListener;
+use storybus_sender::ports::SystemClock;
 
+use crate::fixture::Fixture;
 use crate::support::{
-    APERAK, CONTRL, Database, INVOICE, PATIENCE, Request, X12_997, X12_INVOICE, acme, damaged, on_both,
-    partner,
+    APERAK, CONTRL, Database, INVOICE, Request, X12_997, X12_INVOICE, acme, damaged, on_both,
 };
 
 /// No test posts to it: they hand MDNs to `Receipts`.
 const ASYNC: &str = "receipt = { url = 'https://hub.example/mdn', within = '6h' }";
-
-struct Fixture {
-    database: Database,
-    socket: TcpListener,
-    acme: Arc<Partner>,
-    receipts: Receipts,
-    receiver: Receiver,
-    inbox: Inbox,
-}
-
-impl Fixture {
-    async fn new(database: Database, as2: &str) -> Self {
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (url, directory) = (
-            format!("http://{}/", socket.local_addr().unwrap()),
-            database.directory.path(),
-        );
-        let [acme, hub] =
-            [("hub", "acme"), ("acme", "hub")].map(|names| partner(directory, names, &url, as2));
-        let transport = As2Transport::new(acme.clone(), database.store.clone());
-        let relay = Relay::new(
-            database.outbox.clone(),
-            Arc::new(SystemClock),
-            Arc::new(SystemRandom),
-        )
-        .transport(acme.target().clone(), Arc::new(transport));
-        tokio::spawn(async move { relay.run(std::future::pending()).await });
-        Self {
-            receipts: Receipts::new(
-                database.store.clone(),
-                std::slice::from_ref(&acme),
-                Policy::default(),
-            ),
-            receiver: Receiver::new(&[hub]).unwrap(),
-            inbox: Inbox::open(&directory.join("inbox.db")).await.unwrap(),
-            database,
-            socket,
-            acme,
-        }
-    }
-
-    async fn send(&self, key: &str, text: &str) -> Request {
-        let message = self.acme.message(Key::new(key).ok(), text.into()).unwrap();
-        self.database.outbox.enqueue(&message).await.unwrap();
-        Request::accept(&self.socket).await
-    }
-
-    async fn mdn(&self, request: &Request) -> Response<Bytes> {
-        let message = self
-            .receiver
-            .open(&request.headers, request.body.clone())
-            .await
-            .unwrap();
-        self.inbox.record(&message, "").await.unwrap().1.response()
-    }
-
-    async fn until(&self, key: &str, holds: impl Fn(&Entry) -> bool) -> Entry {
-        let end = SystemClock.elapsed() + PATIENCE;
-        loop {
-            let entry = self
-                .database
-                .outbox
-                .show(&acme(), &Key::new(key).unwrap())
-                .await
-                .unwrap();
-            if holds(&entry) && !entry.under_way {
-                return entry;
-            }
-            assert!(SystemClock.elapsed() < end, "{entry:?}");
-            SystemClock.sleep(Duration::from_millis(10)).await;
-        }
-    }
-
-    async fn overdue_in(&self, hours: u64) -> Vec<(Wait, i64, i64)> {
-        let counts = self
-            .database
-            .store
-            .overdue(now(&SystemClock).plus(Duration::from_hours(hours)))
-            .await;
-        counts
-            .unwrap()
-            .iter()
-            .map(|it| (it.wait, it.waiting, it.overdue))
-            .collect()
-    }
-}
 
 on_both!(
     an_overdue_receipt_repeats_the_request_then_parks_and_still_counts,
@@ -129,7 +40,7 @@ on_both!(
         let parked = fixture.until("a", |entry| entry.state == State::Parked).await;
         assert_eq!(parked.last.rule.as_deref(), Some(rule::RECEIPT_OVERDUE));
 
-        let mdn = fixture.mdn(&first).await;
+        let mdn = fixture.receipt(&first).await;
         for state in [Some(State::Delivered), None] {
             assert_eq!(
                 fixture
@@ -151,7 +62,7 @@ on_both!(acknowledgments_end_the_warning_and_change_no_state, |database| {
     let fixture = Fixture::new(database, "").await;
     for (key, text) in [("a", INVOICE), ("b", X12_INVOICE)] {
         let mut request = fixture.send(key, text).await;
-        request.answer(&fixture.mdn(&request).await).await;
+        request.answer(&fixture.receipt(&request).await).await;
         fixture.until(key, |entry| entry.state == State::Delivered).await;
     }
     assert_eq!(fixture.overdue_in(25).await, [(Wait::Acknowledgment, 2, 2)]);
@@ -276,7 +187,7 @@ async fn no_forged_mdn_decides_and_few_are_stored() {
     let fixture = Fixture::new(Database::new(None).await, ASYNC).await;
     let mut request = fixture.send("a", INVOICE).await;
     request.answer(&Response::default()).await;
-    let mdn = fixture.mdn(&fixture.send("bbbb", X12_INVOICE).await).await;
+    let mdn = fixture.receipt(&fixture.send("bbbb", X12_INVOICE).await).await;
     let forged = str::from_utf8(mdn.body()).unwrap().replace("<bbbb@", "<a@");
     for body in damaged(forged.as_bytes(), 300) {
         assert!(fixture.receipts.posted(mdn.headers(), &body).await.is_err());

@@ -2,7 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod as4;
 mod exchange;
+mod fixture;
 mod interchange;
 mod references;
 mod rules;

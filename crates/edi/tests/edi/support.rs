@@ -80,8 +80,13 @@ pub(crate) fn acme() -> Target {
     Target::new("acme").unwrap()
 }
 
-/// The partner `to`, as `from` configures it. `as2` has further settings.
-pub(crate) fn partner(directory: &Path, (from, to): (&str, &str), url: &str, as2: &str) -> Arc<Partner> {
+/// The partner `to`, as `from` configures it. `table` is `as2` or `as4`, and has further settings.
+pub(crate) fn partner(
+    directory: &Path,
+    (from, to): (&str, &str),
+    url: &str,
+    (table, settings): (&str, &str),
+) -> Arc<Partner> {
     static KEYS: LazyLock<[(&str, SelfSigned); 2]> = LazyLock::new(|| {
         ["hub", "acme"].map(|name| {
             (
@@ -95,8 +100,9 @@ pub(crate) fn partner(directory: &Path, (from, to): (&str, &str), url: &str, as2
         std::fs::write(directory.join(format!("{name}.crt")), &pair.certificate).unwrap();
     }
     let text = format!(
-        "url = '{url}'\nedi.ack.within = '24h'\nretry.resends = 1\n[as2]\nfrom = '{from}'\nto = '{to}'\n\
-         key.file = '{from}.key'\ncertificate = '{from}.crt'\npartner_certificates = ['{to}.crt']\n{as2}"
+        "url = '{url}'\nedi.ack.within = '24h'\n\
+         retry = {{ resends = 1, first_delay = '1h', max_delay = '1h', pause = '1ms' }}\n[{table}]\nfrom = '{from}'\nto = '{to}'\n\
+         key.file = '{from}.key'\ncertificate = '{from}.crt'\npartner_certificates = ['{to}.crt']\n{settings}"
     );
     let config = toml::from_str(&text).unwrap();
     Arc::new(Partner::new(Target::new(to).unwrap(), config, directory, Arc::new(SystemClock)).unwrap())

@@ -1,5 +1,6 @@
 """Keys, a PostgreSQL server, the partner and our side. Everything listens on loopback."""
 
+import contextlib
 import datetime
 import glob
 import os
@@ -12,6 +13,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
+from engines import PythonEngine
+from gateway import As4Hub, Gateway
 from hub import Hub, free_port, psql, run
 from peer import Peer
 
@@ -62,9 +65,7 @@ def postgres(postgres_server):
     return f"{postgres_server}/{name}"
 
 
-@pytest.fixture
-def peer(keys):
-    peer = Peer(keys)
+def serving(peer):
     yield peer
     peer.stop()
     # These hold in every test.
@@ -75,13 +76,47 @@ def peer(keys):
         assert "transfer-encoding" not in request.headers and "expect" not in request.headers
 
 
-@pytest.fixture
-def hub(tmp_path, keys, peer):
-    shutil.copytree(keys, tmp_path, dirs_exist_ok=True)
-    hub = Hub(tmp_path, peer.url)
+def running(hub, keys):
+    shutil.copytree(keys, hub.folder, ignore=lambda *_: ["partners.toml"], dirs_exist_ok=True)
     yield hub
     for process in hub.processes:
         process.kill()
     logs = "".join(process.log() for process in hub.processes)
     print(logs[-5000:])
     assert "panicked" not in logs and "Thank you" not in logs
+
+
+@pytest.fixture
+def peer(keys):
+    yield from serving(Peer(keys))
+
+
+@pytest.fixture
+def hub(tmp_path, keys, peer):
+    yield from running(Hub(tmp_path, peer.url), keys)
+
+
+@pytest.fixture(scope="session")
+def as4_keys(tmp_path_factory):
+    """All are made by storybus: asx-rs refuses OpenSSL's default, which is a CA certificate."""
+    folder = tmp_path_factory.mktemp("as4-keys")
+    for name in ["HUB", "ACME", "NEW"]:
+        run(folder, f"partners add {name} --url http://127.0.0.1/ --from {name} --to X")
+    return folder
+
+
+@pytest.fixture
+def engine(request, as4_keys):
+    """The package `as4`, unless a test has the mark `each_engine`."""
+    with contextlib.closing(getattr(request, "param", PythonEngine)(as4_keys)) as engine:
+        yield engine
+
+
+@pytest.fixture
+def gateway(as4_keys, engine):
+    yield from serving(Gateway(as4_keys, engine))
+
+
+@pytest.fixture
+def as4_hub(tmp_path, as4_keys, gateway):
+    yield from running(As4Hub(tmp_path, gateway.url), as4_keys)

@@ -16,6 +16,14 @@ from urllib.parse import urlsplit
 BINARY = os.environ["STORYBUS_BINARY"]
 DATA = Path(__file__).parent.parent / "data"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if "STORYBUS" not in name}
+NAMES_AND_KEYS = {
+    "from": "HUB",
+    "key": {"file": "HUB.key"},
+    "certificate": "HUB.crt",
+    "to": "ACME",
+    "partner_certificates": ["ACME.crt"],
+    "domain": "hub.example",
+}
 
 
 def invoice(number):
@@ -101,14 +109,14 @@ class Hub:
 
     def configure(self, as2=(), retry=(), within=None, **settings):
         """`within` asks for asynchronous MDNs."""
-        ours = {"from": "HUB", "key": {"file": "HUB.key"}, "certificate": "HUB.crt"}
-        theirs = {"to": "ACME", "partner_certificates": ["ACME.crt"], "domain": "hub.example"}
         receipt = {"url": f"http://{self.receipts}/mdn", "within": within} if within else "sync"
+        as2 = {**NAMES_AND_KEYS, "receipt": receipt, **dict(as2)}
+        self.write_partner(retry, {"edi": {}, "as2": as2, **settings})
+
+    def write_partner(self, retry, settings):
         partner = {
             "url": self.partner_url,
-            "edi": {},
             "retry": {"first_delay": "20ms", "max_delay": "100ms", "pause": "200ms", **dict(retry)},
-            "as2": {**ours, **theirs, "receipt": receipt, **dict(as2)},
             **settings,
         }
         self.write("partners.toml", f"[partners]\nacme = {toml(partner)}\n".encode())
@@ -154,8 +162,11 @@ class Hub:
         """Ends every lease and timer, as if their time had passed."""
         self.sql("UPDATE sender_log SET due_at = 0 WHERE state = 'pending'")
 
+    def receipts_flag(self):
+        return f"--receipts-listen {self.receipts}"
+
     def relay(self, listens=True):
-        listen = f"--listen {self.monitor} --receipts-listen {self.receipts}"
+        listen = f"--listen {self.monitor} {self.receipts_flag()}"
         words = f"relay --partners partners.toml --no-bus {listen if listens else '--no-listen'}"
         return Process(self, words, "relaying")
 

@@ -1,40 +1,15 @@
 """The partner ACME: pyas2lib behind an HTTP server whose faults a test chooses."""
 
-import contextlib
 import subprocess
-import threading
-import traceback
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from hub import request
 from pyas2lib import Message, Organization, Partner
+from server import Handler, Server, join
 
 
-def join(headers, body):
-    return "".join(f"{k}: {v}\r\n" for k, v in headers.items()).encode() + b"\r\n" + body
-
-
-class Request(BaseHTTPRequestHandler):
-    """A handler that returns without an answer cuts the connection."""
-
-    def do_POST(self):
-        self.peer = peer = self.server
-        length = int(self.headers["content-length"])
-        self.body = self.rfile.read(length)
-        if len(self.body) < length:
-            return
-        self.id, self.raw = self.headers["message-id"], join(self.headers, self.body)
-        with peer.lock:
-            (peer.requests if self.path == "/as2" else peer.others).append(self)
-            handler = peer.script.pop(0) if peer.script else peer.handler
-        try:
-            with contextlib.suppress(ConnectionError):
-                handler(self)
-        except Exception:
-            peer.errors.append(traceback.format_exc())
-
-    def log_message(self, *_):
-        pass
+class Request(Handler):
+    def message_id(self):
+        return self.headers["message-id"]
 
     def parse(self, is_known=lambda *_: False):
         message, peer = Message(), self.peer
@@ -70,13 +45,6 @@ class Request(BaseHTTPRequestHandler):
         mdn = {"Content-Type": "multipart/report; boundary=r"}, b"--r\r\n%b\r\n--r--\r\n" % part
         return self.peer.sign(join(*mdn), signer, f"-md {digest}") if signer else mdn
 
-    def answer(self, headers=(), body=b"", status=200):
-        self.send_response_only(status)
-        for name, value in {"Content-Length": len(body), **dict(headers)}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(body)
-
     def post(self, headers, body):
         return request(self.headers["receipt-delivery-option"], headers, body)[0]
 
@@ -91,20 +59,10 @@ class Request(BaseHTTPRequestHandler):
             self.answer(*self.process())
 
 
-class Peer(ThreadingHTTPServer):
-    request_queue_size = 256
-
+class Peer(Server):
     def __init__(self, keys):
-        super().__init__(("127.0.0.1", 0), Request)
-        self.keys, self.origin = keys, f"http://127.0.0.1:{self.server_port}"
-        self.url = f"{self.origin}/as2"
-        self.lock, self.stopped = threading.Lock(), threading.Event()
-        self.requests, self.others, self.booked, self.errors = [], [], [], []
-        self.known, self.dedupes = set(), True
-        # The handlers of the next requests, and of all after them.
-        self.script, self.handler = [], Request.serve
+        super().__init__(keys, Request, "/as2")
         self.configure()
-        threading.Thread(target=self.serve_forever, args=[0.02]).start()
 
     def configure(self, signs="ACME", decrypts="ACME", trusts="HUB", name="HUB", **settings):
         def pair(name):
@@ -134,11 +92,3 @@ class Peer(ThreadingHTTPServer):
         part = join({"Content-Type": "application/pkcs7-signature"}, signature)
         body = b"--s\r\n%b\r\n--s\r\n%b\r\n--s--\r\n" % (content, part)
         return {"Content-Type": 'multipart/signed; boundary="s"'}, body
-
-    def ids(self):
-        return [request.id.strip("<>").removesuffix("@hub.example") for request in self.requests]
-
-    def stop(self):
-        self.stopped.set()
-        self.shutdown()
-        self.server_close()

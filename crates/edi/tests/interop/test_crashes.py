@@ -1,31 +1,14 @@
 """Relays that are killed, and a network that fails."""
 
-import os
 import random
 import signal
 
 import pytest
+from crashes import INVOICES, SETTLE, kill_before
 from hub import invoice, until
 from peer import Request
 
 ONE = invoice(1)
-INVOICES = int(os.environ.get("STORYBUS_INVOICES", "80"))
-SETTLE = "UPDATE ON sender_log WHEN NEW.lease_owner IS NULL AND OLD.lease_owner IS NOT NULL"
-
-
-def kill_before(hub, *writes):
-    """Lets a relay run until it tries these writes, kills it, and starts another."""
-    hub.run("outbox migrate --edi")
-    for n, write in enumerate(writes):
-        hub.sql(f"CREATE TRIGGER stop{n} BEFORE {write} BEGIN SELECT RAISE(ABORT, 'halt'); END")
-    hub.insert({1: ONE})
-    relay = hub.relay()
-    relay.logs("halt")
-    relay.kill()
-    for n in range(len(writes)):
-        hub.sql(f"DROP TRIGGER stop{n}")
-    hub.skip_waits()
-    hub.relay()
 
 
 @pytest.mark.parametrize(
@@ -40,14 +23,14 @@ def kill_before(hub, *writes):
     ],
 )
 def test_killed_before_each_write(hub, peer, write, requests):
-    kill_before(hub, write, SETTLE)
+    kill_before(hub, write, SETTLE, payload=ONE)
     hub.reaches(1, "delivered")
     assert peer.ids() == ["1"] * requests and peer.booked == [ONE]
 
 
 def test_killed_between_an_error_mdn_and_the_parking(hub, peer):
     peer.script = [lambda request: request.answer(*request.mdn("processed/error: oops"))]
-    kill_before(hub, SETTLE)
+    kill_before(hub, SETTLE, payload=ONE)
     hub.reaches(1, "parked")
     assert peer.ids() == ["1"]
 

@@ -2,7 +2,8 @@
 
 import pytest
 from hub import DATA, invoice, request, until
-from peer import Request, join
+from peer import Request
+from server import join
 
 ONE = invoice(1)
 

@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from hub import invoice, request, until
-from peer import join
 from pyas2lib import Mdn
 from pyas2lib.cms import compress_message
+from server import join
 
 PAYLOAD = invoice(1) + b"\r\n\xfc\x00\r"
 CMS = {"Content-Type": "application/pkcs7-mime"}

@@ -1,45 +1,17 @@
 """Configuration, database rights, and the guide."""
 
-import contextlib
-import os
-import re
-import signal
 import subprocess
-from pathlib import Path
 
 import pytest
-from hub import BINARY, ENVIRONMENT, invoice, psql, until
+from guide import DOCS, blocks, follow
+from hub import invoice, psql, until
 
-GUIDE = (Path(__file__).parents[4] / "docs" / "edi.md").read_text()
-
-
-def blocks(language, text):
-    return re.findall(rf"^```{language}\n(.*?)^```", text, re.S | re.M)
+GUIDE = (DOCS / "edi.md").read_text()
+AS4_GUIDE = (DOCS / "as4.md").read_text()
 
 
 def test_the_guide_prints_what_it_shows(hub):
-    part = GUIDE.split("## Connect a real partner")[0].replace("127.0.0.1:4080", hub.inbound)
-    folder = hub.folder / "guide"
-    folder.mkdir()
-    env = {**ENVIRONMENT, "PATH": f"{Path(BINARY).parent}:{os.environ['PATH']}"}
-    # A reader sees results before the next command. The script waits for them, and has a free port.
-    waits = {
-        r"^sleep .*receiver.*": "until grep -qs receiving partner.log; do sleep 0.1; done",
-        r"^sleep .*relay.*": "until grep -qs INV-1001 inbox/*; do sleep 0.1; done",
-    }
-    script = "".join(blocks("sh", part)).replace(" receive ", f" receive --listen {hub.inbound} ")
-    for pattern, wait in waits.items():
-        script = re.sub(pattern, wait, script, flags=re.M)
-    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "start_new_session": True}
-    with subprocess.Popen(["bash", "-uc", script], cwd=folder, env=env, **options) as shell:
-        try:
-            output = shell.communicate(timeout=90)[0].decode()
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(shell.pid, signal.SIGKILL)
-    print(output)
-    for line in "".join(blocks("text", part)).splitlines():
-        assert re.search(".*".join(map(re.escape, line.split("…"))), output), line
+    folder = follow(GUIDE.split("## Connect a real partner")[0], hub)
     assert len(list(folder.glob("inbox/*.edi"))) == 2
 
 
@@ -112,7 +84,7 @@ def test_expiry_warns_and_stops_only_if_configured(hub, peer):
 
 
 def test_rest_goes_on_without_the_tables_and_the_guides_grants_suffice(hub, peer, postgres):
-    [gateway] = [block for block in blocks("toml", GUIDE) if "gateway" in block]
+    [gateway] = [block for block in blocks("toml", AS4_GUIDE) if "partners.gateway" in block]
     with (hub.folder / "partners.toml").open("a") as file:
         file.write(gateway.replace("https://gateway.example", peer.origin))
     hub.outbox = postgres
