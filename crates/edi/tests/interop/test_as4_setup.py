@@ -40,7 +40,7 @@ def test_check_names_the_partner_and_the_fault(as4_hub, as4, words):
 
 
 def test_two_tables_never_share_ids(as4_hub):
-    add = "--url http://127.0.0.1/ --from HUB --to ACME --as4 --service urn:a --action"
+    add = "--url http://127.0.0.1/ --from HUB --to ACME --protocol as4 --service urn:a --action"
     as4_hub.run(f"partners add invoices {add} invoice")
     as4_hub.run(f"partners add orders {add} order")
     as4_hub.run("partners check")
@@ -50,14 +50,16 @@ def test_two_tables_never_share_ids(as4_hub):
 
 def test_add_writes_nothing_that_check_would_refuse(as4_hub):
     add = "partners add b --url http://127.0.0.1/ --from HUB --to ACME"
-    assert "must be a URI" in as4_hub.run(f"{add} --as4 --service billing --action a", 2)
-    assert "--service" in as4_hub.run(f"{add} --as4", 2)
-    assert "--as4" in as4_hub.run(f"{add} --service urn:a --action a", 2)
+    as4 = f"{add} --protocol as4 --action a"
+    assert "must be a URI" in as4_hub.run(f"{as4} --service billing", 2)
+    assert "leave out" in as4_hub.run(f"{as4} --service urn:a --receipt-url http://127.0.0.1/", 2)
+    assert "--service" in as4_hub.run(as4, 2)
+    assert "--protocol as4" in as4_hub.run(f"{add} --service urn:a --action a", 2)
     as4_hub.run("partners check")
 
 
 def test_one_receiver_serves_both_protocols_and_keeps_their_ids_apart(as4_hub):
-    hub, as4 = as4_hub, "--as4 --service urn:a --action"
+    hub, as4 = as4_hub, "--protocol as4 --service urn:a --action"
     for file, names in [("us", "--from HUB --to ACME"), ("them", "--from ACME --to HUB")]:
         for name, protocol in [("two", ""), ("four", f"{as4} a"), ("also", f"{as4} b")]:
             url = f"--url http://{hub.inbound}/"

@@ -19,8 +19,9 @@ use crate::{output, private_file};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The directory gets the payload, each request, MDN and AS4 signal with its header, each acknowledgment,
-and summary.json. The partner's receipt confirms the digest of a file *-signed.mime or *-signed.gz.
+The directory gets the payload, each request, MDN and AS4 signal with its header, each
+acknowledgment, and summary.json. The partner's receipt confirms the digest of a file *-signed.mime
+or *-signed.gz.
 
 Example:
   storybus outbox evidence 4711 --into dispute")]

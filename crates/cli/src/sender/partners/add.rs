@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use storybus_edi::{Partner, SelfSigned, file_name};
 use storybus_sender::ports::SystemClock;
 
@@ -25,7 +25,8 @@ valid for three years. If they exist, the new partner uses them too.
 
 Examples:
   storybus partners add acme --url https://as2.acme.example/in --from HUB --to ACME
-  storybus partners add grid --url https://as4.grid.example/in --from HUB --to GRID --as4 --service urn:grid:billing --action invoice")]
+  storybus partners add grid --url https://as4.grid.example/in --from HUB --to GRID \\
+    --protocol as4 --service urn:grid:billing --action invoice")]
 pub(super) struct AddArgs {
     /// Name the partner; this is the target of its messages in the outbox
     name: String,
@@ -44,27 +45,42 @@ pub(super) struct AddArgs {
     /// Ask for asynchronous MDNs at this URL, which leads to `storybus relay --receipts-listen`
     #[arg(long, value_name = "URL")]
     receipt_url: Option<String>,
-    /// Use AS4 instead of AS2
-    #[arg(long, requires_all = ["service", "action"], conflicts_with = "receipt_url")]
-    as4: bool,
+    /// Choose the protocol
+    #[arg(long, value_enum, default_value = "as2")]
+    protocol: Protocol,
     /// Send AS4 messages to this service of the partner
-    #[arg(long, value_name = "URI", requires = "as4")]
+    #[arg(long, value_name = "URI", required_if_eq("protocol", "as4"))]
     service: Option<String>,
     /// Send AS4 messages with this action
-    #[arg(long, requires = "as4")]
+    #[arg(long, required_if_eq("protocol", "as4"))]
     action: Option<String>,
     /// Append to this file, or create it
     #[arg(long, value_name = "FILE", default_value = DEFAULT_FILE)]
     partners: PathBuf,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Protocol {
+    As2,
+    As4,
+}
+
 impl AddArgs {
     /// The service and action of an AS4 partner.
     fn as4(&self) -> Option<(&str, &str)> {
-        self.service
-            .as_deref()
-            .zip(self.action.as_deref())
-            .filter(|_| self.as4)
+        self.service.as_deref().zip(self.action.as_deref())
+    }
+
+    fn check_protocol(&self) -> Result<()> {
+        match self.protocol {
+            Protocol::As2 if self.service.is_some() || self.action.is_some() => {
+                bail!("--service and --action are for AS4: add --protocol as4")
+            }
+            Protocol::As4 if self.receipt_url.is_some() => {
+                bail!("AS4 receipts come in the HTTP answer: leave out --receipt-url")
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -81,6 +97,7 @@ pub(super) fn run(args: &AddArgs) -> Result<u8, Failure> {
 
 fn add(args: &AddArgs) -> Result<String> {
     file::target(&args.name)?;
+    args.check_protocol()?;
     for url in std::iter::once(&args.url).chain(&args.receipt_url) {
         match args.as4() {
             Some((service, action)) => {
