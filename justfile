@@ -144,6 +144,11 @@ bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli
     cargo run --profile dist -p storybus-cli --example bench_sender -- --storybus target/dist/storybus {{ ARGS }}
 
+# What docs/benchmarks.md reports of batches, next to single publishes
+bench-batches *ARGS:
+    cargo build --profile dist --no-default-features
+    bench/batches.py target/dist/storybus {{ ARGS }}
+
 # What docs/benchmarks.md reports of the functions on AWS, in ten minutes: PERF is the folder of the harness and of what to compare with
 bench-lambda PERF *ARGS:
     bench/lambda/run.sh {{ PERF }} {{ ARGS }}
@@ -156,7 +161,7 @@ local-aws *ARGS:
 local-aws-down:
     local-aws/down
 
-# The local stack against AWS's limits, in 40 minutes: a long replay, a teardown, a first deployment that fails
+# The local stack against AWS's limits, in 100 minutes: a long replay, an endpoint that is away for an hour, a teardown, a first deployment that fails
 local-aws-drill:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill --long
 
