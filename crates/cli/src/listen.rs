@@ -38,7 +38,8 @@ const LAST_CALL: Duration = Duration::from_secs(5);
 delivery. The signing secret is printed at the start, and stays the same while the consumer's client secret does.
 
 A 2xx acknowledges the message. A rejection (such as 400 or 422) counts towards the dead letters. 410 ends the command. After any
-other failure the same message is sent again every 2 s, so you can restart your program.
+other failure the same message is sent again every 2 s, or after Retry-After, so you can restart your program. All stories wait
+meanwhile.
 
 Exit codes: 0 after Ctrl-C; 1 the program answered 410; 3 rejected by the bus; 2 a flag or the credentials cannot be used.
 

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::ClientSecret;
-use crate::id::SecretId;
+use crate::id::{MessageId, SecretId};
 use crate::time::{Millis, rfc3339};
 
 /// A secret that signs a consumer's webhooks. The engines store it in this form, too.
@@ -30,6 +30,9 @@ pub struct PushStatus {
     /// The result of the last request. While all succeed, it is updated once a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_answer: Option<LastAnswer>,
+    /// The last request that delivered nothing. Other stories may have gone on since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<LastAnswer>,
     /// When the bus tries again after a failure.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
     pub next_attempt_at: Option<Millis>,
@@ -69,6 +72,8 @@ pub struct LastAnswer {
     /// When the request ended.
     #[serde(with = "rfc3339")]
     pub at: Millis,
+    /// The message that was sent.
+    pub message_id: MessageId,
     /// The HTTP status, if there was an answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,

@@ -185,6 +185,11 @@ fn a_batch_past_a_limit_publishes_nothing() {
     world
         .send(batch(&room, " \r\n"))
         .is_refused(400, "request.invalid");
+    for mark in [&b"\xEF\xBB\xBF"[..], b"\xFF\xFE", b"\xFE\xFF"] {
+        world
+            .send(batch(&room, [mark, lines(&many[..2]).as_bytes()].concat()))
+            .is_refused(400, "request.invalid");
+    }
     let foreign = ask("POST", format!("/v1/tenants/{}/messages:batch", world.tenant()));
     world
         .send(foreign.of(&room.producer).json(&note(1)))

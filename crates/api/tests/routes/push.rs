@@ -318,6 +318,9 @@ fn messages_that_always_fail_hold_up_only_their_stories() {
         pushed.publish([2000, 2001]);
         host(&pushed, 3);
         assert_eq!(pushed.accepted(), [2000, 2001]);
+        let failure = &pushed.health()["push"]["last_failure"];
+        assert_eq!(failure["status"], 500);
+        assert!((0..20).any(|story| failure["message_id"] == note(story * 100)["message_id"]));
         assert_eq!(
             (pushed.attempts(1), &pushed.health()["queue"]["dead_lettered"]),
             (0, &json!(0))

@@ -135,8 +135,12 @@ impl Settings {
 impl Settings {
     /// Warns about a filter that was given and does not do what it seems to, and names the next step for an endpoint.
     fn check(&self, api: &mut Api, consumer: &str) {
-        if self.push_url.as_ref().is_some_and(|url| !url.trim().is_empty()) {
-            push::point_to_secret(api, consumer);
+        match self.push_url.as_deref().map(str::trim) {
+            Some("") => output::note(
+                "there is no endpoint and no signing secret now; messages that failed often can become dead letters at the next pull",
+            ),
+            Some(_) => push::point_to_secret(api, consumer),
+            None => {}
         }
         for (flag, given) in [
             ("--type", &self.message_types),

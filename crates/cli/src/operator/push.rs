@@ -40,6 +40,10 @@ pub(super) fn fields(api: &mut Api, consumer: &Found) -> Result<Vec<(&'static st
             Cell::new(plain(last.as_deref().unwrap_or("none yet"))),
         ),
     ];
+    fields.extend(status.last_failure.map(|last| {
+        let text = format!("{last}, at {}, message {}", last.at.to_rfc3339(), last.message_id);
+        ("last failure", Cell::new(plain(&text)))
+    }));
     fields.extend(
         status
             .next_attempt_at
@@ -51,7 +55,7 @@ pub(super) fn fields(api: &mut Api, consumer: &Found) -> Result<Vec<(&'static st
 /// Says where the signing secret is, after an endpoint was set.
 pub(super) fn point_to_secret(api: &Api, consumer: &str) {
     output::note(&format!(
-        "the endpoint verifies each request with the secret that this shows: storybus secrets list {} --push{}",
+        "the endpoint needs the signing secret (whsec_…), not the client secret: storybus secrets list {} --push{}",
         output::quoted(&plain(consumer)),
         api.carried
     ));

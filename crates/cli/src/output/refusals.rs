@@ -125,7 +125,7 @@ const ADVICE: &[Advice] = &[
     advice(
         rule::SECRET_NOT_FOUND,
         "the connection has no such secret",
-        "storybus secrets list ID",
+        "storybus secrets list ID; signing secrets need --push",
     ),
     advice(
         rule::JOB_NOT_FOUND,
@@ -150,7 +150,7 @@ const ADVICE: &[Advice] = &[
     advice(
         rule::SECRET_LIMIT,
         "the connection already has two valid secrets, the maximum",
-        "delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID",
+        "delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push",
     ),
     advice(
         rule::SYSTEM_ID_TAKEN,
@@ -292,7 +292,7 @@ mod tests {
         );
         assert_eq!(
             text,
-            "the bus rejected the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the connection already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
+            "the bus rejected the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the connection already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
         );
         let text = describe(403, &[reason(rule::OPERATOR_NOT_REGISTERED, "m", None)], "p1");
         assert!(text.contains("(p1 is not an operator)"), "{text}");

@@ -65,7 +65,7 @@ pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<Vec<Checked<'_>>> {
     Ok(checked)
 }
 
-/// The file as one message, or a message for each line if its first line is a whole one.
+/// The file as one message, or a message for each line.
 fn split(file: &Path, text: String) -> anyhow::Result<Vec<Message>> {
     let lines = || {
         (1..)
@@ -74,7 +74,12 @@ fn split(file: &Path, text: String) -> anyhow::Result<Vec<Message>> {
     };
     let is_object =
         |line: &str| line.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(line).is_ok();
-    if lines().nth(1).is_none() || !lines().next().is_some_and(|(_, first)| is_object(first)) {
+    let is_envelope =
+        |line: &str| line.starts_with('{') && line.contains("\"message_id\"") && is_object(line);
+    // The first line may be the damaged one.
+    let has_lines = lines().next().is_some_and(|(_, first)| is_object(first))
+        || (lines().any(|(_, line)| is_envelope(line)) && serde_json::from_str::<IgnoredAny>(&text).is_err());
+    if lines().nth(1).is_none() || !has_lines {
         if text.len() > MAX_BODY {
             return Err(too_large(&name_of(file)));
         }

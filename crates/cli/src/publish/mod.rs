@@ -29,7 +29,8 @@ use crate::settings::{BusArgs, Who};
 #[command(
     after_help = "A file contains one SOM envelope, or one on each line (up to 64 MiB), and the bus validates them. The bytes are sent unchanged; only
 a byte-order mark is removed, and UTF-16 converted to UTF-8, with a note. Messages of one line each go in batches, without their
-line ends. Each story keeps the order of the files and lines.
+line ends. Each story keeps the order of the files and lines. A rejected message holds back nothing, so later snapshots can
+supersede it. --dry-run finds invalid messages first; it checks each one alone.
 
 Timeouts, network errors, 408, 429, 5xx and 409 commit.contention are retried with the same bytes until --patience is over;
 the bus recognizes a message that it has accepted before. If a message gets no final answer, nothing more is sent.
@@ -237,6 +238,7 @@ fn refused(name: &str, rejection: &Rejection, client_id: &str, message: &str) ->
     for v in violations {
         text.push_str(&format!("  {}{}: {}\n", v.rule, place(v), v.message));
         if v.rule == rule::MESSAGE_NOT_JSON
+            && message.contains('\n')
             && let Err(error) = serde_json::from_str::<IgnoredAny>(message)
         {
             // The bus counts bytes, an editor lines.

@@ -161,9 +161,9 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
         Problem::PushStalled => (
             "Stalled",
             "bad",
-            match health.push.as_ref().and_then(|push| push.last_answer.as_ref()) {
-                Some(last) => format!("has an endpoint that fails or is slow (last answer: {last})"),
-                None => "has an endpoint that has not answered yet".to_owned(),
+            match health.push.as_ref().and_then(|push| push.last_failure.as_ref()) {
+                Some(last) => format!("has an endpoint that fails or is slow (last failure: {last})"),
+                None => "has an endpoint that is slow".to_owned(),
             },
             "The bus keeps trying. Check the endpoint and its log. Messages wait for 14 days.",
             open_oldest,

@@ -94,6 +94,21 @@ fn a_story_goes_on_after_a_refused_line() {
 }
 
 #[test]
+fn a_damaged_line_is_refused_alone_wherever_it_is() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let proxy = Proxy::start(bus.address(), &[], Fate::Through);
+    for place in 0..3 {
+        let mut lines: Vec<_> = day(3, 1).iter().map(Value::to_string).collect();
+        lines[place].truncate(100);
+        std::fs::write(home.path("day.ndjson"), lines.join("\n")).unwrap();
+        let (code, out, err) = publish(&home, &proxy, &["--dry-run"]);
+        let refusal = format!("refused    day.ndjson:{}: 400", place + 1);
+        let valid = out.lines().filter(|line| line.starts_with("valid")).count();
+        assert!(code == 3 && valid == 2 && out.contains(&refusal), "{out}{err}");
+    }
+}
+
+#[test]
 fn nothing_follows_a_batch_without_an_answer() {
     let (home, bus) = with_bus(&["--demo"]);
     let proxy = Proxy::start(bus.address(), &[], Fate::Cut);

@@ -40,7 +40,7 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// The batch is empty or too large. Then nothing is published.
+    /// The batch is empty or too large, or has a byte-order mark. Then nothing is published.
     pub async fn publish_batch(
         &self,
         caller: &Caller,
@@ -105,6 +105,16 @@ fn split(body: &Body) -> Result<Vec<Bytes>, Refusal> {
         Body::Complete(_) | Body::TooLarge => return Err(too_large(format!("{MAX_BYTES} bytes"))),
         Body::Altered => return Err(invalid(format!("the body {}", Body::ALTERED))),
     };
+    // If only the first line were refused, the rest of its story would overtake it.
+    if matches!(
+        **body,
+        [0xEF, 0xBB, 0xBF, ..] | [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]
+    ) {
+        return Err(invalid(
+            "the batch begins with a byte-order mark; nothing was published: save it as UTF-8 without BOM"
+                .to_owned(),
+        ));
+    }
     let content = body.trim_ascii_end().len();
     if content == 0 {
         return Err(invalid(

@@ -156,7 +156,7 @@ impl Pusher {
             if let Err(error) = ports.queues.acknowledge(&self.queue, handle).await {
                 tracing::error!(%consumer, %error, "cannot acknowledge a pushed message; it may be pushed again");
             }
-            self.note(target, &reply, 0, false).await;
+            self.note(target, message, &reply, 0, false).await;
             return Ok(());
         }
 
@@ -181,7 +181,7 @@ impl Pusher {
             }
             _ => false,
         };
-        let backoff = self.note(target, &reply, earlier.all, is_dead).await;
+        let backoff = self.note(target, message, &reply, earlier.all, is_dead).await;
         if is_dead {
             return Ok(());
         }
@@ -190,7 +190,14 @@ impl Pusher {
     }
 
     /// Notes a reply for the endpoint, and returns the message's back-off.
-    async fn note(&self, target: &Target, reply: &Reply, earlier: u32, is_dead: bool) -> Duration {
+    async fn note(
+        &self,
+        target: &Target,
+        message: &Delivery,
+        reply: &Reply,
+        earlier: u32,
+        is_dead: bool,
+    ) -> Duration {
         let (consumer, now) = (&self.queue.consumer, self.bus.ports.clock.now());
         let (backoff, changed) = {
             let mut known = locked(&self.known);
@@ -199,9 +206,9 @@ impl Pusher {
                 return Duration::ZERO;
             }
             let before = (known.pace.status(now), known.pace.at_once());
-            let backoff = known
-                .pace
-                .note(reply, earlier, now, &|span| self.bus.spread(span));
+            let backoff = known.pace.note(message.message_id, reply, earlier, now, &|span| {
+                self.bus.spread(span)
+            });
             if is_dead {
                 known.pace.gave_up();
             }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{LastAnswer, PushState, PushStatus};
 
 use crate::domain::time::Millis;
@@ -52,6 +53,7 @@ pub(crate) struct Pace {
     /// How many requests may run at a time, if fewer than [`MOST_AT_ONCE`].
     window: Option<usize>,
     pub(crate) last: Option<LastAnswer>,
+    last_failure: Option<LastAnswer>,
     /// When the message of the last request is due again.
     retry_at: Option<Millis>,
 }
@@ -69,17 +71,28 @@ impl Pace {
     }
 
     /// Notes a reply, after `earlier` attempts at the same message. Returns the message's back-off.
-    pub(super) fn note(&mut self, reply: &Reply, earlier: u32, now: Millis, jitter: Jitter<'_>) -> Duration {
+    pub(super) fn note(
+        &mut self,
+        message_id: MessageId,
+        reply: &Reply,
+        earlier: u32,
+        now: Millis,
+        jitter: Jitter<'_>,
+    ) -> Duration {
         let (status, retry_after, error) = match reply {
             Reply::Answered { status, retry_after } => (Some(*status), *retry_after, None),
             Reply::Silent(why) => (None, None, Some(why.clone())),
         };
         self.last = Some(LastAnswer {
             at: now,
+            message_id,
             status,
             error,
         });
         let outcome = reply.outcome();
+        if outcome != Outcome::Delivered {
+            self.last_failure.clone_from(&self.last);
+        }
         if matches!(outcome, Outcome::Delivered | Outcome::Rejected) {
             (self.failures, self.failing_since, self.pauses) = (0, None, 0);
             self.window = Some(self.at_once() + 1).filter(|window| *window < MOST_AT_ONCE);
@@ -137,6 +150,7 @@ impl Pace {
             state,
             failures: self.failures,
             last_answer: self.last.clone(),
+            last_failure: self.last_failure.clone(),
             next_attempt_at,
         }
     }
