@@ -102,4 +102,4 @@ def run(stack: Stack, away_seconds: int, stories: int) -> str:
     check(set(mappings()) == before, "a consumer that pulls again still has its mapping")
     later = workspace.publish(2)
     check(workspace.drain(consumer) == later, "the consumer cannot pull again")
-    return f"{total} messages once and in order, after {unanswered} requests in {away_seconds} s away"
+    return f"{total} messages once and in order, after {unanswered} requests in {away_seconds} s"

@@ -158,7 +158,8 @@ def test_every_message_once_and_in_order_while_requests_fail_and_the_bus_is_kill
     with unreliable_gateway(port) as (url, failures), contextlib.ExitStack() as stack:
         with desk.bus():
             desk.run("consumers", "update", NAME, "--push", url, "--visibility=2", "--pause")
-            handled = stack.enter_context(desk.endpoint(language, port, desk.secrets()[0]["secret"]))
+            secret = desk.secrets()[0]["secret"]
+            handled = stack.enter_context(desk.endpoint(language, port, secret))
             stories = desk.publish(20, 10)
             desk.run("consumers", "update", NAME, "--unpause")
             wait_for(lambda: len(handled()) >= 30)

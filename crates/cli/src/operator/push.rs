@@ -10,7 +10,6 @@ use storybus_protocol::push::{PushState, PushStatus};
 use super::api::Api;
 use super::connections::gone;
 use super::names::{Found, Kind};
-use super::secrets::SecretsVerb;
 use crate::exit::Failure;
 use crate::output::json::plain;
 use crate::output::{self, Cell, Table, Tone, secret};
@@ -61,46 +60,63 @@ pub(super) fn point_to_secret(api: &Api, consumer: &str) {
     ));
 }
 
-/// `storybus secrets … --push`.
-pub(super) fn secrets(api: &mut Api, verb: &SecretsVerb, json: bool) -> Result<(), Failure> {
-    let (SecretsVerb::List { connection, .. }
-    | SecretsVerb::Create { connection, .. }
-    | SecretsVerb::Delete { connection, .. }) = verb;
-    let consumer = api.named(Kind::Consumer, connection)?;
-    let path = format!("{}/push-secrets", consumer.path);
-    match verb {
-        SecretsVerb::List { .. } => {
-            let all = api.get(&path)?;
-            if json {
-                return output::document(&all);
-            }
-            let mut table = Table::new(&["SECRET", "CREATED", "SIGNING SECRET"]);
-            for secret in all.value()?["secrets"].as_array().into_iter().flatten() {
-                table.row(
-                    ["secret_id", "created_at", "secret"]
-                        .map(|name| Cell::of(secret, name))
-                        .into(),
-                );
-            }
-            table.print(&format!(
-                "{} has no push endpoint; storybus consumers update {} --push URL",
-                consumer.label(),
-                consumer.id
-            ))
-        }
-        SecretsVerb::Create { secret, .. } => {
-            let file = secret.secret_file.as_deref();
-            secret::check(file)?;
-            let look = format!("storybus secrets list {} --push", consumer.id);
-            created(api.post(&path, &json!({}), &look)?.value()?, file, json)
-        }
-        SecretsVerb::Delete { secret_id, yes, .. } => {
-            let which = format!("{} of {}", plain(secret_id), consumer.label());
-            output::confirm(&format!("Stop signing with the secret {which}"), yes.yes)?;
-            api.delete(&format!("{path}/{}", percent_encoded(secret_id)))?;
-            gone("signing secret", &which, secret_id, json)
-        }
+fn secrets_path(consumer: &Found) -> String {
+    format!("{}/push-secrets", consumer.path)
+}
+
+/// `storybus secrets list --push`.
+pub(super) fn list_secrets(api: &mut Api, consumer: &str, json: bool) -> Result<(), Failure> {
+    let consumer = api.named(Kind::Consumer, consumer)?;
+    let all = api.get(&secrets_path(&consumer))?;
+    if json {
+        return output::document(&all);
     }
+    let mut table = Table::new(&["SECRET", "CREATED", "SIGNING SECRET"]);
+    for secret in all.value()?["secrets"].as_array().into_iter().flatten() {
+        table.row(
+            ["secret_id", "created_at", "secret"]
+                .map(|name| Cell::of(secret, name))
+                .into(),
+        );
+    }
+    table.print(&format!(
+        "{} has no push endpoint; storybus consumers update {} --push URL",
+        consumer.label(),
+        consumer.id
+    ))
+}
+
+/// `storybus secrets create --push`.
+pub(super) fn create_secret(
+    api: &mut Api,
+    consumer: &str,
+    file: Option<&Path>,
+    json: bool,
+) -> Result<(), Failure> {
+    secret::check(file)?;
+    let consumer = api.named(Kind::Consumer, consumer)?;
+    let look = format!("storybus secrets list {} --push", consumer.id);
+    let made = api.post(&secrets_path(&consumer), &json!({}), &look)?;
+    created(made.value()?, file, json)
+}
+
+/// `storybus secrets delete --push`.
+pub(super) fn delete_secret(
+    api: &mut Api,
+    consumer: &str,
+    secret_id: &str,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    let consumer = api.named(Kind::Consumer, consumer)?;
+    let which = format!("{} of {}", plain(secret_id), consumer.label());
+    output::confirm(&format!("Stop signing with the secret {which}"), yes)?;
+    api.delete(&format!(
+        "{}/{}",
+        secrets_path(&consumer),
+        percent_encoded(secret_id)
+    ))?;
+    gone("signing secret", &which, secret_id, json)
 }
 
 fn created(mut made: Value, file: Option<&Path>, json: bool) -> Result<(), Failure> {

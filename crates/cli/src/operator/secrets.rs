@@ -6,6 +6,7 @@ use serde_json::json;
 use super::api::Api;
 use super::connections::gone;
 use super::flags::Noun;
+use super::push;
 use crate::exit::Failure;
 use crate::output::Yes;
 use crate::output::secret::{self, SecretFile};
@@ -62,9 +63,21 @@ Example:
 pub(super) fn run(noun: &Noun<SecretsVerb>) -> Result<(), Failure> {
     let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        SecretsVerb::List { push: true, .. }
-        | SecretsVerb::Create { push: true, .. }
-        | SecretsVerb::Delete { push: true, .. } => super::push::secrets(&mut api, &noun.verb, json),
+        SecretsVerb::List {
+            connection,
+            push: true,
+        } => push::list_secrets(&mut api, connection, json),
+        SecretsVerb::Create {
+            connection,
+            push: true,
+            secret,
+        } => push::create_secret(&mut api, connection, secret.secret_file.as_deref(), json),
+        SecretsVerb::Delete {
+            connection,
+            push: true,
+            secret_id,
+            yes,
+        } => push::delete_secret(&mut api, connection, secret_id, yes.yes, json),
         SecretsVerb::List { connection, .. } => {
             let found = api.connection(connection)?;
             let all = api.get(&format!("{}/secrets", found.path))?;

@@ -18,7 +18,6 @@ use futures::{FutureExt as _, StreamExt as _, select_biased};
 pub use attempt::Pusher;
 pub(crate) use pace::Pace;
 
-use super::pull::MAX_WAIT;
 use crate::domain::delivery::Delivery;
 use crate::domain::time::Millis;
 use crate::ports::queues::Receive;
@@ -26,6 +25,8 @@ use attempt::Gate;
 
 /// The time to settle a message after its request has timed out.
 const SETTLING: Duration = Duration::from_secs(5);
+/// How long one receive waits for a message.
+const LONG_POLL: Duration = Duration::from_secs(20);
 /// How often a process looks whether a pause was ended early.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -71,7 +72,7 @@ impl Pusher {
         };
         let receive = Receive {
             max: 1,
-            wait: MAX_WAIT,
+            wait: LONG_POLL,
             visibility: target.visibility.max(target.timeout + SETTLING),
             max_receives: u32::MAX,
             attempt: None,
