@@ -64,7 +64,7 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
             "--memory must be at least 1d: partners retry for that long",
         ));
     }
-    let partners = partners::read(&args.partners)?.as2;
+    let partners = partners::read(&args.partners)?.edi;
     if partners.is_empty() {
         return Err(Failure::unusable(format_args!(
             "{} has no AS2 or AS4 partner: `storybus partners add` writes one",

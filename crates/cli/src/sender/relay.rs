@@ -148,7 +148,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         relay = relay.transport(target, Arc::new(transport));
     }
     let store = Store::new(outbox.clone());
-    for partner in &partners.as2 {
+    for partner in &partners.edi {
         targets.push(partner.target().to_string());
         let transport = EdiTransport::new(partner.clone(), store.clone());
         relay = relay.transport(partner.target().clone(), Arc::new(transport));
@@ -171,7 +171,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
-    let edi = edi_duties(args, &outbox, store, partners.as2).await?;
+    let edi = edi_duties(args, &outbox, store, partners.edi).await?;
 
     let options = Options {
         relay,

@@ -52,7 +52,7 @@ pub(super) async fn run(args: &ReceiptArgs, outbox: &Outbox, json: bool) -> Resu
             .await
             .map_err(|error| edi::failed(&name, &error))?
     } else {
-        let mut partners = partners::read(&args.partners)?.as2;
+        let mut partners = partners::read(&args.partners)?.edi;
         partners.retain(|partner| target.as_ref().is_none_or(|target| partner.target() == target));
         vec![
             Receipts::new(store, &partners, Policy::default())

@@ -37,7 +37,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
     for (target, _) in &partners.rest {
         line("ok", &format!("{target}: REST"))?;
     }
-    for partner in &partners.as2 {
+    for partner in &partners.edi {
         is_valid &= describe(partner)?;
     }
     for fault in faults {
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
         return Ok(exit::DONE);
     };
     let partner = partners
-        .as2
+        .edi
         .iter()
         .find(|partner| partner.target().as_str() == name);
     let partner = partner.ok_or_else(|| {

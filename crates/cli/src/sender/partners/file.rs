@@ -35,7 +35,7 @@ struct Outline {
 pub(crate) struct Partners {
     pub(crate) rest: Vec<(Target, RestTransport)>,
     /// The AS2 and the AS4 partners.
-    pub(crate) as2: Vec<Arc<Partner>>,
+    pub(crate) edi: Vec<Arc<Partner>>,
 }
 
 /// Fails if any partner is invalid.
@@ -105,7 +105,7 @@ impl Partners {
         {
             let config = PartnerConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
             let partner = Partner::new(target, config, directory, clock)?;
-            if let Some(other) = self.as2.iter().find(|other| other.shares_message_ids(&partner)) {
+            if let Some(other) = self.edi.iter().find(|other| other.shares_message_ids(&partner)) {
                 let table = partner.protocol();
                 let same = if table == "as2" {
                     "AS2 names and domain"
@@ -118,7 +118,7 @@ impl Partners {
                     other.target()
                 );
             }
-            self.as2.push(Arc::new(partner));
+            self.edi.push(Arc::new(partner));
         } else {
             let config = RestConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
             self.rest.push((target, RestTransport::new(config, clock)?));

@@ -353,7 +353,7 @@ mod tests {
 
     fn maker(key: Option<&str>) -> Maker {
         Maker {
-            as2: None,
+            edi: None,
             target: Target::new(BUS).unwrap(),
             key: key.map(|key| Key::new(key).unwrap()),
             group: None,

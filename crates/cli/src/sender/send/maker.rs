@@ -16,15 +16,15 @@ pub(super) struct Maker {
     pub(super) target: Target,
     pub(super) key: Option<Key>,
     pub(super) group: Option<Group>,
-    pub(super) as2: Option<Arc<Partner>>,
+    pub(super) edi: Option<Arc<Partner>>,
 }
 
 impl Maker {
-    pub(super) fn new(args: &SendArgs, target: &Target, as2: Option<Arc<Partner>>) -> Result<Self, Failure> {
+    pub(super) fn new(args: &SendArgs, target: &Target, edi: Option<Arc<Partner>>) -> Result<Self, Failure> {
         let key = args.key.as_deref().map(Key::new).transpose();
         let group = args.group.as_deref().map(Group::new).transpose();
         let maker = Self {
-            as2,
+            edi,
             target: target.clone(),
             key: key.map_err(|error| unusable("--key", error))?,
             group: group.map_err(|error| unusable("--group", error))?,
@@ -38,7 +38,7 @@ impl Maker {
         if !maker.is_for_bus()
             && maker.key.is_none()
             && maker
-                .as2
+                .edi
                 .as_ref()
                 .is_none_or(|partner| partner.checks().is_none())
         {
@@ -76,7 +76,7 @@ impl Maker {
         if bytes.len() > self.most() {
             return Err(self.too_large(name));
         }
-        if let Some(partner) = &self.as2 {
+        if let Some(partner) = &self.edi {
             let message = partner
                 .message(self.key.clone(), bytes)
                 .map_err(|error| unusable(name, error))?;

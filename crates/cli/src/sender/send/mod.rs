@@ -60,7 +60,7 @@ pub struct SendArgs {
     /// Set the order group of a partner's message: messages of a group are sent one after another. For a bus it is the envelope's correlation_id
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Read the REST and AS2 partners from this TOML file [default: partners.toml]
+    /// Read the REST, AS2 and AS4 partners from this TOML file [default: partners.toml]
     #[arg(long, value_name = "FILE")]
     partners: Option<PathBuf>,
     /// Retry for this long before a message is parked, such as 10m [default: one round of attempts]
@@ -91,7 +91,7 @@ the message is parked, and the later messages of its order group wait. A target 
 When the bus rejects the credentials, no message is refused or parked. They stay pending for the next
 send or relay.
 
-AS2: a file holds one EDIFACT or X12 interchange, which is verified and sent unchanged. The time limit
+AS2 and AS4: a file holds one document, sent unchanged; EDIFACT and X12 are verified. The time limit
 is the partner's own. A message that awaits an asynchronous MDN is still pending.
 
 Exit codes:
@@ -142,26 +142,26 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
     // Everything that can be wrong is found before the outbox is touched.
     let outbox = args.outbox.place(|warning| printer.note(warning))?;
     let store = Store::new(outbox.clone());
-    let Route { transport, as2 } = Route::to(&target, args, &store, printer)?;
+    let Route { transport, edi } = Route::to(&target, args, &store, printer)?;
     let relay = Relay::new(outbox.clone(), Arc::new(SystemClock), Arc::new(SystemRandom))
         .limits(limits)
         .policy(policy(args))
         .observer(watch.clone())
         .transport(target.clone(), transport);
-    let mut input = Input::open(args, Maker::new(args, &target, as2.clone())?, printer)?;
+    let mut input = Input::open(args, Maker::new(args, &target, edi.clone())?, printer)?;
     if args.outbox.prepare(&outbox, Missing::Made).await? {
         printer.note(&format!("created a new outbox: {}", outbox.address()));
     }
 
-    if as2.is_some() {
+    if edi.is_some() {
         edi::prepare(&outbox, &store).await?;
     }
     let mut sending = Sending {
         outbox,
         relay,
-        report: Report::new(args, as2.as_deref(), printer.clone()),
+        report: Report::new(args, edi.as_deref(), printer.clone()),
         store,
-        as2,
+        edi,
         watch,
         stop,
         queue: Vec::new(),
@@ -200,7 +200,7 @@ fn policy(args: &SendArgs) -> Policy {
 
 struct Sending {
     store: Store,
-    as2: Option<Arc<Partner>>,
+    edi: Option<Arc<Partner>>,
     outbox: Outbox,
     relay: Relay,
     report: Report,
@@ -246,7 +246,7 @@ impl Sending {
         let mut tries = 0;
         let enqueued = loop {
             let messages = portion.messages();
-            let result = match self.as2.as_ref().and_then(|partner| partner.checks()) {
+            let result = match self.edi.as_ref().and_then(|partner| partner.checks()) {
                 None => self.outbox.enqueue_together(messages).await,
                 Some(checks) => match self.store.enqueue_together(checks, messages).await {
                     Ok(enqueued) => Ok(enqueued),
@@ -283,7 +283,7 @@ impl Sending {
                     }
                 }
             }
-            if self.as2.is_some()
+            if self.edi.is_some()
                 && matches!(
                     enqueued,
                     Enqueued::Known {
@@ -311,7 +311,7 @@ impl Sending {
 
     /// Whether an MDN parked it. A script that repeats its command must not send it under a new id.
     async fn needs_operator(&self, message: &Message) -> bool {
-        if self.as2.is_none() {
+        if self.edi.is_none() {
             return false;
         }
         let entry = self.outbox.show(&message.target, &message.key).await;

@@ -40,7 +40,7 @@ pub(super) struct Report {
     held: usize,
     held_by_parked: bool,
     untried: usize,
-    is_as2: bool,
+    is_edi: bool,
     /// Sent, and not yet confirmed by a receipt.
     awaiting: usize,
     /// A message is parked that must not be resent unseen.
@@ -53,7 +53,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(args: &SendArgs, as2: Option<&Partner>, printer: Printer) -> Self {
+    pub(super) fn new(args: &SendArgs, edi: Option<&Partner>, printer: Printer) -> Self {
         let target = match args.target.as_str() {
             BUS => String::new(),
             other => format!(" --target {}", quoted(other)),
@@ -63,8 +63,8 @@ impl Report {
             json: args.json,
             one_by_one: args.files.iter().all(|file| file.as_os_str() != "-"),
             target: args.target.clone(),
-            relay: relay_command(args, as2),
-            is_as2: as2.is_some(),
+            relay: relay_command(args, edi),
+            is_edi: edi.is_some(),
             awaiting: 0,
             needs_operator: false,
             carried: format!("{target}{}", args.outbox.carried()),
@@ -120,7 +120,7 @@ impl Report {
                 if !self.one_by_one {
                     return;
                 }
-                let entry = if self.is_as2 {
+                let entry = if self.is_edi {
                     self.entry(outbox, queued).await
                 } else {
                     None
@@ -151,7 +151,7 @@ impl Report {
                 self.parked += 1;
                 let entry = self.entry(outbox, queued).await;
                 let rule = entry.as_ref().and_then(|entry| entry.last.rule.as_deref());
-                self.needs_operator |= self.is_as2 && rule.is_some_and(storybus_edi::rule::needs_operator);
+                self.needs_operator |= self.is_edi && rule.is_some_and(storybus_edi::rule::needs_operator);
                 self.unreachable |= entry.as_ref().is_some_and(|entry| entry.last.status.is_none());
                 let said = entry.as_ref().map(said).unwrap_or_default();
                 format!("parked     {key}  {name}: {said}")
@@ -166,7 +166,7 @@ impl Report {
                 format!("waits      {key}  {name}: behind {by} of the same order group{why}")
             }
             Fate::Untried
-                if self.is_as2
+                if self.is_edi
                     && let Some(due) = self.receipt_due(outbox, queued).await =>
             {
                 self.awaiting += 1;
@@ -216,7 +216,7 @@ impl Report {
     }
 
     async fn shown(&self, outbox: &Outbox, key: &Key) -> Option<Entry> {
-        if self.json && !self.is_as2 {
+        if self.json && !self.is_edi {
             return None;
         }
         let target = Target::new(self.target.as_str()).ok()?;
@@ -323,7 +323,7 @@ impl Report {
 }
 
 /// The command that sends what is left.
-fn relay_command(args: &SendArgs, as2: Option<&Partner>) -> String {
+fn relay_command(args: &SendArgs, edi: Option<&Partner>) -> String {
     let outbox = args.outbox.carried();
     if args.target == BUS {
         return format!("storybus relay{outbox}");
@@ -332,7 +332,7 @@ fn relay_command(args: &SendArgs, as2: Option<&Partner>) -> String {
         .partners
         .as_deref()
         .unwrap_or(partners::DEFAULT_FILE.as_ref());
-    let only = if as2.is_some() { " --no-bus" } else { "" };
+    let only = if edi.is_some() { " --no-bus" } else { "" };
     format!(
         "storybus relay --partners {}{only}{outbox}",
         quoted(&file.to_string_lossy())

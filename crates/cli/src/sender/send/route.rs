@@ -16,7 +16,7 @@ use crate::sender::settings::{self, BUS};
 
 pub(super) struct Route {
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) as2: Option<Arc<Partner>>,
+    pub(super) edi: Option<Arc<Partner>>,
 }
 
 impl Route {
@@ -32,7 +32,7 @@ impl Route {
             }
             return Ok(Self {
                 transport: Arc::new(settings::bus(&args.bus, SystemClock)?),
-                as2: None,
+                edi: None,
             });
         }
         let default = Some(Path::new(DEFAULT_FILE)).filter(|file| file.exists());
@@ -46,11 +46,11 @@ impl Route {
         if let Some((_, rest)) = partners.rest.into_iter().find(|(name, _)| name == target) {
             return Ok(Self {
                 transport: Arc::new(rest),
-                as2: None,
+                edi: None,
             });
         }
         let Some(partner) = partners
-            .as2
+            .edi
             .into_iter()
             .find(|partner| partner.target() == target)
         else {
@@ -67,7 +67,7 @@ impl Route {
         }
         Ok(Self {
             transport: Arc::new(As2Transport::new(partner.clone(), store.clone())),
-            as2: Some(partner),
+            edi: Some(partner),
         })
     }
 }
