@@ -96,8 +96,8 @@ rules! {
     "ask the partner, then drop the message or resend it with --yes. A resend has a new MessageId and the current settings.";
 
     AS4_DIGEST_MISMATCH = "as4.digest_mismatch",
-    "The partner signed a receipt for the MessageId, but its digests differ from ours or are missing.",
-    "ask the partner what arrived. Then drop the message; if need be, release it and send a new one.";
+    "The partner signed a receipt for the MessageId, but its digests differ from ours or are missing. It may have the document from an earlier request, such as one of another outbox.",
+    "ask the partner what arrived. Then drop the message; only if the document is missing, release it and send a new one.";
 
     AS4_ID_TAKEN = "as4.id_taken",
     "The partner reports that it knows the MessageId, but sends no receipt.",

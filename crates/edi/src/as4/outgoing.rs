@@ -121,6 +121,8 @@ fn media_type(body: &[u8]) -> &'static str {
     match Standard::of(body) {
         Some(standard) => standard.media_type(),
         None if start.starts_with(b"<") => "application/xml",
+        // In UTF-16, as PowerShell saves it.
+        None if matches!(body, [0xFF, 0xFE, b'<', 0, ..] | [0xFE, 0xFF, 0, b'<', ..]) => "application/xml",
         None => "application/octet-stream",
     }
 }

@@ -110,7 +110,7 @@ impl Receiver {
         };
         self.partners.get(&names).ok_or_else(|| {
             let why = format!(
-                "no partner is configured for messages from {:.130} to {:.130}; AS2 names are case-sensitive",
+                "no partner is configured for AS2 messages from {:.130} to {:.130}; names are case-sensitive",
                 names.0, names.1
             );
             Rejected::http(StatusCode::FORBIDDEN, &why)

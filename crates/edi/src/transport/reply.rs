@@ -58,7 +58,7 @@ pub(super) fn read(partner: &Partner, expected: &Expected, reply: Result<Reply, 
         401 | 403 | 407 => (
             About::Sender,
             Left::Nothing,
-            "; check the names and the credentials",
+            "; check the names, the credentials, and AS2 or AS4",
         ),
         404 | 405 => (About::Sender, Left::Nothing, "; check the URL"),
         _ if is_transient => (About::Moment, Left::Maybe, ""),

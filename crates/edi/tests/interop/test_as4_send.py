@@ -55,6 +55,13 @@ def test_a_document_arrives_unchanged_and_the_evidence_proves_it(as4_hub, gatewa
     assert proof["1-request.mime"].endswith(gateway.requests[0].body)
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_xml_with_a_byte_order_mark_is_sent_as_xml(as4_hub, gateway, encoding):
+    content = "\ufeff<Invoice/>".encode(encoding)
+    as4_hub.send(content)
+    assert gateway.booked == [content] and b">application/xml<" in gateway.requests[0].body
+
+
 @each_engine
 def test_a_large_document(as4_hub, gateway):
     large = document(1, base64.b64encode(os.urandom(1_500_000)).decode())

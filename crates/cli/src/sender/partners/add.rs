@@ -241,7 +241,7 @@ action = {action}
 # from_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
 # to_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
 
-# To verify EDIFACT and X12, add this table:
+# For EDIFACT and X12, add this table. It refuses damaged files and used invoice numbers:
 # [partners.{name}.edi]
 "#
     )

@@ -82,6 +82,10 @@ fn describe(partner: &Partner) -> Result<bool, Failure> {
         Some(fault) => line("error", &format!("{target}: {fault}"))?,
         None => line("ok", &format!("{target}: {partner}"))?,
     }
+    if partner.checks().is_none() {
+        let text = format!("{target}: no table edi, so only the key prevents a second copy of a document");
+        line("note", &text)?;
+    }
     for certificate in partner.certificates() {
         let (path, until) = (
             certificate.path().display(),

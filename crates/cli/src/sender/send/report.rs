@@ -283,8 +283,13 @@ impl Report {
         } else if kept > 0 {
             let why = match &self.sender_refused {
                 Some(why) if self.untried > 0 => format!(
-                    "This sender itself is refused, no message is refused or parked for it: {}. Mend that; then send again. ",
-                    plain(why)
+                    "This sender itself is refused, so the messages wait: {}. Correct that, then send again.\n{}",
+                    plain(why),
+                    match self.is_edi {
+                        true =>
+                            "A stored request keeps the ids and certificates that it was built with: see storybus outbox show KEY.\n",
+                        false => "",
+                    }
                 ),
                 _ if self.untried > 0 && self.put_off.is_some() => {
                     let why = self.put_off.as_deref().unwrap_or_default();
