@@ -90,7 +90,7 @@ fn a_file_that_cannot_be_used_is_refused_with_its_line() {
         ("blank", "blank: it is empty".to_owned()),
         (
             "large",
-            "large: it has more than 262144 bytes; a message may have 240,000".to_owned(),
+            "large: it has more than 67108864 bytes; a message may have 240,000".to_owned(),
         ),
     ] {
         let (code, out, err) = told(&command(&home, "publish").args(["good", name]).output().unwrap());

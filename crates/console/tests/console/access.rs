@@ -13,7 +13,8 @@ const PAGES: [&str; 4] = [
     "compare message-download dead-letters-download try",
     "pause resume purge dead-letters-delete redrive replay job-cancel",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
-     producer-form producer-delete producer-secret-new producer-secret-delete",
+     producer-form producer-delete producer-secret-new producer-secret-delete \
+     push-secrets push-secret-new push-secret-delete",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
                           operator-secret-new operator-secret-delete";
@@ -270,6 +271,11 @@ fn every_link_works_and_hostile_values_stay_text() {
         .into_iter()
         .filter(|page| !reached.contains(*page))
         .collect();
-    assert_eq!(unreached, ["zone", "sign-out", "search", "resume"]);
+    // Only a consumer with an endpoint has links to its signing secrets.
+    let of_push = ["push-secrets", "push-secret-new", "push-secret-delete"];
+    assert_eq!(
+        unreached,
+        [&["zone", "sign-out", "search", "resume"][..], &of_push].concat()
+    );
     assert_eq!(world.audit(), before, "a link has changed something");
 }

@@ -46,6 +46,7 @@ fn call(words: &[String], verb: &clap::Command, empty: &Arg) -> Vec<String> {
     let required = |a: &&Arg| (a.is_required_set() || is_list(a)) && !is_it(a);
     for argument in verb.get_arguments().filter(required) {
         match argument.get_long() {
+            Some("forward") => call.push("--forward=http://127.0.0.1:9/".to_owned()),
             Some(long) => call.push(format!("--{long}=x")),
             None => call.push("x".to_owned()),
         }
