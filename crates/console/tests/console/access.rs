@@ -209,6 +209,13 @@ fn every_link_works_and_hostile_values_stay_text() {
         &format!("tenants/{}/consumers/{}/redrives", room.id, room.consumer.id),
         json!({}),
     );
+    let pushed = world.create(
+        &format!("tenants/{}/consumers", room.id),
+        json!({"name": NAME, "push_url": "https://cms.example/hook"}),
+    );
+    // Only one of two secrets can be deleted.
+    let secrets = format!("tenants/{}/consumers/{}/push-secrets", room.id, pushed.id);
+    world.manage("POST", &secrets, json!({}));
     let mut clients = ROLES
         .map(|role| {
             (
@@ -271,11 +278,6 @@ fn every_link_works_and_hostile_values_stay_text() {
         .into_iter()
         .filter(|page| !reached.contains(*page))
         .collect();
-    // Only a consumer with an endpoint has links to its signing secrets.
-    let of_push = ["push-secrets", "push-secret-new", "push-secret-delete"];
-    assert_eq!(
-        unreached,
-        [&["zone", "sign-out", "search", "resume"][..], &of_push].concat()
-    );
+    assert_eq!(unreached, ["zone", "sign-out", "search", "resume"]);
     assert_eq!(world.audit(), before, "a link has changed something");
 }

@@ -57,10 +57,9 @@ def test_a_document_arrives_unchanged_and_the_evidence_proves_it(as4_hub, gatewa
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_xml_with_a_byte_order_mark_is_sent_as_xml(as4_hub, gateway, encoding):
-    content = "\ufeff<Invoice/>".encode(encoding)
-    # The peer's application rejects this document. Only its type on the wire matters here.
-    as4_hub.send(content, code=4)
-    assert b">application/xml<" in gateway.requests[0].body
+    content = f"\ufeff{ONE.decode()}".encode(encoding)
+    as4_hub.send(content)
+    assert gateway.booked == [content] and b">application/xml<" in gateway.requests[0].body
 
 
 @each_engine

@@ -184,7 +184,7 @@ pub enum EnqueueError {
     /// The key stands for other bytes already. The caller's fault: a key is derived from what the message says, and never given to another.
     #[error(
         "the key {key} of {target} is taken by other content: kept is SHA-256 {kept}, given was {given}; \
-         give this content a key of its own"
+         use a new key for new content"
     )]
     KeyReused {
         /// Whom it is for.
