@@ -209,11 +209,13 @@ fn every_link_works_and_hostile_values_stay_text() {
         &format!("tenants/{}/consumers/{}/redrives", room.id, room.consumer.id),
         json!({}),
     );
-    let pushed = world.create(
-        &format!("tenants/{}/consumers", room.id),
-        json!({"name": NAME, "push_url": "https://cms.example/hook"}),
-    );
-    // Only one of two secrets can be deleted.
+    // With one signing secret another can be created, and with two one can be deleted.
+    let [pushed, _] = [(); 2].map(|()| {
+        world.create(
+            &format!("tenants/{}/consumers", room.id),
+            json!({"name": NAME, "push_url": "https://cms.example/hook"}),
+        )
+    });
     let secrets = format!("tenants/{}/consumers/{}/push-secrets", room.id, pushed.id);
     world.manage("POST", &secrets, json!({}));
     let mut clients = ROLES

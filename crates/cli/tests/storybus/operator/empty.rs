@@ -19,6 +19,7 @@ const RESET: &[&str] = &[
     "--system-id",
     "--role-arn",
     "--reader-role-arn",
+    "--push",
 ];
 
 /// Every command with the words that call it.
