@@ -42,13 +42,17 @@ def test_cargo_install_from_the_checkout(tmp_path):
 def test_cargo_install_from_git(tmp_path):
     # Our own crates are compiled again, which is quick only without optimisation.
     crates = [f"storybus-{crate.name}" for crate in (ROOT / "crates").iterdir()]
-    quick = [f"--config=profile.{PROFILE}.package.{crate}.opt-level=0" for crate in crates]
-    # In a shared build directory, Cargo reuses what it built from another commit of the same URL.
-    origin = tmp_path / run("git", "rev-parse", "HEAD", cwd=ROOT).strip()
-    origin.symlink_to(ROOT)
+    # Cargo never looks for changes in its git checkouts, so it would reuse the build of an earlier
+    # commit. A setting that derives from the commit gives each one separate artifacts.
+    units = 256 + int(run("git", "rev-parse", "HEAD", cwd=ROOT)[:6], 16)
+    quick = [
+        f"--config=profile.{PROFILE}.package.{crate}.{setting}"
+        for crate in crates
+        for setting in ("opt-level=0", f"codegen-units={units}")
+    ]
     with program_restored():
         run(
-            *("cargo", "install", "--git", origin.as_uri(), "storybus-cli", "--locked"),
+            *("cargo", "install", "--git", ROOT.as_uri(), "storybus-cli", "--locked"),
             *("--no-default-features", *SAME_BUILD, *quick, "--root", tmp_path / "root"),
             cwd=ROOT,
             env={**os.environ, "CARGO_NET_GIT_FETCH_WITH_CLI": "true"},
