@@ -57,9 +57,9 @@ pub(crate) fn within(time: Duration) -> TimeoutConfig {
 /// What a failed try came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The request never left: it could not be made, or nobody was connected to. Surely nothing happened.
+    /// The request could not be built, or the connection failed. It had no effect.
     NotSent,
-    /// The service has no room for it now. Surely nothing happened.
+    /// The service throttled the request. It had no effect.
     Throttled,
     /// A rival was at work on the same item, or on the same transaction. Surely nothing happened.
     Conflict,

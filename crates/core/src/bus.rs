@@ -103,8 +103,8 @@ impl LogInLimits {
             burst: 50,
         },
     };
-    /// For functions. Each checks one log-in on a processor of its own and cannot see the others, so there is no waiting for them: the
-    /// limits have room for a hundred workers of one client that start at the same moment.
+    /// For Lambda, where log-ins run in separate instances and cannot queue. The limits allow a hundred workers of
+    /// one client to start at once.
     pub const FUNCTIONS: Self = Self {
         client: Rate {
             per_second: 1,

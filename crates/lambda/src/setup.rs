@@ -1,6 +1,6 @@
 //! What happens beside requests: the stack is made, changed or deleted, and every five minutes somebody looks after what was left.
 //!
-//! CloudFormation waits for an answer at a URL of its own for as long as the template says, so there is one whatever happens, in time.
+//! CloudFormation waits for an answer at a signed URL until the template's time-out, so failures are answered too.
 //! <https://docs.aws.amazon.com/AWSCloudFormation/latest/UserGuide/crpg-ref-requesttypes.html>
 
 use std::sync::Arc;

@@ -51,8 +51,8 @@ impl Mover {
     /// Moves a batch, in its order. Of each group the first that failed and all behind it are to come again. One that comes again
     /// becomes no second dead letter, though the first was redriven since.
     ///
-    /// What is no message of the bus, since somebody else has sent it to a queue, is dropped with a line in the log: it would come
-    /// again for as long as the queue keeps it, and hold up its group. What the bus itself has delivered is in the archive besides.
+    /// A message that another program sent to the queue is logged and dropped. It would otherwise block its group
+    /// until it expires. The bus's own messages are also in the archive.
     pub async fn accept(&self, batch: &[Arrived]) -> Moved {
         let (mut moved, mut stopped) = (Moved::default(), HashSet::new());
         for message in batch {

@@ -23,8 +23,8 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// What a receive may take beyond its wait of up to 20 s. The function has 27 s.
 const BEYOND_WAIT: Duration = Duration::from_secs(4);
 
-/// How often a receive takes the next id of its attempt because SQS refuses the last one. A client may use one name for all that it
-/// receives, and so many of them follow each other within five minutes; then the receive has an id of its own.
+/// How many attempt ids a receive derives from its `attempt` while SQS refuses them. After that it uses a unique id:
+/// a client that reuses one `attempt` for every receive can use up many within SQS's five minutes.
 const MOST_REFUSED: u32 = 10;
 
 /// What the registry says of a receive.

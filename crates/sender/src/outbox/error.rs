@@ -181,7 +181,7 @@ pub enum EnqueueError {
     /// No outbox keeps such a message.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// The key stands for other bytes already. The caller's fault: a key is derived from what the message says, and never given to another.
+    /// The key was already used with other content. Derive each key from its message, and never reuse it.
     #[error(
         "the key {key} of {target} is taken by other content: kept is SHA-256 {kept}, given was {given}; \
          use a new key for new content"

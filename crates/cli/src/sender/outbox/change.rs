@@ -48,7 +48,7 @@ pub(crate) struct DropArgs {
     yes: Confirmation,
 }
 
-/// What was done with several keys.
+/// The outcome of a command for each of its keys.
 #[derive(Debug, Default)]
 struct Done {
     done: Vec<String>,

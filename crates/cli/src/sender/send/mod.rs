@@ -39,7 +39,7 @@ use crate::settings::BusArgs;
 const AT_ONCE: usize = 1_000;
 /// How many are enqueued before the first of them are sent.
 const AHEAD: usize = 20_000;
-/// How often a portion is enqueued anew when another transaction comes in between.
+/// Attempts to enqueue a portion that conflicts with another transaction.
 const TRIES: usize = 5;
 /// Between the rounds of `--patience`.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(10);
