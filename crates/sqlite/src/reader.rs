@@ -117,10 +117,9 @@ pub(crate) fn channel() -> (Reader, Calls) {
 
 impl Calls {
     /// Works until it is stopped or nobody can call any more.
-    pub(crate) fn serve(self, connection: &Connection) {
+    pub(crate) fn serve(self, connection: &Connection, blocks: &BlockCache) {
         let mut batch: Vec<Call> = Vec::with_capacity(MAX_BATCH);
         let mut open = true;
-        let blocks = BlockCache::default();
         while open {
             let mut next = self.0.recv().ok();
             while let Some(order) = next {
@@ -137,7 +136,7 @@ impl Calls {
             open &= !batch.is_empty();
             // The snapshot is taken after the last of the calls came: each sees what was committed
             // before it.
-            read(connection, &blocks, batch.drain(..));
+            read(connection, blocks, batch.drain(..));
         }
     }
 }

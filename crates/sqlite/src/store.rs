@@ -12,6 +12,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, StoreError};
 
 use crate::activity::SqliteActivityLog;
+use crate::archive::block::BlockCache;
 use crate::archive::{self, ArchiveLimits, Compactor, SqliteArchive};
 use crate::audit::SqliteAuditLog;
 use crate::checkpoint::{CheckpointLimits, Checkpoints};
@@ -365,8 +366,8 @@ impl Threads {
         archive: ArchiveLimits,
     ) -> Result<([Reader; 2], Compactor), OpenError> {
         let readers = [
-            self.start_reader(database, READER_CACHE, "storybus-read")?,
-            self.start_reader(database, HISTORY_CACHE, "storybus-history")?,
+            self.start_reader(database, READER_CACHE, BlockCache::for_receives, "storybus-read")?,
+            self.start_reader(database, HISTORY_CACHE, BlockCache::default, "storybus-history")?,
         ];
         let connection = connect(database, ARCHIVIST_CACHE)?;
         connection.pragma_update(None, "query_only", true)?;
@@ -390,11 +391,17 @@ impl Threads {
         Ok((readers, compactor))
     }
 
-    fn start_reader(&mut self, database: &Path, cache: i64, name: &str) -> Result<Reader, OpenError> {
+    fn start_reader(
+        &mut self,
+        database: &Path,
+        cache: i64,
+        blocks: fn() -> BlockCache,
+        name: &str,
+    ) -> Result<Reader, OpenError> {
         let connection = connect(database, cache)?;
         connection.pragma_update(None, "query_only", true)?;
         let (reader, calls) = reader::channel();
-        let serve = move || calls.serve(&connection);
+        let serve = move || calls.serve(&connection, &blocks());
         self.handles
             .push(thread::Builder::new().name(name.to_owned()).spawn(serve)?);
         self.readers.push(reader.clone());

@@ -19,8 +19,6 @@ use crate::writer::Tx;
 const LEVEL: i32 = 1;
 /// What is not believed of a block's size, in bytes: only damage says so.
 const MOST_BYTES: i64 = 64 * 1024 * 1024;
-/// Bytes of decompressed blocks that are kept at hand, for a consumer that is far behind.
-const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 thread_local! {
     /// Kept, because a new one asks the processor for its features, which is slow in a virtual machine.
@@ -169,12 +167,34 @@ pub(super) struct Whole {
 }
 
 /// The blocks that were read last. They never change, and no id is used twice.
-#[derive(Default)]
-pub(crate) struct BlockCache(RefCell<VecDeque<Rc<Whole>>>);
+pub(crate) struct BlockCache {
+    kept: RefCell<VecDeque<Rc<Whole>>>,
+    most_bytes: usize,
+}
+
+impl Default for BlockCache {
+    /// For reading in the order of publication.
+    fn default() -> Self {
+        Self::of(4 * 1024 * 1024)
+    }
+}
 
 impl BlockCache {
+    /// A receive from a backlog takes ten messages of one story, each from another block. With the
+    /// default size, blocks are evicted before their other stories are received.
+    pub(crate) fn for_receives() -> Self {
+        Self::of(12 * 1024 * 1024)
+    }
+
+    fn of(most_bytes: usize) -> Self {
+        Self {
+            kept: RefCell::default(),
+            most_bytes,
+        }
+    }
+
     pub(super) fn whole(&self, rows: &impl Rows, block: Block) -> Result<Rc<Whole>, Failure> {
-        let mut kept = self.0.borrow_mut();
+        let mut kept = self.kept.borrow_mut();
         if let Some(at) = kept.iter().position(|whole| whole.heads.block.id == block.id)
             && let Some(whole) = kept.remove(at)
         {
@@ -188,7 +208,7 @@ impl BlockCache {
         kept.push_front(Rc::clone(&whole));
         let mut bytes = 0;
         kept.retain(|whole| {
-            let fits = bytes < CACHE_BYTES;
+            let fits = bytes < self.most_bytes;
             bytes += whole.heads.size() + whole.bodies.len();
             fits
         });
