@@ -144,7 +144,7 @@ bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli
     cargo run --profile dist -p storybus-cli --example bench_sender -- --storybus target/dist/storybus {{ ARGS }}
 
-# Batches, next to single publishes
+# What docs/benchmarks.md reports of batches, in three minutes
 bench-batches *ARGS:
     cargo build --profile dist --no-default-features
     bench/batches.py target/dist/storybus {{ ARGS }}

@@ -82,7 +82,7 @@ def main():
     bars = []
     for name in ("publish-event", "publish-snapshot"):
         bars += [
-            (name, "init, of the floor's", ratio(plain, name, "init_ms_p50", "rust-floor"), 2.5),
+            (name, "init, of the floor's", ratio(plain, name, "init_ms_p50", "rust-floor"), 1.3),
             (name, "CPU, of the floor's", ratio(plain, name, "cpu_warm_us", "rust-floor"), 1.3),
             (name, "CPU, of Powertools TypeScript's", ratio(plain, name, "cpu_warm_us", "node-pt"), 1 / 4),
             (name, "p50, of Powertools TypeScript's", ratio(plain, name, "warm_ms_p50", "node-pt"), 1 / 3),
