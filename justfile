@@ -11,7 +11,7 @@ test:
 
 # The tests of the bus on AWS, on an emulator
 test-aws:
-    cargo test -p storybus-aws -p storybus-lambda -p storybus-tests
+    cargo test -p storybus-aws -p storybus-lambda -p storybus-tests -- --test-threads 4
 
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:
