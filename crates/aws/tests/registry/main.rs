@@ -189,9 +189,10 @@ impl World {
 
 /// Does some work, stopped at each of its calls in each way, and looks what is left.
 async fn at_every_call(before: &[Work], work: Work, consumer: bool) {
-    let world = World::new().await;
     for fate in [Fate::Refused, Fate::DiesBefore, Fate::DiesAfter] {
         for at in 0.. {
+            // A deployment for each case: a sweep pauses between its consumers.
+            let world = World::new().await;
             let n = format!("{}x{at}x", fate as u8);
             for before in before {
                 before(&world, &world.aws, &n).await.unwrap();

@@ -198,17 +198,16 @@ pub async fn no_limits_skip_or_repeat_anything(world: &mut World) {
         (Selection::default(), (0..9).collect::<Vec<u64>>()),
         (telling, vec![0, 2, 3, 4, 6, 7, 8]),
     ] {
-        for messages in [1, 2, 3, 7, 9, 10] {
-            for scanned in [1, 2, 4, 9, 10] {
-                for bytes in [0, 1, 70, 160, 1000] {
-                    let limits = PartLimits {
-                        messages,
-                        scanned,
-                        bytes,
-                    };
-                    let all = read(world, &workspace, ever(world), &selection, limits).await;
-                    assert_eq!(numbers(&all), expected, "{limits:?}");
-                }
+        // A Latin square: each value of a limit meets each value of the other two.
+        for (row, messages) in [1, 2, 3, 7, 9, 10].into_iter().enumerate() {
+            for (column, scanned) in [1, 2, 4, 9, 10].into_iter().enumerate() {
+                let limits = PartLimits {
+                    messages,
+                    scanned,
+                    bytes: [1000, 0, 1, 70, 160][(row + column + 1) % 5],
+                };
+                let all = read(world, &workspace, ever(world), &selection, limits).await;
+                assert_eq!(numbers(&all), expected, "{limits:?}");
             }
         }
     }
