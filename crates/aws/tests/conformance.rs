@@ -6,7 +6,6 @@ mod engine;
 use std::collections::BTreeMap;
 
 use engine::AwsFactory;
-use futures::{StreamExt as _, stream};
 use storybus_testkit::suite::{Behaviour, Factory as _, Report, SUITES, exercise};
 
 /// The ports, as the suites name them: one test each.
@@ -104,15 +103,9 @@ async fn the_activity_keeps_its_promises() {
     println!("aws: {}", keeps("activity").await);
 }
 
-/// The longest suite. It runs three behaviours at once, so that this process and the emulator do
-/// not take turns.
 #[tokio::test]
 async fn the_archive_keeps_its_promises() {
-    let all = behaviours().filter(|it| it.name.contains(&part("archive")));
-    let runs = stream::iter(all).map(|it| exercise(&AwsFactory, it.name));
-    let reports: Vec<Report> = runs.buffer_unordered(3).collect().await;
-    assert!(reports.iter().all(|it| it.held.len() + it.skipped.len() > 0));
-    assert!(reports.iter().any(|it| !it.held.is_empty()));
+    println!("aws: {}", keeps("archive").await);
 }
 
 /// The tests above together are the whole list, and what they skip is what is known.
