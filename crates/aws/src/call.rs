@@ -29,7 +29,7 @@ const FOR_ALARM: Duration = Duration::from_secs(11);
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
 
-/// The SDK's settings for every client: no retries of its own, and limits on time.
+/// The SDK's settings for every client: time limits, and no automatic retries.
 #[must_use]
 pub(crate) fn retries_off() -> RetryConfig {
     RetryConfig::disabled()

@@ -1,4 +1,4 @@
-//! What happens beside requests: the stack is made, changed or deleted, and every five minutes somebody looks after what was left.
+//! Handles the stack's creation, updates and deletion, and the sweep that runs every five minutes.
 //!
 //! CloudFormation waits for an answer at a signed URL until the template's time-out, so failures are answered too.
 //! <https://docs.aws.amazon.com/AWSCloudFormation/latest/UserGuide/crpg-ref-requesttypes.html>

@@ -116,7 +116,7 @@ pub(crate) fn channel() -> (Reader, Calls) {
 }
 
 impl Calls {
-    /// Works until it is stopped or nobody can call any more.
+    /// Serves calls until it is stopped or every `Reader` is dropped.
     pub(crate) fn serve(self, connection: &Connection, blocks: &BlockCache) {
         let mut batch: Vec<Call> = Vec::with_capacity(MAX_BATCH);
         let mut open = true;

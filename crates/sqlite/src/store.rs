@@ -56,7 +56,7 @@ const STATEMENTS: usize = 128;
 /// How long the archive keeps a message unless it is told otherwise.
 const ARCHIVE_RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// How much of the disk is kept for consumers unless it is told otherwise.
+/// The default disk space that is reserved for consumers.
 const RESERVE: u64 = 32 * 1024 * 1024;
 
 /// How to open a store.

@@ -89,7 +89,7 @@ impl SqsQueues {
     }
 
     /// Messages that Lambda has received from one consumer's queue, as if a receive had returned them,
-    /// each with SQS's id. What is no message of the bus is left out.
+    /// each with SQS's id. Messages that another program sent are skipped.
     ///
     /// # Errors
     ///

@@ -191,7 +191,7 @@ impl World {
 async fn at_every_call(before: &[Work], work: Work, consumer: bool) {
     for fate in [Fate::Refused, Fate::DiesBefore, Fate::DiesAfter] {
         for at in 0.. {
-            // A deployment for each case: a sweep pauses between its consumers.
+            // A deployment for each case: a sweep pauses for each workspace, so leftovers would slow it.
             let world = World::new().await;
             let n = format!("{}x{at}x", fate as u8);
             for before in before {
@@ -216,7 +216,7 @@ async fn at_every_call(before: &[Work], work: Work, consumer: bool) {
                     world.workspace_agrees(&n, &what).await;
                 }
             };
-            // a failure that was told is cleaned up in the call; one of a removal is left to the sweeper
+            // a call that returns an error has cleaned up; a failed removal is left to the sweeper
             if matches!(answer, Some(Err(_))) {
                 agrees().await;
             }
