@@ -37,7 +37,7 @@ fn behaviours() -> impl Iterator<Item = &'static Behaviour> {
 /// Runs a port's behaviours; each of them holds or lacks an ability.
 async fn keeps(port: &str) -> Report {
     let part = part(port);
-    let report = exercise(&AwsFactory, &part).await;
+    let report = exercise(&AwsFactory, |name| name.contains(&part)).await;
     let all = behaviours().filter(|it| it.name.contains(&part)).count();
     assert!(!report.held.is_empty() && report.held.len() + report.skipped.len() == all);
     report

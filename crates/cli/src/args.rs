@@ -246,14 +246,18 @@ fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(),
 /// Explains a command line that cannot be parsed, with the usage that `--help` shows: clap's own usage lists arguments that variables
 /// have set as if they were required. For a noun without its verb it suggests the verb.
 fn explained(words: &[OsString]) -> clap::Error {
-    fn plain(command: clap::Command) -> clap::Command {
+    fn plain(command: clap::Command, words: &[OsString]) -> clap::Command {
         let usage = command.clone().render_usage().to_string();
         let usage = usage.strip_prefix("Usage: ").unwrap_or(&usage).to_owned();
-        command.mut_subcommands(plain).override_usage(usage)
+        // Only a command that was typed can be the one whose usage is shown.
+        let typed = |verb: &clap::Command| words.iter().any(|word| word == verb.get_name());
+        command
+            .mut_subcommands(|verb| if typed(&verb) { plain(verb, words) } else { verb })
+            .override_usage(usage)
     }
     let mut built = without_empty_variables(command());
     built.build();
-    let mut error = match plain(built.clone()).try_get_matches_from(words) {
+    let mut error = match plain(built.clone(), words).try_get_matches_from(words) {
         Err(error) => error,
         Ok(_) => return clap::Error::new(ErrorKind::InvalidValue),
     };

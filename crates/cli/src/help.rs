@@ -26,7 +26,9 @@ pub(crate) fn laid_out(command: Command) -> Command {
 
 fn page(command: Command, inherited: bool) -> Command {
     let connects = inherited || command.get_arguments().any(is_connection_option);
-    let notes = command.get_after_help().map(|text| unwrapped(&text.to_string()));
+    let notes = command
+        .get_after_help()
+        .map(|text| unwrapped(&text.ansi().to_string()));
     let notes: Vec<String> = connects
         .then(|| CONNECTION_NOTE.to_owned())
         .into_iter()

@@ -45,22 +45,3 @@ impl Random for SeededRandom {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_decides_the_stream() {
-        let bytes = |random: &SeededRandom| {
-            let mut bytes = [0; 19];
-            random.fill(&mut bytes);
-            bytes
-        };
-        let (one, two) = (SeededRandom::new(7), SeededRandom::new(7));
-        assert_eq!(bytes(&one), bytes(&two));
-        let fork = one.fork();
-        assert_eq!(bytes(&one), bytes(&fork));
-        assert_ne!(bytes(&one), bytes(&SeededRandom::new(8)));
-    }
-}

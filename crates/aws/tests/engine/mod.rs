@@ -188,6 +188,11 @@ impl Factory for AwsFactory {
         Millis(wall::now().0 / 1000 * 1000)
     }
 
+    /// The archive reads at most 1,000 at a time.
+    fn many(&self) -> u64 {
+        1100
+    }
+
     fn lacks(&self) -> &[Ability] {
         &[
             Ability::Time,

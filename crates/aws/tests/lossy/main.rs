@@ -71,7 +71,7 @@ impl Factory for Lossy {
 }
 
 async fn keeps(faults: &'static [Fault]) -> Report {
-    let report = exercise(&Lossy(faults), "suite::ledger::").await;
+    let report = exercise(&Lossy(faults), |name| name.contains("suite::ledger::")).await;
     assert_eq!((report.held.len(), report.skipped.len()), (48, 3), "{report}");
     report
 }

@@ -96,7 +96,14 @@ async fn publish(
         let mut body = desk::snapshot_of(STORY, &message_id, number, &mut dice);
         if *filling.borrow() {
             // Blanks by chance, which hardly become smaller when they are compressed.
-            let blanks: String = (0..FILLER).map(|_| dice.pick(&[' ', '\t', '\n', '\r'])).collect();
+            let mut blanks = String::with_capacity(FILLER);
+            while blanks.len() < FILLER {
+                let mut bits = dice.below(u64::MAX);
+                while bits > 0 {
+                    blanks.push([' ', '\t', '\n', '\r'][(bits % 4) as usize]);
+                    bits /= 4;
+                }
+            }
             body.insert_str(1, &blanks);
         }
         loop {

@@ -114,13 +114,7 @@ impl Storm {
         })
         .await;
         for relay in relays {
-            let ended = relay.stop().await;
-            // One that was started a moment ago may not listen for signals yet.
-            let unheard = ended.signal() == Some(Signal::TERM.as_raw());
-            assert!(
-                ended.success() || unheard,
-                "a relay that is stopped ends well: {ended}"
-            );
+            stop(relay).await;
         }
         drop(stalled);
         self.check(&mut desk, &bus, &proxy.tally(), direct, began.elapsed())
@@ -165,12 +159,7 @@ impl Storm {
                     relays[victim].signal(Signal::CONT);
                 }
                 1 => desk.cut_relays_off(dice.span(self.frozen)).await,
-                2 => {
-                    let ended = std::mem::replace(&mut relays[victim], setup.start(log))
-                        .stop()
-                        .await;
-                    assert!(ended.success(), "a relay that is stopped ends well: {ended}");
-                }
+                2 => stop(std::mem::replace(&mut relays[victim], setup.start(log))).await,
                 _ => {
                     relays[victim].kill();
                     pause(rest).await;
@@ -225,4 +214,11 @@ impl Storm {
             assert!(tally.contains_key(&fate), "no {fate:?} in {tally:?}");
         }
     }
+}
+
+/// Stops a relay, which has to end well. One that was started a moment ago may not listen for signals yet.
+async fn stop(relay: Process) {
+    let ended = relay.stop().await;
+    let unheard = ended.signal() == Some(Signal::TERM.as_raw());
+    assert!(ended.success() || unheard, "a stopped relay ended with {ended}");
 }

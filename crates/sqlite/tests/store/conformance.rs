@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
-use storybus_testkit::suite::{Engine, Factory, SUITES, exercise_all};
+use storybus_testkit::suite::{Engine, Factory, SUITES, exercise};
 
 use crate::engine::SqliteEngine;
 
@@ -16,12 +16,22 @@ impl Factory for SqliteFactory {
     }
 }
 
-#[test]
-fn sqlite_keeps_every_promise() {
-    let report = run(exercise_all(&SqliteFactory));
+/// Runs the behaviours of the archive, which take half of the time, or all others.
+fn keeps_promises(of_the_archive: bool) {
+    let chosen = |name: &str| name.contains("suite::archive::") == of_the_archive;
+    let report = run(exercise(&SqliteFactory, chosen));
     println!("sqlite: {report}");
-    assert_eq!(
-        report.held.len(),
-        SUITES.iter().map(|suite| suite.len()).sum::<usize>()
-    );
+    let all = SUITES.iter().copied().flatten().filter(|it| chosen(it.name));
+    assert!(!report.held.is_empty());
+    assert_eq!(report.held.len(), all.count());
+}
+
+#[test]
+fn the_archive_keeps_every_promise() {
+    keeps_promises(true);
+}
+
+#[test]
+fn the_other_ports_keep_every_promise() {
+    keeps_promises(false);
 }

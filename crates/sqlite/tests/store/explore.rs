@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use storybus_testkit::FakeClock;
 use storybus_testkit::faulty::Call;
 use storybus_testkit::simulation::jobs::{self, Ask, Budget, Scenario};
-use storybus_testkit::simulation::{Explored, Limits, Message, Prologue, sequence_over, wander_over};
+use storybus_testkit::simulation::{
+    Explored, Limits, Message, Prologue, by_length, sequence_over, wander_over,
+};
 use storybus_testkit::suite::{Engine, Factory};
 
 use crate::conformance::SqliteFactory;
@@ -38,18 +40,25 @@ fn prologue(attempts: &[(Message, Option<Call>)], age: u64) -> Prologue {
 fn one_attempt_after_the_other() {
     let snapshots = [Message::snapshot(2), Message::snapshot(3)];
     let published = prologue(&[(Message::snapshot(1), None)], 0);
-    let mut all = sequence_over(&SqliteFactory, &published, &snapshots, 2);
+    // Every message is retried at the end, so one attempt already meets a second.
+    let attempts = by_length(1, 2, 2);
+    let mut all = sequence_over(&SqliteFactory, &published, &snapshots, attempts);
     all.add(sequence_over(
         &SqliteFactory,
         &prologue(&[], 0),
         &[Message::event()],
-        2,
+        attempts,
     ));
-    all.add(sequence_over(&OneTransaction, &published, &snapshots, 2));
-    all.add(sequence_over(&OneTransaction, &published, &[Message::event()], 2));
+    all.add(sequence_over(&OneTransaction, &published, &snapshots, attempts));
+    all.add(sequence_over(
+        &OneTransaction,
+        &published,
+        &[Message::event()],
+        attempts,
+    ));
     println!("sqlite, one after the other: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 500, "{all}");
+    assert!(all.schedules >= by_length(50, 500, 500), "{all}");
 }
 
 /// Attempts that run into each other, with faults and pauses, as seeds have it.
@@ -69,8 +78,7 @@ fn many_attempts_at_random() {
         prologue(&[first, (Message::snapshot(2), Some(Call::Publish))], 301),
         prologue(&[(Message::snapshot(1), Some(Call::Record))], 30),
     ];
-    let is_deep = std::env::var("STORYBUS_EXPLORE").is_ok_and(|value| value == "deep");
-    let seeds = if is_deep { 1000 } else { 15 };
+    let seeds = by_length(2, 15, 1000);
     let cast = [2, 3, 2, 1].map(|n| (Message::snapshot(n), 0));
     let mut all = Explored::default();
     for scenario in &scenarios {
@@ -81,7 +89,7 @@ fn many_attempts_at_random() {
     }
     println!("sqlite, many at random: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 240, "{all}");
+    assert!(all.schedules >= by_length(32, 240, 240), "{all}");
 }
 
 /// A redrive of all, one of chosen messages, a replay.
@@ -113,12 +121,22 @@ fn jobs_that_fail_anywhere() {
     };
     let mut all = Explored::default();
     for scenario in scenarios() {
-        all.add(jobs::some(&SqliteFactory, &scenario, faults, 0..30));
-        all.add(jobs::some(&SqliteFactory, &scenario, events, 0..10));
+        all.add(jobs::some(
+            &SqliteFactory,
+            &scenario,
+            faults,
+            0..by_length(6, 30, 30),
+        ));
+        all.add(jobs::some(
+            &SqliteFactory,
+            &scenario,
+            events,
+            0..by_length(2, 10, 10),
+        ));
     }
     println!("sqlite, jobs: {all}");
     all.assert_kept();
-    assert_eq!(all.schedules, 120, "{all}");
+    assert_eq!(all.schedules, by_length(24, 120, 120), "{all}");
 }
 
 /// Runners and jobs that run into each other, with faults, restarts and events, as seeds have it.
@@ -134,9 +152,14 @@ fn many_runners_at_random() {
     let pair = Scenario::of_dead(4, &[Ask::All, Ask::Chosen(vec![1, 2])]);
     let mut all = Explored::default();
     for scenario in scenarios().iter().chain([&pair]) {
-        all.add(jobs::some(&SqliteFactory, scenario, budget, 0..20));
+        all.add(jobs::some(
+            &SqliteFactory,
+            scenario,
+            budget,
+            0..by_length(4, 20, 20),
+        ));
     }
     println!("sqlite, many runners: {all}");
     all.assert_kept();
-    assert_eq!(all.schedules, 80, "{all}");
+    assert_eq!(all.schedules, by_length(16, 80, 80), "{all}");
 }

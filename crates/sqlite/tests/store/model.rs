@@ -10,6 +10,7 @@ use storybus_core::ports::ledger::{GiveBack, Marking, NewClaim, PutBack, Removal
 use storybus_core::ports::queues::Receive;
 use storybus_protocol::id::WorkspaceId;
 use storybus_testkit::executor::run;
+use storybus_testkit::simulation::by_length;
 use storybus_testkit::suite::sample::{self, Letter};
 use storybus_testkit::suite::{Factory as _, MemoryFactory, World};
 use storybus_testkit::{FakeClock, SeededRandom};
@@ -169,8 +170,9 @@ fn histories(seeds: std::ops::Range<u64>) {
 #[test]
 fn queues_answer_as_the_engine_in_memory_does() {
     // the last two held messages that were kept no longer in front of others
-    let threads =
-        [0..20, 20..40, 1080..1084, 1380..1384].map(|seeds| std::thread::spawn(move || histories(seeds)));
+    let each = by_length(3, 20, 200);
+    let seeds = [0..each, each..2 * each, 1080..1084, 1380..1384];
+    let threads = seeds.map(|seeds| std::thread::spawn(move || histories(seeds)));
     for thread in threads {
         thread.join().unwrap();
     }
@@ -303,7 +305,7 @@ impl Call<'_> {
 
 #[test]
 fn the_ledger_answers_as_the_engine_in_memory_does() {
-    for seed in 0..30 {
+    for seed in 0..by_length(6, 30, 300) {
         run(async {
             let dice = Dice(SeededRandom::new(seed));
             let mut pair = Pair::new().await;

@@ -119,17 +119,3 @@ impl Director for Switch {
         std::future::pending().await
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_those_of_the_wire() {
-        for fault in FaultSwitch::ALL {
-            assert_eq!(fault.name().parse(), Ok(fault));
-        }
-        assert_eq!("stop".parse::<FaultSwitch>(), Err(UnknownFault));
-        assert!(UnknownFault.to_string().ends_with("publish-answer-lost"));
-    }
-}

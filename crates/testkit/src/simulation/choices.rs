@@ -91,33 +91,3 @@ impl Choices {
         false
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_way_is_taken_once() {
-        let mut choices = Choices::all();
-        let mut ways = Vec::new();
-        loop {
-            let first = choices.pick(3);
-            let second = if first == 1 { choices.pick(2) } else { 9 };
-            ways.push((first, second));
-            if !choices.next_way() {
-                break;
-            }
-        }
-        assert_eq!(ways, [(0, 9), (1, 0), (1, 1), (2, 9)]);
-    }
-
-    #[test]
-    fn a_seed_decides_the_way() {
-        let way = |seed| {
-            let mut choices = Choices::drawn(seed);
-            (0..8).map(|_| choices.pick(5)).collect::<Vec<_>>()
-        };
-        assert_eq!(way(3), way(3));
-        assert_ne!(way(3), way(4));
-    }
-}

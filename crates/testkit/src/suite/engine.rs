@@ -125,6 +125,9 @@ pub trait Engine: Send + Sync {
     async fn compact(&self) {}
 }
 
+/// More than the 2,048 messages that the archive on SQLite leaves uncompacted.
+pub(super) const MANY: u64 = 2500;
+
 /// Makes engines.
 #[async_trait]
 pub trait Factory: Send + Sync {
@@ -139,6 +142,11 @@ pub trait Factory: Send + Sync {
     /// Whether explorations record and publish in one transaction, after their prologue.
     fn in_one_transaction(&self) -> bool {
         false
+    }
+
+    /// A number of messages that its archive neither keeps nor reads in one piece.
+    fn many(&self) -> u64 {
+        MANY
     }
 
     /// What its engines cannot do.

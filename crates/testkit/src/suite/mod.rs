@@ -172,23 +172,24 @@ impl fmt::Display for Report {
 ///
 /// After all of them ran, if one was broken; the message lists the broken ones.
 pub async fn exercise_all(factory: &dyn Factory) -> Report {
-    exercise(factory, "").await
+    exercise(factory, |_| true).await
 }
 
-/// The same for the behaviours whose name contains `part`.
+/// The same for the behaviours whose name is chosen.
 ///
 /// # Panics
 ///
 /// As [`exercise_all`].
-pub async fn exercise(factory: &dyn Factory, part: &str) -> Report {
+pub async fn exercise(factory: &dyn Factory, chosen: impl Fn(&str) -> bool) -> Report {
     let mut report = Report::default();
-    for behaviour in SUITES.iter().copied().flatten().filter(|b| b.name.contains(part)) {
+    for behaviour in SUITES.iter().copied().flatten().filter(|b| chosen(b.name)) {
         if let Some(ability) = behaviour.needs.iter().find(|need| factory.lacks().contains(need)) {
             report.skipped.push((behaviour.name, *ability));
             continue;
         }
         let clock = FakeClock::at(factory.begins());
         let mut world = World::new(factory.engine(clock.clone()).await, clock);
+        world.many = factory.many();
         let run = AssertUnwindSafe((behaviour.run)(&mut world));
         match run.catch_unwind().await {
             Ok(()) => report.held.push(behaviour.name),
@@ -224,75 +225,5 @@ impl Factory for MemoryFactory {
     async fn engine(&self, clock: FakeClock) -> Box<dyn Engine> {
         let memory = Arc::new(Memory::new(Arc::new(clock.clone())));
         Box::new(MemoryEngine { memory, clock })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_behaviour_is_listed() {
-        let sources = [
-            include_str!("ledger/records.rs"),
-            include_str!("ledger/stories.rs"),
-            include_str!("ledger/claims.rs"),
-            include_str!("ledger/supersessions.rs"),
-            include_str!("ledger/removals.rs"),
-            include_str!("topic.rs"),
-            include_str!("queues/receive.rs"),
-            include_str!("queues/visibility.rs"),
-            include_str!("queues/release.rs"),
-            include_str!("queues/dead_letters.rs"),
-            include_str!("queues/attempts.rs"),
-            include_str!("queues/waiting.rs"),
-            include_str!("queues/keeping.rs"),
-            include_str!("workspaces.rs"),
-            include_str!("connections/entries.rs"),
-            include_str!("connections/system_ids.rs"),
-            include_str!("connections/roles.rs"),
-            include_str!("connections/operators.rs"),
-            include_str!("connections/consumers.rs"),
-            include_str!("audit.rs"),
-            include_str!("memos.rs"),
-            include_str!("dead_letters/by_cause.rs"),
-            include_str!("archive/lists.rs"),
-            include_str!("archive/lists.rs"),
-            include_str!("dead_letters/list.rs"),
-            include_str!("dead_letters/take.rs"),
-            include_str!("dead_letters/keeping.rs"),
-            include_str!("queue_control/redeliver.rs"),
-            include_str!("queue_control/repeated.rs"),
-            include_str!("queue_control/purge.rs"),
-            include_str!("queue_control/trace.rs"),
-            include_str!("jobs.rs"),
-            include_str!("stories.rs"),
-            include_str!("activity.rs"),
-            include_str!("archive/order.rs"),
-            include_str!("archive/parts.rs"),
-            include_str!("archive/selection.rs"),
-            include_str!("archive/heads.rs"),
-            include_str!("archive/keeping.rs"),
-            include_str!("archive/many.rs"),
-            include_str!("archive/order.rs"),
-            include_str!("archive/parts.rs"),
-            include_str!("archive/selection.rs"),
-            include_str!("archive/heads.rs"),
-            include_str!("archive/keeping.rs"),
-            include_str!("archive/many.rs"),
-        ];
-        assert_eq!(sources.len(), SUITES.len());
-        for (source, suite) in sources.iter().zip(SUITES) {
-            let written: Vec<&str> = source
-                .lines()
-                .filter_map(|line| line.strip_prefix("pub async fn "))
-                .filter_map(|rest| rest.split('(').next())
-                .collect();
-            let listed: Vec<&str> = suite.iter().filter_map(|b| b.name.rsplit("::").next()).collect();
-            for name in &written {
-                assert!(listed.contains(name), "{name} is not in its list");
-            }
-            assert_eq!(written.len(), listed.len());
-        }
     }
 }

@@ -22,7 +22,7 @@ use storybus_core::ports::{
 };
 use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
 
-use super::engine::{Engine, Stores, ports};
+use super::engine::{Engine, MANY, Stores, ports};
 use super::sample::{self, Letter};
 use crate::clock::FakeClock;
 use crate::random::SeededRandom;
@@ -40,6 +40,8 @@ pub struct World {
     stores: Stores,
     random: SeededRandom,
     compacting: bool,
+    /// See [`Factory::many`](super::Factory::many).
+    pub(super) many: u64,
 }
 
 impl World {
@@ -53,6 +55,7 @@ impl World {
             stores,
             random: SeededRandom::default(),
             compacting: false,
+            many: MANY,
         }
     }
 

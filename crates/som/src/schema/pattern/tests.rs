@@ -1,5 +1,7 @@
 //! Expressions of SOM and others, against `regress`.
 
+use std::sync::LazyLock;
+
 use proptest::prelude::*;
 use regress::Regex;
 
@@ -54,12 +56,16 @@ fn expressions() -> Vec<String> {
     all
 }
 
-/// Both engines on one text.
-fn agree(expression: &str, text: &str) {
-    let theirs = Regex::with_flags(expression, "u").unwrap().find(text).is_some();
-    let ours = Pattern::compile(expression).unwrap().matches(text);
-    assert_eq!(ours, theirs, "{expression:?} on {text:?}");
-}
+/// Each expression, as `regress` compiles it and as we do.
+static COMPILED: LazyLock<Vec<(&str, Regex, Pattern)>> = LazyLock::new(|| {
+    let compile = |expression: String| {
+        let expression: &str = expression.leak();
+        let theirs = Regex::with_flags(expression, "u").unwrap();
+        let ours = Pattern::compile(expression).unwrap();
+        (expression, theirs, ours)
+    };
+    expressions().into_iter().map(compile).collect()
+});
 
 proptest! {
     #[test]
@@ -74,8 +80,10 @@ proptest! {
             1..8,
         )
     ) {
-        for expression in expressions() {
-            texts.iter().for_each(|text| agree(&expression, text));
+        for (expression, theirs, ours) in &*COMPILED {
+            for text in &texts {
+                assert_eq!(ours.matches(text), theirs.find(text).is_some(), "{expression:?} on {text:?}");
+            }
         }
     }
 }

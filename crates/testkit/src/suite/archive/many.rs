@@ -21,8 +21,6 @@ behaviours_both_ways![
     a_part_of_thousands_goes_at_its_time needs Time,
 ];
 
-/// How many.
-const MANY: u64 = 2500;
 /// How many of one instant.
 const AT_ONCE: u64 = 50;
 
@@ -39,12 +37,12 @@ fn letter(n: u64) -> Letter {
 /// Sends them all; a moment passes now and then.
 async fn filled(world: &World) -> WorkspaceId {
     let workspace = world.workspace("w1").await;
-    for n in 0..MANY {
+    for n in 0..world.many {
         world.publish_anew(&workspace, &letter(n)).await;
         if n % AT_ONCE == AT_ONCE - 1 {
             world.clock.advance(Duration::from_millis(1));
         }
-        if n == MANY / 2 {
+        if n == world.many / 2 {
             world.file().await; // so that some lies beside the rest
         }
     }
@@ -73,13 +71,13 @@ pub async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
         },
     ] {
         let all = read(world, &workspace, ever(world), &Selection::default(), limits).await;
-        assert_eq!(numbers(&all), (0..MANY).collect::<Vec<_>>());
+        assert_eq!(numbers(&all), (0..world.many).collect::<Vec<_>>());
         all.iter().for_each(assert_same);
     }
     let latest = world.archive().latest(&workspace, None, 300).await.unwrap();
     assert_eq!(
         head_numbers(&latest),
-        (MANY - 300..MANY).rev().collect::<Vec<_>>()
+        (world.many - 300..world.many).rev().collect::<Vec<_>>()
     );
 }
 
@@ -93,14 +91,14 @@ pub async fn a_moment_among_thousands_is_read(world: &mut World) {
     let some = read(world, &workspace, range, &Selection::default(), PLENTY).await;
     assert_eq!(
         numbers(&some),
-        (MANY - 30 * AT_ONCE..MANY - 10 * AT_ONCE).collect::<Vec<_>>()
+        (world.many - 30 * AT_ONCE..world.many - 10 * AT_ONCE).collect::<Vec<_>>()
     );
 }
 
 /// A selection finds its few among the many.
 pub async fn few_of_thousands_are_selected(world: &mut World) {
     let workspace = filled(world).await;
-    let rare = vec![0, 500, 1000, 1500, 2000];
+    let rare = (0..world.many).step_by(500).collect::<Vec<_>>();
     let selection = Selection {
         stories: vec![story_digest("rare")],
         ..Selection::default()
@@ -117,7 +115,7 @@ pub async fn few_of_thousands_are_selected(world: &mut World) {
         .await
         .unwrap();
     assert_eq!(head_numbers(&about), rare);
-    for n in [0, 1, 777, 1250, 1251, MANY - 1] {
+    for n in [0, 1, 777, world.many / 2, world.many / 2 + 1, world.many - 1] {
         let found = world
             .archive()
             .find(&workspace, sample::message_id(n))
@@ -153,7 +151,7 @@ pub async fn a_part_of_thousands_goes_at_its_time(world: &mut World) {
     let all = read(world, &workspace, ever(world), &Selection::default(), PLENTY).await;
     assert_eq!(
         numbers(&all),
-        (MANY - 17 * AT_ONCE + AT_ONCE..MANY).collect::<Vec<_>>()
+        (world.many - 17 * AT_ONCE + AT_ONCE..world.many).collect::<Vec<_>>()
     );
     all.iter().for_each(assert_same);
     let gone = world

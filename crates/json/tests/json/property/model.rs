@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::render::Chance;
+use super::render::Chance;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Json {

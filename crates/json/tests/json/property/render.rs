@@ -1,6 +1,6 @@
 //! The many texts of a value.
 
-use crate::model::{Decimal, Json};
+use super::model::{Decimal, Json};
 
 /// Choices, the same for the same seed.
 pub(crate) struct Chance(u64);

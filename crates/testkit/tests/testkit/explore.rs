@@ -1,14 +1,13 @@
 //! The publish protocol in every small schedule, over the real core and the engine in memory.
 //!
-//! What runs by default takes less than a minute on one processor without optimisation. `STORYBUS_EXPLORE=deep` goes
-//! further, for hours if it must.
+//! By default it takes seconds. `just explore` runs the lengths `whole` and `deep`.
 
 use std::time::Duration;
 
 use storybus_testkit::faulty::{Call, Fault};
 use storybus_testkit::memory::Claims;
 use storybus_testkit::simulation::{
-    Depth, Explored, Fixture, Limits, Message, Prologue, interleave, sequence, wander,
+    Depth, Explored, Fixture, Limits, Message, Prologue, by_length, interleave, sequence, wander,
 };
 
 const BOTH: [Claims; 2] = [Claims::Checked, Claims::Trusted];
@@ -16,12 +15,7 @@ const WINDOW: u64 = 30;
 const MINUTES: u64 = 301;
 
 fn is_deep() -> bool {
-    std::env::var("STORYBUS_EXPLORE").is_ok_and(|value| value == "deep")
-}
-
-/// The first by default, the second when it shall go deep.
-fn deep<T>(shallow: T, deep: T) -> T {
-    if is_deep() { deep } else { shallow }
+    by_length(false, false, true)
 }
 
 fn prologue(attempts: &[(Message, Option<Call>)], age: u64) -> Prologue {
@@ -47,8 +41,8 @@ fn snapshots_one_after_the_other() {
     let mut all = Explored::default();
     for claims in BOTH {
         let depth = match claims {
-            Claims::Checked => deep(4, 5),
-            Claims::Trusted => deep(3, 4),
+            Claims::Checked => by_length(2, 4, 5),
+            Claims::Trusted => by_length(2, 3, 4),
         };
         for before in [prologue(&[], 0), prologue(&[(snapshot(1), None)], 0)] {
             let depth = Depth {
@@ -61,7 +55,7 @@ fn snapshots_one_after_the_other() {
     }
     println!("snapshots, one after the other: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 20_000, "{all}");
+    assert!(all.schedules >= by_length(1_000, 20_000, 20_000), "{all}");
 }
 
 /// Two calls of one attempt fail, or one call of each of two attempts.
@@ -70,7 +64,7 @@ fn snapshots_with_two_faults() {
     let messages = [snapshot(2), snapshot(3)];
     let start = prologue(&[(snapshot(1), None)], 0).in_memory(Claims::Checked);
     let mut all = Explored::default();
-    let attempts = deep(2, 4);
+    let attempts = by_length(1, 2, 4);
     all.add(sequence(
         &start,
         &messages,
@@ -91,7 +85,7 @@ fn snapshots_with_two_faults() {
     ));
     println!("snapshots, two faults: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 3_000, "{all}");
+    assert!(all.schedules >= by_length(300, 3_000, 3_000), "{all}");
 }
 
 /// The same for messages that no story orders.
@@ -105,7 +99,7 @@ fn events_one_after_the_other() {
             &start,
             &messages,
             Depth {
-                attempts: deep(4, 6),
+                attempts: by_length(2, 4, 6),
                 faulty: 2,
                 faults: 1,
             },
@@ -114,7 +108,7 @@ fn events_one_after_the_other() {
             &start,
             &messages,
             Depth {
-                attempts: 3,
+                attempts: by_length(2, 3, 3),
                 faulty: 1,
                 faults: 2,
             },
@@ -122,7 +116,7 @@ fn events_one_after_the_other() {
     }
     println!("events, one after the other: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 6_000, "{all}");
+    assert!(all.schedules >= by_length(500, 6_000, 6_000), "{all}");
 }
 
 /// What has happened, and two attempts that come then.
@@ -191,7 +185,7 @@ fn two_attempts_at_once() {
             // what fails is the same whether or not the topic looks at claims
             if claims == Claims::Checked || is_deep() {
                 run(Limits {
-                    naps: deep(1, 2),
+                    naps: by_length(1, 1, 2),
                     ..Limits::default()
                 });
                 run(Limits {
@@ -218,6 +212,7 @@ fn two_attempts_at_once() {
     };
     // The longest exploration: a thread for each scenario uses all processors.
     let threads: Vec<_> = (0..scenarios().len())
+        .step_by(by_length(4, 1, 1))
         .map(|number| std::thread::spawn(move || explore(number)))
         .collect();
     let mut all = Explored::default();
@@ -226,22 +221,23 @@ fn two_attempts_at_once() {
     }
     println!("two attempts at once: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 60_000, "{all}");
+    assert!(all.schedules >= by_length(5_000, 60_000, 60_000), "{all}");
 }
 
 /// One database: also next to what the separate steps have left in flight.
 #[test]
 fn in_one_transaction() {
     let mut all = Explored::default();
-    for (before, messages) in scenarios() {
+    for (before, messages) in scenarios().into_iter().step_by(by_length(4, 1, 1)) {
         let start = before.in_memory(Claims::Checked).in_one_transaction();
         let depth = Depth {
-            attempts: deep(3, 5),
-            faulty: deep(1, 2),
+            attempts: by_length(2, 3, 5),
+            faulty: by_length(1, 1, 2),
             faults: 1,
         };
         all.add(sequence(&start, &messages, depth));
-        for (faults, jumps) in deep([(1, 0), (0, 1)], [(1, 1), (2, 0)]) {
+        let one = [(1, 0), (0, 1)];
+        for (faults, jumps) in by_length(one, one, [(1, 1), (2, 0)]) {
             let limits = Limits {
                 faults,
                 jumps,
@@ -252,7 +248,7 @@ fn in_one_transaction() {
     }
     println!("in one transaction: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 3_000, "{all}");
+    assert!(all.schedules >= by_length(500, 3_000, 3_000), "{all}");
 }
 
 /// Three clients retry one left-over at the same moment, or two of them and a newer snapshot.
@@ -261,11 +257,12 @@ fn three_attempts_at_once() {
     let mut all = Explored::default();
     let left = prologue(&[(Message::event(), Some(Call::Record))], WINDOW);
     let messages = [Message::event(), Message::event(), Message::event()];
-    all.add(interleave(
-        &left.in_memory(Claims::Checked),
-        &cast(&messages),
-        Limits::default(),
-    ));
+    let (start, three) = (left.in_memory(Claims::Checked), cast(&messages));
+    all.add(if by_length(true, false, false) {
+        wander(&start, &three, Limits::default(), 0..300)
+    } else {
+        interleave(&start, &three, Limits::default())
+    });
     let left = prologue(&[(snapshot(1), None), (snapshot(2), Some(Call::Publish))], WINDOW);
     let messages = [snapshot(2), snapshot(3), snapshot(2)];
     let start = left.in_memory(Claims::Trusted);
@@ -274,7 +271,7 @@ fn three_attempts_at_once() {
     }
     println!("three attempts at once: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 7_700, "{all}");
+    assert!(all.schedules >= by_length(300, 7_700, 7_700), "{all}");
 }
 
 /// Nodes whose clocks are 5 s apart, on a topic that relies on the time limits alone.
@@ -302,12 +299,12 @@ fn clocks_apart() {
                 holds: 2,
                 kinds: &[],
             };
-            all.add(wander(&start, &cast, limits, 0..deep(100, 100_000)));
+            all.add(wander(&start, &cast, limits, 0..by_length(20, 100, 100_000)));
         }
     }
     println!("clocks apart: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 2_000, "{all}");
+    assert!(all.schedules >= by_length(400, 2_000, 2_000), "{all}");
 }
 
 /// Up to four attempts with several faults and pauses: too many ways to try all, so some are drawn.
@@ -326,7 +323,7 @@ fn many_attempts_at_random() {
     for (before, pair) in scenarios() {
         for claims in BOTH {
             let start = before.in_memory(claims);
-            let seeds = deep(100, 100_000);
+            let seeds = by_length(20, 100, 100_000);
             all.add(wander(&start, &cast(&pair), limits, 0..seeds));
             if pair[0].snapshot.is_some() {
                 all.add(wander(&start, &cast(&messages), limits, 0..seeds));
@@ -337,5 +334,5 @@ fn many_attempts_at_random() {
     }
     println!("many attempts at random: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 4_000, "{all}");
+    assert!(all.schedules >= by_length(800, 4_000, 4_000), "{all}");
 }

@@ -1,18 +1,14 @@
 //! Replays and redrives in every small schedule, over the real core and the engine in memory.
 //!
-//! What runs by default takes about a minute on one processor without optimisation. `STORYBUS_EXPLORE=deep` goes further.
+//! By default it takes seconds. `just explore` runs the lengths `whole` and `deep`.
 
-use storybus_testkit::simulation::Explored;
 use storybus_testkit::simulation::jobs::{Ask, Budget, Scenario, every, some};
+use storybus_testkit::simulation::{Explored, by_length};
 use storybus_testkit::suite::MemoryFactory;
 
-fn is_deep() -> bool {
-    std::env::var("STORYBUS_EXPLORE").is_ok_and(|value| value == "deep")
-}
-
-/// The first by default, the second when it shall go deep.
-fn deep<T>(shallow: T, deep: T) -> T {
-    if is_deep() { deep } else { shallow }
+/// The second in a deep exploration, else the first.
+fn deep<T: Copy>(shallow: T, deep: T) -> T {
+    by_length(shallow, shallow, deep)
 }
 
 fn replay(from: u64, to: u64, even: bool) -> Ask {
@@ -58,7 +54,13 @@ fn some_of(scenarios: &[Scenario]) -> Vec<Scenario> {
 fn explored(name: &str, scenarios: &[Scenario], budget: Budget) -> Explored {
     let mut all = Explored::default();
     for scenario in scenarios {
-        all.add(every(&MemoryFactory, scenario, budget));
+        // A short exploration tries every single disturbance, and draws combinations.
+        let combines = budget.faults + budget.events + budget.switches > 1;
+        all.add(if by_length(combines, false, false) {
+            some(&MemoryFactory, scenario, budget, 0..50)
+        } else {
+            every(&MemoryFactory, scenario, budget)
+        });
     }
     println!("{name}: {all}");
     all.assert_kept();
@@ -84,7 +86,7 @@ fn faults() {
     let two = Budget { faults: 2, ..NOTHING };
     let mut all = explored("one fault", &scenarios(5), one);
     all.add(explored("two faults", &some_of(&scenarios(deep(2, 3))), two));
-    assert!(all.schedules >= 5000, "{all}");
+    assert!(all.schedules >= by_length(300, 5_000, 5_000), "{all}");
 }
 
 /// Whatever happens beside, wherever, and a call fails as well.
@@ -102,7 +104,7 @@ fn faults_and_events() {
     };
     let mut all = explored("events", &scenarios(5), alone);
     all.add(explored("faults and events", &scenarios(deep(2, 3)), both));
-    assert!(all.schedules >= 10_000, "{all}");
+    assert!(all.schedules >= by_length(300, 10_000, 10_000), "{all}");
 }
 
 /// Two runners of one job, or of two, that sleep and wake at any call.
@@ -135,7 +137,7 @@ fn switches() {
         ..events
     };
     all.add(explored("two jobs and events", &some_of(&pairs(2)), one));
-    assert!(all.schedules >= 10_000, "{all}");
+    assert!(all.schedules >= by_length(300, 10_000, 10_000), "{all}");
 }
 
 /// More of everything, as seeds have it.
@@ -150,12 +152,22 @@ fn much_at_random() {
     };
     let mut all = Explored::default();
     for scenario in scenarios(5).iter().chain(&pairs(5)) {
-        all.add(some(&MemoryFactory, scenario, budget, 0..deep(100, 100_000)));
+        all.add(some(
+            &MemoryFactory,
+            scenario,
+            budget,
+            0..by_length(20, 100, 100_000),
+        ));
         let deletes = Budget {
             deletes: true,
             ..budget
         };
-        all.add(some(&MemoryFactory, scenario, deletes, 0..deep(25, 10_000)));
+        all.add(some(
+            &MemoryFactory,
+            scenario,
+            deletes,
+            0..by_length(5, 25, 10_000),
+        ));
     }
     println!("much at random: {all}");
     all.assert_kept();

@@ -1,0 +1,8 @@
+//! The core over the engine in memory, and the test kit itself.
+
+mod conformance;
+mod explore;
+mod explore_jobs;
+mod fakes;
+mod faults;
+mod overlapping;
