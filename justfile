@@ -3,11 +3,11 @@
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # What a change must pass before it is proposed
-check: fmt clippy scripts deny machete boundaries doc test
+check: fmt clippy scripts deny machete boundaries doc test explore
 
 # The tests of the bus on one machine and of the sender: the README's own command
 test:
-    cargo test --no-default-features -- --test-threads 6
+    cargo test --no-default-features --tests -- --test-threads 8
 
 # The tests of the bus on AWS, on an emulator
 test-aws:
@@ -42,6 +42,7 @@ clippy:
 
 doc:
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+    cargo test --no-default-features --doc
     .ci/links
 
 # Licences, bans and sources; needs no network
@@ -87,9 +88,13 @@ accept ACCEPT *ARGS:
     cargo build --release -p storybus-cli --no-default-features
     python3 {{ ACCEPT }} --serve target/release/storybus {{ ARGS }}
 
-# The property tests with a new seed and more cases, and the model explorations at length
+# Every small schedule of publishes and jobs, in three minutes; `test` tries a part of them
 explore:
-    PROPTEST_RNG_SEED=$RANDOM PROPTEST_CASES=2000 cargo test --release -p storybus-json -p storybus-som -p storybus-sender -p storybus-api
+    STORYBUS_EXPLORE=whole cargo test --no-default-features --test testkit --test store --test routes -- explore model:: robustness::
+
+# The property tests with a new seed and more cases, and the explorations for hours
+explore-deep:
+    STORYBUS_EXPLORE=deep PROPTEST_RNG_SEED=$RANDOM PROPTEST_CASES=2000 cargo test --release -p storybus-json -p storybus-som -p storybus-sender -p storybus-api
     STORYBUS_EXPLORE=deep cargo test --release -p storybus-testkit -p storybus-sqlite -- --nocapture
 
 # The functions on AWS killed, frozen and cut off at every call of theirs: `whole`, or `deep` at the times of a deployment

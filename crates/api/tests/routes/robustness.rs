@@ -6,6 +6,7 @@ use std::cell::OnceCell;
 use bytes::Bytes;
 use http::{HeaderValue, Uri};
 use proptest::prelude::*;
+use storybus_testkit::simulation::by_length;
 
 use crate::world::{Ask, Room, World, ask};
 
@@ -79,7 +80,7 @@ fn near_json() -> impl Strategy<Value = serde_json::Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_length(32, 96, 2000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn random_bodies(body in prop::collection::vec(any::<u8>(), 0..200)) {

@@ -7,6 +7,7 @@
 )]
 
 mod abuse;
+mod away;
 mod bus;
 mod client;
 mod data;

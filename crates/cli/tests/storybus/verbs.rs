@@ -399,37 +399,6 @@ fn this_machine_is_never_reached_through_a_proxy() {
 }
 
 #[test]
-fn what_follows_goes_on_while_the_bus_is_away() {
-    let (home, bus) = with_bus(&["--demo"]);
-    let pauses = |verb: &str| {
-        command(&home, verb)
-            .arg("--follow")
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap()
-    };
-    let mut follows = [pauses("activity"), pauses("pull")];
-    bus.kill();
-    for child in &mut follows {
-        let mut waited = 0.0;
-        for line in BufReader::new(child.stderr.take().unwrap()).lines() {
-            let line = line.unwrap();
-            let pause = line
-                .rsplit_once("again in ")
-                .and_then(|(_, pause)| pause.strip_suffix(" s"));
-            waited += pause.map_or(0.0, |pause| pause.parse::<f64>().unwrap());
-            if waited > 31.0 {
-                break;
-            }
-        }
-        let _ = child.kill();
-        child.wait().unwrap();
-        assert!(waited > 31.0, "it gave up after {waited} s");
-    }
-}
-
-#[test]
 fn a_secret_is_sent_with_the_client_of_its_source_only() {
     let (home, bus) = with_bus(&["--demo"]);
     let list = |words: &[&str], variables: &[(&str, &str)]| {

@@ -1,6 +1,6 @@
 //! The publish protocol in every small schedule, over the real core and the engine in memory.
 //!
-//! By default it takes seconds. `just explore` runs the lengths `whole` and `deep`.
+//! By default it takes seconds; `just explore` and `just explore-deep` go further.
 
 use std::time::Duration;
 
@@ -160,6 +160,12 @@ fn scenarios() -> Vec<(Prologue, [Message; 2])> {
     ]
 }
 
+/// The numbers of the scenarios that are tried in every way. A short run takes a snapshot that meets its own retry.
+fn exhausted() -> Vec<usize> {
+    let all: Vec<usize> = (0..scenarios().len()).collect();
+    by_length(vec![1, 3], all.clone(), all)
+}
+
 /// The same cast, all clocks alike.
 fn cast<const N: usize>(messages: &[Message; N]) -> [(Message, i64); N] {
     messages.clone().map(|message| (message, 0))
@@ -211,8 +217,8 @@ fn two_attempts_at_once() {
         all
     };
     // The longest exploration: a thread for each scenario uses all processors.
-    let threads: Vec<_> = (0..scenarios().len())
-        .step_by(by_length(4, 1, 1))
+    let threads: Vec<_> = exhausted()
+        .into_iter()
         .map(|number| std::thread::spawn(move || explore(number)))
         .collect();
     let mut all = Explored::default();
@@ -221,14 +227,15 @@ fn two_attempts_at_once() {
     }
     println!("two attempts at once: {all}");
     all.assert_kept();
-    assert!(all.schedules >= by_length(5_000, 60_000, 60_000), "{all}");
+    assert!(all.schedules >= by_length(3_000, 60_000, 60_000), "{all}");
 }
 
 /// One database: also next to what the separate steps have left in flight.
 #[test]
 fn in_one_transaction() {
     let mut all = Explored::default();
-    for (before, messages) in scenarios().into_iter().step_by(by_length(4, 1, 1)) {
+    for number in exhausted() {
+        let (before, messages) = scenarios().swap_remove(number);
         let start = before.in_memory(Claims::Checked).in_one_transaction();
         let depth = Depth {
             attempts: by_length(2, 3, 5),
@@ -248,7 +255,7 @@ fn in_one_transaction() {
     }
     println!("in one transaction: {all}");
     all.assert_kept();
-    assert!(all.schedules >= by_length(500, 3_000, 3_000), "{all}");
+    assert!(all.schedules >= by_length(200, 3_000, 3_000), "{all}");
 }
 
 /// Three clients retry one left-over at the same moment, or two of them and a newer snapshot.

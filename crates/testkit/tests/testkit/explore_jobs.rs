@@ -1,6 +1,6 @@
 //! Replays and redrives in every small schedule, over the real core and the engine in memory.
 //!
-//! By default it takes seconds. `just explore` runs the lengths `whole` and `deep`.
+//! By default it takes seconds; `just explore` and `just explore-deep` go further.
 
 use storybus_testkit::simulation::jobs::{Ask, Budget, Scenario, every, some};
 use storybus_testkit::simulation::{Explored, by_length};
