@@ -151,11 +151,12 @@ pub fn run(args: &ServeArgs) -> Result<u8, Failure> {
 async fn serve(args: &ServeArgs, options: &Options) -> Result<u8, Failure> {
     // Before anything else: a signal during the start must stop it, too.
     let stop = Stop::listen().context("cannot listen for signals")?;
-    let bus = tokio::select! {
+    let start = tokio::select! {
         biased;
         () = stop.requested() => return Ok(exit::DONE),
-        started = bus::start(options) => started.map_err(failure)?,
+        prepared = bus::prepare(options) => prepared.map_err(failure)?,
     };
+    let bus = start.await.map_err(failure)?;
     greet(args, &bus);
     systemd::notify(&format!("READY=1\nSTATUS=Serving {}", bus.credentials.base_url));
     let failed = tokio::select! {

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::bus::{Home, wait_for};
+use crate::bus::{Bus, Home, wait_for};
 use crate::client::snapshot;
 
 #[test]
@@ -55,6 +55,29 @@ fn a_stop_does_not_wait_for_the_receive_of_a_paused_consumer() {
     assert!(bus.end().success());
     let log = home.read("err");
     assert!(log.contains("stopped") && !log.contains("cut off"), "{log}");
+}
+
+#[test]
+fn a_bus_that_has_handed_out_its_credentials_stops_in_good_order() {
+    let home = Home::new();
+    let file = home.path("given.json");
+    for (stops, signal) in (1..).zip([Signal::TERM, Signal::INT].repeat(3)) {
+        let mut command = home.serve_command(&["--demo", "--credentials-file"]);
+        let mut bus = Bus {
+            child: command.arg(&file).spawn().unwrap(),
+            credentials: serde_json::Value::Null,
+        };
+        // Without a pause: the start ends a few milliseconds after the file appears.
+        while !file.exists() {
+            assert_eq!(bus.child.try_wait().unwrap(), None, "{}", home.read("err"));
+            std::thread::yield_now();
+        }
+        bus.signal(signal);
+        assert!(bus.end().success());
+        assert_eq!(home.read("err").matches("\"stopped\"").count(), stops);
+        assert!(!home.path("data").join("bus.db-wal").exists());
+        std::fs::remove_file(&file).unwrap();
+    }
 }
 
 #[test]

@@ -52,8 +52,8 @@ struct Note {
 }
 
 /// The first start of a data directory, or a later one that finds it done.
-pub(super) struct FirstStart<'a, B> {
-    bus: &'a Bus,
+pub(super) struct FirstStart<B> {
+    bus: Bus,
     /// Returns when everything that was created so far is on disk.
     durable: B,
     path: PathBuf,
@@ -70,9 +70,9 @@ pub(super) fn said(refusal: Refusal) -> anyhow::Error {
     anyhow::anyhow!("{}", why.join("; "))
 }
 
-impl<'a, B: AsyncFn() -> Result<()>> FirstStart<'a, B> {
+impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
     /// With the note at `path`.
-    pub(super) fn open(bus: &'a Bus, durable: B, path: PathBuf) -> Result<Self> {
+    pub(super) fn open(bus: &Bus, durable: B, path: PathBuf) -> Result<Self> {
         let content = private_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let note = match content {
             None => Note::default(),
@@ -91,7 +91,7 @@ impl<'a, B: AsyncFn() -> Result<()>> FirstStart<'a, B> {
             }
         };
         Ok(Self {
-            bus,
+            bus: bus.clone(),
             durable,
             path,
             note,

@@ -198,13 +198,18 @@ impl Running {
     }
 }
 
-/// Starts a bus.
+/// Prepares a bus, which may take long, and returns the future that starts it.
+///
+/// The preparation can be dropped. Do not drop the start: it answers requests and hands out credentials
+/// before it is done.
 ///
 /// # Errors
 ///
 /// See [`StartError`].
-pub async fn start(options: &Options) -> Result<Running, StartError> {
-    start_on(options, |store| Arc::new(store.clone())).await
+pub async fn prepare(
+    options: &Options,
+) -> Result<impl Future<Output = Result<Running, StartError>>, StartError> {
+    prepare_on(options, |store| Arc::new(store.clone())).await
 }
 
 /// The same, with answers that wait for the disk that `disk` makes of the store. For tests.
@@ -213,10 +218,10 @@ pub async fn start(options: &Options) -> Result<Running, StartError> {
 ///
 /// See [`StartError`].
 #[doc(hidden)]
-pub async fn start_on(
+pub async fn prepare_on(
     options: &Options,
     disk: impl FnOnce(&Store) -> Arc<dyn Disk>,
-) -> Result<Running, StartError> {
+) -> Result<impl Future<Output = Result<Running, StartError>>, StartError> {
     let wanted = options.connections;
     let limits = Limits {
         connections: process::allow_connections(wanted),
@@ -266,7 +271,8 @@ pub async fn start_on(
     };
     let bus = Bus::new(ports, settings);
 
-    let on_disk = async || store.barrier().await.map_err(anyhow::Error::from);
+    let durable = store.clone();
+    let on_disk = async move || durable.barrier().await.map_err(anyhow::Error::from);
     let mut first =
         FirstStart::open(&bus, on_disk, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
@@ -283,37 +289,39 @@ pub async fn start_on(
         .await
         .map_err(|error| StartError::Disk(error.to_string()))?;
 
-    let jobs = jobs::start(bus.clone(), wake, stopping.subscribe());
-    tokio::spawn(console::sample_queues(bus.clone(), stopping.subscribe()));
-    let counts = Counts {
-        open: metrics.connections.clone(),
-        evicted: metrics.connections_evicted.clone(),
-        refused: metrics.connections_refused.clone(),
-    };
-    let (disk, stop) = (disk(&store), stopping.subscribe());
-    let pushers = push::start(bus.clone(), disk.clone(), metrics.clone(), changed_clients, stop);
-    let router = router(bus.clone(), &store, disk, metrics, sso, options);
-    let listener = Listener::start(socket, router, limits, counts, stopping);
-    tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");
+    Ok(async move {
+        let jobs = jobs::start(bus.clone(), wake, stopping.subscribe());
+        tokio::spawn(console::sample_queues(bus.clone(), stopping.subscribe()));
+        let counts = Counts {
+            open: metrics.connections.clone(),
+            evicted: metrics.connections_evicted.clone(),
+            refused: metrics.connections_refused.clone(),
+        };
+        let (disk, stop) = (disk(&store), stopping.subscribe());
+        let pushers = push::start(bus.clone(), disk.clone(), metrics.clone(), changed_clients, stop);
+        let router = router(bus.clone(), &store, disk, metrics, sso, options);
+        let listener = Listener::start(socket, router, limits, counts, stopping);
+        tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");
 
-    let (credentials, credentials_file) = hand_over(options, &base_url, &clients)?;
-    first
-        .done()
-        .await
-        .map_err(|error| StartError::Disk(format!("{error:#}")))?;
-    Ok(Running {
-        ticket: if options.demo {
-            demo_ticket(&bus, &credentials).await
-        } else {
-            None
-        },
-        credentials,
-        credentials_file,
-        has_new_secrets: clients.holds_secrets(),
-        listener,
-        store,
-        jobs,
-        pushers,
+        let (credentials, credentials_file) = hand_over(options, &base_url, &clients)?;
+        first
+            .done()
+            .await
+            .map_err(|error| StartError::Disk(format!("{error:#}")))?;
+        Ok(Running {
+            ticket: if options.demo {
+                demo_ticket(&bus, &credentials).await
+            } else {
+                None
+            },
+            credentials,
+            credentials_file,
+            has_new_secrets: clients.holds_secrets(),
+            listener,
+            store,
+            jobs,
+            pushers,
+        })
     })
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::ports::StoreError;
 use storybus_server::bus::layers::Disk;
-use storybus_server::bus::{Options, Running, start_on};
+use storybus_server::bus::{Options, Running, prepare_on};
 use storybus_sqlite::Store;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
@@ -66,7 +66,7 @@ async fn serve() -> Served {
         faults: false,
     };
     let mut disk = None;
-    let bus = start_on(&options, |store| {
+    let start = prepare_on(&options, |store| {
         let slow = Arc::new(SlowDisk {
             store: store.clone(),
             is_held: AtomicBool::new(false),
@@ -78,6 +78,7 @@ async fn serve() -> Served {
     })
     .await
     .unwrap();
+    let bus = start.await.unwrap();
     let mut served = Served {
         _folder: folder,
         bus,
