@@ -15,12 +15,12 @@ use crate::help;
 use crate::listen::ListenArgs;
 use crate::operator::Verb;
 use crate::output;
-use crate::output::json::plain as plain_text;
 use crate::ping::PingArgs;
 use crate::publish::PublishArgs;
 use crate::pull::PullArgs;
 use crate::sender::{OutboxNoun, PartnersNoun, ReceiveArgs, RelayArgs, SendArgs};
 use crate::serve::ServeArgs;
+use crate::tips;
 
 /// Message bus for newsrooms: server, client, reliable sender and operator commands
 #[derive(Debug, Parser)]
@@ -210,6 +210,12 @@ fn wants_json(matches: &ArgMatches) -> bool {
 
 /// Refuses empty values: `--story "$UNSET"` must not mean every story.
 fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
+    // The verb first: it has its noun's options too, and the usage to show.
+    if let Some((name, matches)) = matches.subcommand()
+        && let Some(verb) = command.find_subcommand_mut(name)
+    {
+        refuse_empty(verb, matches)?;
+    }
     let is_blank = |value: &OsStr| value.to_str().is_some_and(|v| v.trim().is_empty());
     let mut empty = None;
     for argument in command.get_arguments() {
@@ -230,21 +236,16 @@ fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(),
         }
     }
     if let Some(argument) = empty {
-        let why =
-            format!("{argument} is empty, so nothing was done. Is the variable set that it comes from?");
+        let why = format!(
+            "{argument} is empty, so nothing was done. If it comes from a variable, check that it is set"
+        );
         return Err(command.error(ErrorKind::InvalidValue, why));
     }
-    match matches.subcommand() {
-        Some((name, matches)) => match command.find_subcommand_mut(name) {
-            Some(command) => refuse_empty(command, matches),
-            None => Ok(()),
-        },
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Explains a command line that cannot be parsed, with the usage that `--help` shows: clap's own usage lists arguments that variables
-/// have set as if they were required. For a noun without its verb it suggests the verb.
+/// have set as if they were required.
 fn explained(words: &[OsString]) -> clap::Error {
     fn plain(command: clap::Command, words: &[OsString]) -> clap::Command {
         let usage = command.clone().render_usage().to_string();
@@ -261,37 +262,10 @@ fn explained(words: &[OsString]) -> clap::Error {
         Err(error) => error,
         Ok(_) => return clap::Error::new(ErrorKind::InvalidValue),
     };
-    // A missing verb has this context, too: there it names the noun.
-    if error.kind() != ErrorKind::InvalidSubcommand {
-        return error;
-    }
-    let value = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
-    let first = value
-        .as_deref()
-        .filter(|value| words.get(1).is_some_and(|word| word == value));
-    if let Some(tip) = first.and_then(help::instead_of) {
-        error.remove(ContextKind::SuggestedSubcommand);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-        return error;
-    }
-    let noun = words
-        .iter()
-        .skip(1)
-        .find_map(|word| built.find_subcommand(word.to_str()?));
-    let (Some(value), Some(noun)) = (value, noun) else {
+    let Some(tip) = tips::after(&error, &built, words) else {
         return error;
     };
-    let takes = |verb: &&str| {
-        let verb = noun.find_subcommand(verb);
-        verb.is_some_and(|verb| verb.get_positionals().next().is_some())
-    };
-    if let Some(verb) = ["list", "show"].iter().find(|verb| takes(verb)) {
-        let tip = format!(
-            "did you mean storybus {} {verb} {}?",
-            noun.get_name(),
-            output::quoted(&plain_text(&value))
-        );
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-    }
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
 }

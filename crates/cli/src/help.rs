@@ -1,4 +1,4 @@
-//! The layout of help pages, and tips for commands that do not exist.
+//! The layout of help pages.
 
 use clap::{Arg, Command};
 
@@ -77,22 +77,4 @@ pub(crate) fn connection(root: &Command) -> Command {
         .disable_help_flag(true)
         .max_term_width(WIDTH)
         .args(options)
-}
-
-/// What to type instead of a command that other tools have.
-pub(crate) fn instead_of(word: &str) -> Option<&'static str> {
-    Some(match word {
-        "login" | "logout" | "auth" | "configure" => {
-            "there is no login: each command takes credentials from flags, variables, a file or a profile. See storybus help connection"
-        }
-        "dlq" => "did you mean storybus dead-letters list CONSUMER?",
-        "version" => "did you mean storybus --version?",
-        "health" | "healthcheck" => "did you mean storybus ping?",
-        "import" => "did you mean storybus apply FILE?",
-        "start" | "run" => "did you mean storybus serve?",
-        "consume" | "subscribe" => "did you mean storybus pull?",
-        "tenants" => "did you mean storybus workspaces?",
-        "validate" => "did you mean storybus publish --dry-run FILE?",
-        _ => return None,
-    })
 }

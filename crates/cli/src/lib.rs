@@ -26,6 +26,7 @@ mod runtime;
 pub mod sender;
 pub mod serve;
 mod settings;
+mod tips;
 
 pub use storybus_server::bus::ports;
 pub use storybus_server::{private_file, text_file};

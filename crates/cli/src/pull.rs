@@ -189,7 +189,7 @@ impl Puller {
                 output::note(if self.quiet {
                     "nothing to receive: the queue is empty, the consumer is paused, or earlier messages of the same stories are in flight; `storybus queue` shows which"
                 } else {
-                    "nothing more to receive; if a message is still in flight, the later ones of its story wait for it"
+                    "nothing more to receive for now"
                 });
                 return Ok(exit::DONE);
             }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use storybus_server::data::{Checked, Finding};
 
 use crate::exit::{self, Failure};
+use crate::output::count;
 
 /// `storybus check`.
 #[derive(Debug, Args)]
@@ -80,10 +81,13 @@ pub fn run(args: &CheckArgs) -> Result<u8, Failure> {
         }
         let verdict = match findings.len() {
             0 => "all is well".to_owned(),
-            n => format!("{n} findings"),
+            n => count(n as u64, "finding", "findings"),
         };
+        let queued = count(*queued, "message", "messages");
+        let dead_letters = count(*dead_letters, "dead letter", "dead letters");
+        let jobs = count(*jobs, "job", "jobs");
         text.push_str(&format!(
-            "{verdict}: {queued} messages in queues, {dead_letters} dead letters, {jobs} jobs ({seconds:.1} s)\n"
+            "{verdict}: {queued} in queues, {dead_letters}, {jobs} ({seconds:.1} s)\n"
         ));
         super::say(&text)?;
     }

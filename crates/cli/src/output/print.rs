@@ -88,8 +88,13 @@ pub(crate) fn note(text: &str) {
 
 /// Says that a request is retried after a pause.
 pub(crate) fn again(reason: &str, pause: Duration) {
+    let again = if reason.ends_with('?') {
+        " Trying again"
+    } else {
+        "; again"
+    };
     note(&format!(
-        "{}; again in {:.1} s",
+        "{}{again} in {:.1} s",
         plain(reason),
         pause.as_secs_f64()
     ));

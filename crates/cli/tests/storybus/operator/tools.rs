@@ -50,6 +50,16 @@ fn a_wrong_command_gets_a_tip_that_works() {
         (&["login"][..], "storybus help connection"),
         (&["dlq", "status"], "storybus dead-letters list CONSUMER"),
         (&["version"], "storybus --version"),
+        (&["receive"], "use storybus pull"),
+        (&["consumers", "add", "x"], "storybus consumers create?"),
+        (&["consumers", "creat", "x"], "storybus consumers create?"),
+        (&["producers", "ls"], "storybus producers list?"),
+        (&["queue", "purg", "x"], "storybus queue purge?"),
+        (&["consumers", "craete", "x"], "exists: 'create'"),
+        (
+            &["consumers", "create", "x", "-w", ""],
+            "Usage: storybus consumers create ",
+        ),
         (
             &["dead-letters", "demo consumer"],
             "storybus dead-letters list 'demo consumer'?",
