@@ -35,15 +35,15 @@ on_both! {
         partner.says("head", [busy()]);
         db.enqueue(&of_group("stuck", "head")).await;
         pile_up(&db).await;
-        let limits = storybus_sender::call::Limits { max_attempts: 1, ..Default::default() };
-        let policy = storybus_sender::relay::Policy::one_round();
-        let relay = Running::start(db.relay(&partner, &recorder).policy(policy).limits(limits));
-        recorder.ended(1).await;
-        // Behind all of it in the outbox, and each in two lines of its own.
+        // Behind all of it in the outbox, and each in two lines of its own. Before the relay starts: on a clock that
+        // stands still its steps take no time, so it never rests, and SQLite lets no other writer in.
         for n in 0..50 {
             db.enqueue(&message(&format!("single-{n}"))).await;
             db.enqueue(&of_group(&format!("line-{n}"), &format!("line-{n}"))).await;
         }
+        let limits = storybus_sender::call::Limits { max_attempts: 1, ..Default::default() };
+        let policy = storybus_sender::relay::Policy::one_round();
+        let relay = Running::start(db.relay(&partner, &recorder).policy(policy).limits(limits));
         recorder.ended(101).await;
         relay.stop().await;
         assert_eq!(partner.got().len(), 101);
