@@ -20,10 +20,9 @@ impl Factory for SqliteFactory {
 fn keeps_promises(of_the_archive: bool) {
     let chosen = |name: &str| name.contains("suite::archive::") == of_the_archive;
     let report = run(exercise(&SqliteFactory, chosen));
-    println!("sqlite: {report}");
     let all = SUITES.iter().copied().flatten().filter(|it| chosen(it.name));
     assert!(!report.held.is_empty());
-    assert_eq!(report.held.len(), all.count());
+    assert_eq!(report.held.len(), all.count(), "{report}");
 }
 
 #[test]
