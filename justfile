@@ -88,7 +88,7 @@ accept ACCEPT *ARGS:
     cargo build --release -p storybus-cli --no-default-features
     python3 {{ ACCEPT }} --serve target/release/storybus {{ ARGS }}
 
-# Every small schedule of publishes and jobs, in three minutes; `test` tries a part of them
+# Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
 explore:
     STORYBUS_EXPLORE=whole cargo test --no-default-features --test testkit --test store --test routes -- explore model:: robustness::
 
