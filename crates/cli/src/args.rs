@@ -210,7 +210,7 @@ fn wants_json(matches: &ArgMatches) -> bool {
 
 /// Refuses empty values: `--story "$UNSET"` must not mean every story.
 fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
-    // The verb first: it has its noun's options too, and the usage to show.
+    // Check the subcommand first. It inherits the global options, and the error should show its usage.
     if let Some((name, matches)) = matches.subcommand()
         && let Some(verb) = command.find_subcommand_mut(name)
     {

@@ -21,7 +21,7 @@ pub(crate) fn after(error: &Error, root: &Command, words: &[OsString]) -> Option
         ErrorKind::MissingRequiredArgument if name == "receive" && words.len() == 1 => {
             Some("this command is for EDI. To receive messages from the bus, use storybus pull".to_owned())
         }
-        // A noun that takes an argument has taken the mistyped verb for it.
+        // In `queue purg NAME`, clap reads `purg` as the consumer and rejects `NAME`.
         ErrorKind::UnknownArgument => {
             let verb = meant(noun, words.get(1)?)?;
             Some(format!("did you mean storybus {name} {verb}?"))
@@ -31,7 +31,7 @@ pub(crate) fn after(error: &Error, root: &Command, words: &[OsString]) -> Option
             if let Some(verb) = meant(noun, &unknown) {
                 return Some(format!("did you mean storybus {name} {verb}?"));
             }
-            // The argument of a verb that was left out, unless it has an argument itself.
+            // `stories ID` lacks its verb. If another argument follows, the word is a mistyped verb instead.
             let next = words.iter().skip_while(|word| **word != unknown).nth(1);
             if next.is_some_and(|word| !word.starts_with('-')) {
                 return None;
@@ -47,7 +47,7 @@ pub(crate) fn after(error: &Error, root: &Command, words: &[OsString]) -> Option
     }
 }
 
-/// The verb of this noun that `word` abbreviates, or that other tools call so.
+/// The verb of this noun that `word` abbreviates, or for which it is a common synonym.
 fn meant<'a>(noun: &'a Command, word: &str) -> Option<&'a str> {
     if noun.find_subcommand(word).is_some() {
         return None;

@@ -35,8 +35,8 @@ on_both! {
         partner.says("head", [busy()]);
         db.enqueue(&of_group("stuck", "head")).await;
         pile_up(&db).await;
-        // Behind all of it in the outbox, and each in two lines of its own. Before the relay starts: on a clock that
-        // stands still its steps take no time, so it never rests, and SQLite lets no other writer in.
+        // Enqueue these behind the backlog, but before the relay starts. On the fake clock the relay
+        // never pauses between transactions, so another SQLite writer could time out.
         for n in 0..50 {
             db.enqueue(&message(&format!("single-{n}"))).await;
             db.enqueue(&of_group(&format!("line-{n}"), &format!("line-{n}"))).await;

@@ -6,7 +6,7 @@ use storybus_testkit::simulation::jobs::{Ask, Budget, Scenario, every, some};
 use storybus_testkit::simulation::{Explored, by_length};
 use storybus_testkit::suite::MemoryFactory;
 
-/// The second in a deep exploration, else the first.
+/// Picks `deep` if `STORYBUS_EXPLORE` is `deep`, and `shallow` otherwise.
 fn deep<T: Copy>(shallow: T, deep: T) -> T {
     by_length(shallow, shallow, deep)
 }
@@ -54,7 +54,7 @@ fn some_of(scenarios: &[Scenario]) -> Vec<Scenario> {
 fn explored(name: &str, scenarios: &[Scenario], budget: Budget) -> Explored {
     let mut all = Explored::default();
     for scenario in scenarios {
-        // A short exploration tries every single disturbance, and draws combinations.
+        // A short run tries each fault or event alone, but only a sample of their combinations.
         let combines = budget.faults + budget.events + budget.switches > 1;
         all.add(if by_length(combines, false, false) {
             some(&MemoryFactory, scenario, budget, 0..50)
