@@ -10,12 +10,11 @@ use storybus_client::ports::{Clock as _, SystemClock};
 use storybus_client::{Error, Operator};
 use tokio::runtime::Runtime;
 
-use super::flags::Common;
-use crate::exit::{self, Failure};
+use super::flags::{Common, Target};
+use crate::exit::Failure;
 use crate::output::json::Document;
 use crate::output::{self, refusals};
 use crate::runtime;
-use crate::settings::{Who, of_flag};
 
 /// How long a request is retried by default.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -47,33 +46,21 @@ type Raw = Option<Box<RawValue>>;
 impl Api {
     /// As the operator of the settings.
     pub(super) fn new(common: &Common) -> Result<Self, Failure> {
-        let aws_login = common.bus.aws_login(common.aws_identity);
-        let (url, operator, of_settings) =
-            match aws_login.map_err(|error| Failure::new(exit::UNUSABLE, error))? {
-                Some(login) => {
-                    let operator = Operator::with_signer(&login.url, &login.client_id, crate::aws::signer()?);
-                    (login.url, operator, login.workspace)
-                }
-                None => {
-                    let (config, workspace) = common.bus.config_and_workspace(Who::Operator)?;
-                    (config.url.clone(), Operator::new(config), workspace)
-                }
-            };
-        let named = common.workspace.clone().filter(|w| !w.is_empty());
-        let named = if common.bus.profile.is_some() {
-            of_flag(named, "STORYBUS_WORKSPACE")
-        } else {
-            named
-        };
-        let operator = operator.map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+        let Target {
+            url,
+            operator,
+            workspace,
+            narrowed,
+            carried,
+        } = common.target()?;
         Ok(Self {
             runtime: Box::leak(Box::new(runtime::start()?)),
             operator: operator.on_retry(|retry| output::again(retry.reason, retry.pause)),
             url,
             patience: common.patience.unwrap_or(PATIENCE),
-            narrowed: named.is_some(),
-            carried: common.carried(named.as_deref()),
-            workspace: named.or(of_settings),
+            narrowed,
+            carried,
+            workspace,
             meant: None,
         })
     }

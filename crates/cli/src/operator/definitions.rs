@@ -87,7 +87,7 @@ pub(super) fn export(args: &ExportArgs) -> Result<(), Failure> {
 
 /// Runs `storybus apply`.
 pub(super) fn apply(args: &ApplyArgs) -> Result<(), Failure> {
-    if crate::settings::of_flag(args.common.workspace.clone(), "STORYBUS_WORKSPACE").is_some() {
+    if args.common.has_workspace_flag() {
         return Err(Failure::unusable(
             "apply takes no --workspace: it applies every workspace of the file",
         ));

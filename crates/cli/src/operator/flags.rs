@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
+use storybus_client::Operator;
 
+use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::times::patience;
-use crate::settings::{BusArgs, of_flag, trimmed};
+use crate::settings::{BusArgs, Who, of_flag, trimmed};
 
 /// A noun with its commands, and the flags that all of them take.
 #[derive(Debug, Args)]
@@ -60,7 +62,53 @@ pub(crate) struct Common {
     pub(super) bus: BusArgs,
 }
 
+/// The bus and the workspace that the flags, the profile and the variables name.
+pub(super) struct Target {
+    /// The base URL of the bus.
+    pub(super) url: String,
+    pub(super) operator: Operator,
+    /// The workspace that was named, by id or by name.
+    pub(super) workspace: Option<String>,
+    /// Whether it was named for this call, and not for all calls in a file.
+    pub(super) narrowed: bool,
+    /// The flags that a command needs to go on from here.
+    pub(super) carried: String,
+}
+
 impl Common {
+    pub(super) fn target(&self) -> Result<Target, Failure> {
+        let aws_login = self.bus.aws_login(self.aws_identity);
+        let (url, operator, of_settings) =
+            match aws_login.map_err(|error| Failure::new(exit::UNUSABLE, error))? {
+                Some(login) => {
+                    let operator = Operator::with_signer(&login.url, &login.client_id, crate::aws::signer()?);
+                    (login.url, operator, login.workspace)
+                }
+                None => {
+                    let (config, workspace) = self.bus.config_and_workspace(Who::Operator)?;
+                    (config.url.clone(), Operator::new(config), workspace)
+                }
+            };
+        let named = self.workspace.clone().filter(|w| !w.is_empty());
+        let named = if self.bus.profile.is_some() {
+            of_flag(named, "STORYBUS_WORKSPACE")
+        } else {
+            named
+        };
+        Ok(Target {
+            url,
+            operator: operator.map_err(|error| Failure::new(exit::UNUSABLE, error))?,
+            narrowed: named.is_some(),
+            carried: self.carried(named.as_deref()),
+            workspace: named.or(of_settings),
+        })
+    }
+
+    /// Whether the command line itself names a workspace.
+    pub(super) fn has_workspace_flag(&self) -> bool {
+        of_flag(self.workspace.clone(), "STORYBUS_WORKSPACE").is_some()
+    }
+
     /// The flags that say which bus, as whom and which workspace, for a command that is to go on from this one. Values from
     /// variables are left out: the next command has them too. The workspace is what the caller says.
     pub(super) fn carried(&self, workspace: Option<&str>) -> String {
