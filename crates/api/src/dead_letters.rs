@@ -7,7 +7,7 @@ use storybus_core::Bus;
 use storybus_core::domain::dead_letter;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::dead_letters::groups;
-use storybus_core::ops::jobs::RedriveMembers;
+use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_protocol::admin::{Cause, DeadLetter};
 use storybus_protocol::id::MessageId;
 
@@ -85,12 +85,7 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
 
 /// Which dead letters a request to redrive or delete selects.
 pub(crate) fn selection(call: &Call) -> Result<RedriveMembers, Refusal> {
-    let (members, shape) = optional_object(call, |m| RedriveMembers {
-        message_ids: m.strings("message_ids"),
-        until: m.string("until"),
-        cause: m.string("cause"),
-        reason: m.string("reason"),
-    })?;
+    let (members, shape) = optional_object(call, |members| members.request::<RedriveMembers>())?;
     refuse_all(shape, members.faults())?;
     Ok(members)
 }

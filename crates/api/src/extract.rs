@@ -11,6 +11,7 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName};
 use storybus_core::Bus;
 use storybus_core::domain::connection::Connection;
+use storybus_core::domain::grants::Grants;
 use storybus_core::domain::message::{Body, MAX_BODY};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
@@ -20,10 +21,10 @@ use storybus_core::ops::pull::MAX_BATCH;
 use storybus_core::ops::{Caller, Scope, permit};
 use storybus_json::Document;
 use storybus_protocol::id::ConnectionId;
-use storybus_protocol::rights::{OperatorRole, Rights};
+use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::{Violation, rule};
 
-use crate::members::{Members, cut, fault};
+use crate::members::{Members, cut, fault, refuse_all};
 
 /// The longest host name with its port.
 const MAX_HOST: usize = 260;
@@ -162,16 +163,16 @@ pub(crate) async fn operator_with_rights(
     bus: &Bus,
     call: &Call,
     outcome: &mut Outcome,
-) -> Result<(Connection, Rights), Refusal> {
+) -> Result<(Connection, Grants), Refusal> {
     let operator = bus.operator(bearer(&call.headers)).await?;
     outcome.connection = Some(operator.id.clone());
-    let rights = operator.rights().cloned().ok_or_else(Refusal::internal)?;
+    let grants = Grants::from(operator.rights().cloned().ok_or_else(Refusal::internal)?);
     match (call.role, call.path.first()) {
-        (Some(role), Some(tenant)) => permit(&rights, role, Scope::Workspace(tenant))?,
-        (Some(role), None) => permit(&rights, role, Scope::Any)?,
-        (None, _) => permit(&rights, OperatorRole::Admin, Scope::All)?,
+        (Some(role), Some(tenant)) => permit(&grants, role, Scope::Workspace(tenant))?,
+        (Some(role), None) => permit(&grants, role, Scope::Any)?,
+        (None, _) => permit(&grants, OperatorRole::Admin, Scope::All)?,
     }
-    Ok((operator, rights))
+    Ok((operator, grants))
 }
 
 /// The token of `Authorization: Bearer …`. `None` if there are several headers, because either
@@ -385,6 +386,12 @@ pub(crate) fn optional_object<T>(
         return Ok((read(&mut members), members.finish()));
     }
     object(call, read)
+}
+
+/// Checks the body of a request without members, which may be empty.
+pub(crate) fn no_members(call: &Call) -> Result<(), Refusal> {
+    let ((), shape) = optional_object(call, |_| ())?;
+    refuse_all(shape, Vec::new())
 }
 
 fn invalid(message: String) -> Refusal {

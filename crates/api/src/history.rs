@@ -153,12 +153,12 @@ pub(crate) async fn message_trace(bus: &Bus, call: &Call, outcome: &mut Outcome)
 
 /// `GET …/messages/{message}/envelope`: the producer's bytes.
 pub(crate) async fn envelope(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    operator(bus, call, outcome).await?;
+    let actor = operator(bus, call, outcome).await?;
     let [tenant, message_id] = call.path();
-    Ok(raw(
-        StatusCode::OK,
-        bus.message_get(tenant, message_id).await?.body,
-    ))
+    let message = bus.message_get(tenant, message_id).await?;
+    bus.audit_download(&actor, "message", &[tenant, message_id], 1)
+        .await?;
+    Ok(raw(StatusCode::OK, message.body))
 }
 
 /// `GET …/messages/{message}/difference?since=`.
@@ -189,13 +189,13 @@ pub(crate) async fn refusal_counts(bus: &Bus, call: &Call, outcome: &mut Outcome
 
 /// `GET /admin/audit?limit=&before=`: newest first.
 pub(crate) async fn audit_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let (_, rights) = operator_with_rights(bus, call, outcome).await?;
+    let (_, grants) = operator_with_rights(bus, call, outcome).await?;
     let mut query = Query::of(call);
     let (before, limit) = (query.text("before"), query.limit());
     let search = query.text("search").unwrap_or_default();
     query.finish()?;
     let found = bus
-        .audit_search(&rights, &search, before.as_deref(), limit)
+        .audit_search(&grants, &search, before.as_deref(), limit)
         .await?;
     let entries = found.entries.into_iter().map(|entry| AuditEntry {
         at: entry.at,
@@ -205,6 +205,7 @@ pub(crate) async fn audit_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
         action: entry.action,
         subject: entry.subject,
         details: entry.details,
+        previous: entry.previous,
     });
     list("entries", entries, found.next)
 }

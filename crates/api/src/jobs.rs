@@ -4,7 +4,7 @@ use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::job::{self, JobState, Work};
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::jobs::ReplayMembers;
+use storybus_core::ops::jobs::{ReplayMembers, replay_faults};
 use storybus_protocol::admin::{Job, JobKind};
 
 use crate::answer::{Answer, json, list};
@@ -70,14 +70,8 @@ pub(crate) async fn redrive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
 }
 
 fn replay_members(call: &Call) -> Result<ReplayMembers, Refusal> {
-    let (members, shape) = object(call, |m| ReplayMembers {
-        from: m.string("from"),
-        to: m.string("to"),
-        message_types: m.strings("message_types"),
-        story_ids: m.strings("story_ids"),
-        correlation_ids: m.strings("correlation_ids"),
-    })?;
-    refuse_all(shape, members.faults())?;
+    let (members, shape) = object(call, |members| members.request())?;
+    refuse_all(shape, replay_faults(&members))?;
     Ok(members)
 }
 

@@ -256,7 +256,9 @@ static TABLE: &[Route] = table! {
 
     GET "/admin/audit" => history::audit_list, Admin;
     GET "/admin/me" => admin::me, Viewer;
+    GET "/admin/limits" => admin::limits, Admin;
     POST "/admin/tickets" => admin::ticket_create, Viewer;
+    DELETE "/admin/sessions" => admin::sessions_delete;
 };
 
 /// Where clients look for the metadata of an issuer `https://host/v1/`: RFC 8414 puts the

@@ -3,10 +3,13 @@
 //! A member at fault still has a value, which passes the checks of the core or fails them at the
 //! same place. [`refuse_all`] joins both lists and keeps the first fault of each place.
 
+mod typed;
+
 use std::collections::HashSet;
 
+use serde::de::DeserializeOwned;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_json::{Kind, Object, Value};
+use storybus_json::{Object, Value};
 use storybus_protocol::{Source, Violation, rule};
 
 /// The most faults that one answer lists.
@@ -26,6 +29,17 @@ pub(crate) fn cut(text: &str) -> String {
 /// One fault of a request.
 pub(crate) fn fault(path: impl Into<String>, message: impl Into<String>) -> Violation {
     Violation::new(Source::Policy, rule::REQUEST_INVALID, message).at(path)
+}
+
+/// One beyond 64 bits becomes the nearest that fits.
+fn whole_number(value: Value<'_>) -> Option<i64> {
+    let number = value.as_number().filter(|number| number.is_integer())?;
+    let furthest = if number.text().starts_with('-') {
+        i64::MIN
+    } else {
+        i64::MAX
+    };
+    Some(number.to_i64().unwrap_or(furthest))
 }
 
 /// An object that is being read.
@@ -59,6 +73,15 @@ impl<'d> Members<'d> {
         }
     }
 
+    /// The whole object as a request type of `storybus_protocol`.
+    pub(crate) fn request<T: DeserializeOwned + Default>(&mut self) -> T {
+        T::deserialize(typed::Fields::of_request(self)).unwrap_or_else(|error| {
+            tracing::error!(%error, "a request type has a member that the reader cannot read");
+            self.faults.push(fault("", "cannot be read"));
+            T::default()
+        })
+    }
+
     /// A member that must be there.
     pub(crate) fn required<T>(&mut self, name: &'static str, value: Option<T>) -> Option<T> {
         if value.is_none() && self.object.get(name).is_none() {
@@ -74,21 +97,6 @@ impl<'d> Members<'d> {
             self.fault(name, "must be a string");
         }
         Some(value.as_str().unwrap_or_default().to_owned())
-    }
-
-    /// A string, or `null`.
-    pub(crate) fn nullable_string(&mut self, name: &'static str) -> Option<Option<String>> {
-        let value = self.get(name)?;
-        if value.as_str().is_none() && !value.is_null() {
-            self.fault(name, "must be a string or null");
-        }
-        Some(value.as_str().map(str::to_owned))
-    }
-
-    /// A list of strings. `null` counts as left out.
-    pub(crate) fn optional_strings(&mut self, name: &'static str) -> Option<Vec<String>> {
-        self.get(name).filter(|value| !value.is_null())?;
-        self.strings(name)
     }
 
     /// A list of strings.
@@ -108,70 +116,13 @@ impl<'d> Members<'d> {
         Some(strings)
     }
 
-    /// A boolean.
-    pub(crate) fn boolean(&mut self, name: &'static str) -> Option<bool> {
-        let value = self.get(name)?;
-        if value.as_bool().is_none() {
-            self.fault(name, "must be true or false");
-        }
-        value.as_bool()
-    }
-
-    /// A boolean, or `null`.
-    pub(crate) fn nullable_boolean(&mut self, name: &'static str) -> Option<Option<bool>> {
-        if self.get(name)?.is_null() {
-            Some(None)
-        } else {
-            self.boolean(name).map(Some)
-        }
-    }
-
-    /// A whole number. One beyond 64 bits becomes the nearest that fits.
+    /// A whole number.
     pub(crate) fn integer(&mut self, name: &'static str) -> Option<i64> {
-        let value = self.get(name)?;
-        match value.kind() {
-            Kind::Number(number) if number.is_integer() => {
-                let furthest = if number.text().starts_with('-') {
-                    i64::MIN
-                } else {
-                    i64::MAX
-                };
-                Some(number.to_i64().unwrap_or(furthest))
-            }
-            _ => {
-                self.fault(name, "must be a whole number");
-                None
-            }
+        let number = whole_number(self.get(name)?);
+        if number.is_none() {
+            self.fault(name, "must be a whole number");
         }
-    }
-
-    /// A whole number, or `null`.
-    pub(crate) fn nullable_integer(&mut self, name: &'static str) -> Option<Option<i64>> {
-        if self.get(name)?.is_null() {
-            Some(None)
-        } else {
-            self.integer(name).map(Some)
-        }
-    }
-
-    /// An object, or `null`. If `read` returns no value, it has noted a fault.
-    pub(crate) fn nullable_object<T>(
-        &mut self,
-        name: &'static str,
-        read: impl FnOnce(&mut Members<'d>) -> Option<T>,
-    ) -> Option<Option<T>> {
-        let value = self.get(name)?;
-        if value.is_null() {
-            return Some(None);
-        }
-        let Some(object) = value.as_object() else {
-            self.fault(name, "must be an object or null");
-            return None;
-        };
-        let mut inner = Members::of(object, format!("{}/{name}", self.at));
-        let made = read(&mut inner);
-        self.faults.extend(inner.finish());
-        made.map(Some)
+        number
     }
 
     /// All faults, also of unknown members.
@@ -193,8 +144,16 @@ impl<'d> Members<'d> {
 /// places.
 pub(crate) fn refuse_all(shape: Vec<Violation>, values: Vec<Violation>) -> Result<(), Refusal> {
     let mut faults = shape;
-    let places: HashSet<Option<String>> = faults.iter().map(|f| f.path.clone()).collect();
-    faults.extend(values.into_iter().filter(|f| !places.contains(&f.path)));
+    let places: HashSet<String> = faults.iter().filter_map(|f| f.path.clone()).collect();
+    let is_known = |path: &str| {
+        let parent = path.rsplit_once('/').map(|(parent, _)| parent);
+        places.contains(path) || parent.is_some_and(|parent| places.contains(parent))
+    };
+    faults.extend(
+        values
+            .into_iter()
+            .filter(|f| !f.path.as_deref().is_some_and(is_known)),
+    );
     faults.truncate(MAX_FAULTS);
     if faults.is_empty() {
         Ok(())

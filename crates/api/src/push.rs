@@ -4,8 +4,7 @@ use http::StatusCode;
 use storybus_core::Bus;
 
 use crate::answer::{Answer, json, list, no_content};
-use crate::extract::{Call, Outcome, operator, optional_object};
-use crate::members::refuse_all;
+use crate::extract::{Call, Outcome, no_members, operator};
 
 /// `GET …/push-secrets`.
 pub(crate) async fn secret_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
@@ -18,8 +17,7 @@ pub(crate) async fn secret_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -
 pub(crate) async fn secret_create(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let actor = operator(bus, call, outcome).await?;
     let [tenant, id] = call.path();
-    let ((), shape) = optional_object(call, |_| ())?;
-    refuse_all(shape, Vec::new())?;
+    no_members(call)?;
     json(
         StatusCode::CREATED,
         &bus.push_secret_create(&actor, tenant, id).await?,

@@ -53,7 +53,7 @@ pub(crate) fn story_message(head: Head) -> StoryMessage {
 
 /// `GET …/stories`: the newest story first.
 pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let (_, rights) = operator_with_rights(bus, call, outcome).await?;
+    let (_, grants) = operator_with_rights(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let (after, limit, search) = (
@@ -63,7 +63,7 @@ pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
     );
     query.finish()?;
     let found = bus
-        .story_search(tenant, rights.role, &search, after.as_deref(), limit)
+        .story_search(tenant, grants.strongest(), &search, after.as_deref(), limit)
         .await?;
     list("stories", found.entries.into_iter().map(titled), found.next)
 }
@@ -105,13 +105,13 @@ struct Event {
 
 /// `GET …/story-history?story_id=&before=`: the newest message first.
 pub(crate) async fn story_history(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let (_, rights) = operator_with_rights(bus, call, outcome).await?;
+    let (_, grants) = operator_with_rights(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let (story_id, before) = (query.required("story_id"), query.text("before"));
     query.finish()?;
     let found = bus
-        .story_history(tenant, rights.role, &story_id, before.as_deref())
+        .story_history(tenant, grants.strongest(), &story_id, before.as_deref())
         .await?
         .events;
     let events = found.entries.into_iter().map(|event| Event {

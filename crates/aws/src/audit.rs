@@ -71,6 +71,11 @@ fn is_place(text: &str) -> bool {
 
 #[async_trait]
 impl AuditLog for DynamoAudit {
+    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        let written = self.aws.write_one(&self.aws.config.table, write(entry)?).await;
+        written.map(|_| ())
+    }
+
     async fn list(
         &self,
         before: Option<&AuditCursor>,

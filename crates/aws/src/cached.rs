@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use storybus_core::domain::connection::{AwsAccount, Connection, Workspace};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::connections::Capacity;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Clock, Connections, StoreError, Workspaces};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
@@ -209,6 +210,10 @@ impl Connections for CachedConnections {
 
     fn account_of_roles(&self) -> Option<AwsAccount<'_>> {
         self.inner.account_of_roles()
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        self.inner.capacity()
     }
 }
 

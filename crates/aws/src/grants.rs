@@ -101,6 +101,8 @@ pub const DEAD_LETTERS_DELETE: Grants = &[(On::BusTable, &["dynamodb:DeleteItem"
 pub const HASHER: Grants = &[];
 /// The audit, read; it is written with what it tells of.
 pub const AUDIT: Grants = &[(On::BusTable, &["dynamodb:Query"])];
+/// Adding an entry that belongs to no other write.
+pub const AUDIT_APPEND: Grants = &[(On::BusTable, &["dynamodb:PutItem"])];
 
 /// Receiving and settling. What is rejected becomes a dead letter.
 pub const QUEUES: Grants = &[

@@ -9,7 +9,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Memos, StoreError};
 
 use crate::Aws;
-use crate::item::{Attributes as _, expiry, is_live, n, s};
+use crate::item::{Attributes as _, expired_by, expiry, is_live, n, s};
 use crate::keys;
 use crate::writes::{Action, Committed};
 
@@ -34,19 +34,32 @@ impl Aws {
     }
 }
 
+fn put(key: &str, value: &str, expires_at: Millis) -> Action {
+    let mut item = keys::memo(key);
+    item.insert("memo".to_owned(), s(value));
+    item.insert("expires_at".to_owned(), expiry(expires_at));
+    Action::put(item)
+}
+
 #[async_trait]
 impl Memos for DynamoMemos {
     async fn put(&self, keys: &[String], value: &str, expires_at: Millis) -> Result<(), StoreError> {
         for keys in keys.chunks(AT_ONCE) {
             let writes = keys.iter().map(|key| {
-                let mut item = keys::memo(key);
-                item.insert("memo".to_owned(), s(value));
-                item.insert("expires_at".to_owned(), expiry(expires_at));
-                self.aws.write_one(&self.aws.config.table, Action::put(item))
+                self.aws
+                    .write_one(&self.aws.config.table, put(key, value, expires_at))
             });
             try_join_all(writes).await?;
         }
         Ok(())
+    }
+
+    async fn add(&self, key: &str, value: &str, expires_at: Millis) -> Result<bool, StoreError> {
+        let add = put(key, value, expires_at)
+            .when("attribute_not_exists(memo) OR expires_at <= :now")
+            .value(":now", expired_by(self.clock.now()));
+        let added = self.aws.write_one(&self.aws.config.table, add).await?;
+        Ok(matches!(added, Committed::Done))
     }
 
     async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError> {

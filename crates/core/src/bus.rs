@@ -148,13 +148,6 @@ pub struct Bus {
     pub(crate) tokens: Arc<TokenCache>,
     /// When this process last recorded each kind of call of each consumer.
     pub(crate) recorded_calls: Arc<Mutex<HashMap<String, Millis>>>,
-    pub(crate) fixed: Option<Arc<Fixed>>,
-}
-
-/// What a creation uses instead of a random id and secret.
-pub(crate) struct Fixed {
-    pub(crate) id: Option<String>,
-    pub(crate) secret: Option<String>,
 }
 
 impl Bus {
@@ -166,7 +159,6 @@ impl Bus {
             settings,
             tokens: Arc::default(),
             recorded_calls: Arc::default(),
-            fixed: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The health of a consumer: its problems and the evidence for them.
 
-use serde::{Deserialize, Serialize};
+use serde::de::{IntoDeserializer as _, value};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::admin::Queue;
 use crate::id::{ConnectionId, MessageId, WorkspaceId};
@@ -38,7 +39,8 @@ pub struct Health {
     pub tenant: WorkspaceId,
     /// Its name.
     pub name: String,
-    /// Empty if the consumer is fine.
+    /// Empty if the consumer is fine. Problems that only a newer bus knows are left out.
+    #[serde(deserialize_with = "known_problems")]
     pub problems: Vec<Problem>,
     /// Its queue.
     pub queue: Queue,
@@ -56,6 +58,13 @@ pub struct Health {
     /// How its push endpoint answers, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<PushStatus>,
+}
+
+fn known_problems<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Problem>, D::Error> {
+    let known =
+        |name: String| -> Result<Problem, value::Error> { Problem::deserialize(name.into_deserializer()) };
+    let names = Vec::<String>::deserialize(deserializer)?;
+    Ok(names.into_iter().flat_map(known).collect())
 }
 
 /// The depth of a queue from one sample until the next.

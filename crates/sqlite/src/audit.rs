@@ -26,6 +26,11 @@ impl SqliteAuditLog {
 
 #[async_trait]
 impl AuditLog for SqliteAuditLog {
+    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        let entry = entry.clone();
+        self.inner.writer.call(move |tx| write(tx, &entry)).await
+    }
+
     async fn list(
         &self,
         before: Option<&AuditCursor>,
@@ -56,10 +61,10 @@ fn page(view: &View<'_>, before: i64, limit: usize) -> Result<Option<Page>, Fail
         return Ok(None);
     }
     let read = view.all(
-        "SELECT id, at, actor, action, subject, details, person, via FROM audit WHERE id < ?1 ORDER BY id DESC LIMIT ?2",
+        "SELECT id, at, actor, action, subject, details, person, via, previous FROM audit WHERE id < ?1 ORDER BY id DESC LIMIT ?2",
         (before, rows::limit(limit.saturating_add(1))),
         |row| {
-            let texts = (row.get::<_, String>(4)?, row.get::<_, String>(5)?, row.get(6)?, row.get(7)?);
+            let texts = (row.get::<_, String>(4)?, row.get::<_, String>(5)?, row.get(6)?, row.get(7)?, row.get::<_, Option<String>>(8)?);
             Ok((
                 row.get::<_, i64>(0)?,
                 rows::millis(row, 1)?,
@@ -72,9 +77,10 @@ fn page(view: &View<'_>, before: i64, limit: usize) -> Result<Option<Page>, Fail
     let more = read.len() > limit;
     let mut entries = Vec::with_capacity(read.len().min(limit));
     let mut cursor = None;
-    for (id, at, actor, action, (subject, details, person, via)) in read.into_iter().take(limit) {
+    for (id, at, actor, action, (subject, details, person, via, previous)) in read.into_iter().take(limit) {
         let (subject, details) = (serde_json::from_str(&subject)?, serde_json::from_str(&details)?);
         entries.push(AuditEntry {
+            previous: previous.as_deref().map(serde_json::from_str).transpose()?,
             at,
             actor,
             person,
@@ -91,15 +97,16 @@ fn page(view: &View<'_>, before: i64, limit: usize) -> Result<Option<Page>, Fail
 /// Adds an entry, in the transaction of the write it tells of.
 pub(crate) fn write(tx: &Tx<'_>, entry: &AuditEntry) -> Result<(), Failure> {
     tx.execute(
-        "INSERT INTO audit (at, actor, action, subject, details, person, via) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+        "INSERT INTO audit (at, actor, action, subject, details, person, via, previous) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
         (
             entry.at.0,
             &entry.actor,
             &entry.action,
             serde_json::to_string(&entry.subject)?,
             serde_json::to_string(&entry.details)?,
-&entry.person,
-&entry.via,
+            &entry.person,
+            &entry.via,
+            entry.previous.as_ref().map(ToString::to_string),
         ),
     )?;
     Ok(())

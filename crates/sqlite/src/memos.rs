@@ -22,6 +22,7 @@ impl SqliteMemos {
 }
 
 const FIND: &str = "SELECT value FROM memo WHERE key = ?1 AND expires_at > ?2";
+const WRITE: &str = "INSERT OR REPLACE INTO memo VALUES (?1, ?2, ?3)";
 /// Each write removes more expired memos than it adds.
 const REMOVE_EXPIRED: &str =
     "DELETE FROM memo WHERE rowid IN (SELECT rowid FROM memo WHERE expires_at <= ?1 LIMIT ?2)";
@@ -33,14 +34,24 @@ impl Memos for SqliteMemos {
         let written = self.inner.writer.call(move |tx| {
             tx.execute(REMOVE_EXPIRED, (tx.now().0, rows::limit(keys.len() + 100)))?;
             for key in &keys {
-                tx.execute(
-                    "INSERT OR REPLACE INTO memo VALUES (?1, ?2, ?3)",
-                    (key, &value, expires_at.0),
-                )?;
+                tx.execute(WRITE, (key, &value, expires_at.0))?;
             }
             Ok(())
         });
         written.await
+    }
+
+    async fn add(&self, key: &str, value: &str, expires_at: Millis) -> Result<bool, StoreError> {
+        let (key, value) = (key.to_owned(), value.to_owned());
+        let added = self.inner.writer.call(move |tx| {
+            tx.execute(REMOVE_EXPIRED, (tx.now().0, 100))?;
+            let is_free = tx.find(FIND, (&key, tx.now().0), |_| Ok(()))?.is_none();
+            if is_free {
+                tx.execute(WRITE, (&key, &value, expires_at.0))?;
+            }
+            Ok(is_free)
+        });
+        added.await
     }
 
     async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError> {

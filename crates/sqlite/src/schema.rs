@@ -18,6 +18,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("schema/004_purge.sql"),
     include_str!("schema/005_trace.sql"),
     include_str!("schema/006_console.sql"),
+    include_str!("schema/007_audit.sql"),
 ];
 
 /// Brings the database to this program's version.

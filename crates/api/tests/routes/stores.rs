@@ -92,6 +92,9 @@ impl Queues for Broken {
 
 #[async_trait]
 impl AuditLog for Broken {
+    async fn append(&self, _: &AuditEntry) -> Result<(), StoreError> {
+        Err(self.error.clone())
+    }
     async fn list(
         &self,
         _: Option<&AuditCursor>,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::connection::{AwsAccount, AwsRole, Connection, Role};
 use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::connections::Capacity;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Clock, Connections, Random, StoreError};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
@@ -365,6 +366,13 @@ impl Connections for DynamoConnections {
         Some(AwsAccount {
             partition: &self.aws.config.partition,
             id: &self.aws.config.account,
+        })
+    }
+
+    fn capacity(&self) -> Option<Capacity> {
+        Some(Capacity {
+            workspaces: crate::registry::MAX_WORKSPACES,
+            consumers: crate::registry::MAX_CONSUMERS,
         })
     }
 }

@@ -170,7 +170,7 @@ pub struct Operator {
 }
 
 /// What a producer may do.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producer {
     /// The systems it speaks for; each belongs to one producer on the whole bus.
     pub system_ids: Vec<String>,
@@ -204,11 +204,16 @@ pub struct AwsAccount<'a> {
 }
 
 impl AwsAccount<'_> {
+    /// How the ARN of each of its roles begins.
+    #[must_use]
+    pub fn role_prefix(self) -> String {
+        format!("arn:{}:iam::{}:role/", self.partition, self.id)
+    }
+
     /// Whether the role of an ARN lies in it.
     #[must_use]
     pub fn has_role(self, arn: &str) -> bool {
-        let Self { partition, id } = self;
-        arn.starts_with(&format!("arn:{partition}:iam::{id}:role/"))
+        arn.starts_with(&self.role_prefix())
     }
 }
 
@@ -230,8 +235,9 @@ impl Producer {
     }
 }
 
-/// What a consumer gets.
+/// What a consumer gets. A setting that stored consumers lack gets its default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Consumer {
     /// Which messages.
     pub filter: Filter,
@@ -253,6 +259,21 @@ pub struct Consumer {
     /// Its endpoint, if the bus pushes its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
+}
+
+impl Default for Consumer {
+    fn default() -> Self {
+        Self {
+            filter: Filter::default(),
+            max_receives: 5,
+            visibility_seconds: 60,
+            reader_role_arn: None,
+            reader_renewals: 0,
+            paused: false,
+            former_filters: Vec::new(),
+            push: None,
+        }
+    }
 }
 
 /// Where a consumer's messages are pushed.

@@ -7,6 +7,7 @@ pub mod connection;
 pub mod dead_letter;
 pub mod delivery;
 pub mod filter;
+pub mod grants;
 pub mod job;
 pub mod message;
 pub mod networks;

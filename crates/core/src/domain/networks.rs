@@ -88,6 +88,12 @@ impl Networks {
         Self(vec![v4([0; 4], 0).into(), v6(0, 0, 0).into()])
     }
 
+    /// The networks in CIDR notation.
+    #[must_use]
+    pub fn list(&self) -> Vec<String> {
+        self.0.iter().map(IpNet::to_string).collect()
+    }
+
     /// Whether the bus may connect to this address, with TLS or without.
     #[must_use]
     pub fn permit(&self, address: IpAddr, tls: bool) -> bool {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use storybus_protocol::id::{ConnectionKind, WorkspaceId};
-use storybus_protocol::rights::{OperatorRole, Rights};
+use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::rule;
 
 use super::token::Claims;
@@ -14,6 +14,7 @@ use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::aws_session::assumed_role;
 use crate::domain::connection::{Connection, Credential};
+use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 
 /// The rules of one kind of caller.
@@ -61,17 +62,17 @@ pub enum Scope<'a> {
 /// # Errors
 ///
 /// `403 operator.not_registered`, whether or not the workspace exists.
-pub fn permit(rights: &Rights, role: OperatorRole, scope: Scope<'_>) -> Result<(), Refusal> {
-    let why = match scope {
-        Scope::Workspace(tenant) if !rights.covers(tenant) => {
-            "this operator has no role in this workspace".to_owned()
-        }
-        Scope::All if !rights.tenants.is_empty() => format!("this needs the role {role} for all workspaces"),
-        _ if rights.role < role => format!(
-            "this needs the role {role}, and this operator has the role {}",
-            rights.role
-        ),
-        _ => return Ok(()),
+pub fn permit(grants: &Grants, role: OperatorRole, scope: Scope<'_>) -> Result<(), Refusal> {
+    let held = match scope {
+        Scope::Workspace(workspace) => grants.role_in(workspace),
+        Scope::Any => Some(grants.strongest()),
+        Scope::All => grants.role_in_all(),
+    };
+    let why = match (held, scope) {
+        (Some(held), _) if held >= role => return Ok(()),
+        (Some(held), _) => format!("this needs the role {role}, and this operator has the role {held}"),
+        (None, Scope::All) => format!("this needs the role {role} for all workspaces"),
+        (None, _) => "this operator has no role in this workspace".to_owned(),
     };
     Err(OPERATOR.forbidden(&format!("{why}; ask an admin")))
 }

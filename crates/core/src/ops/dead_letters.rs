@@ -7,7 +7,7 @@ use std::time::Duration;
 use storybus_protocol::id::{ConnectionId, MessageId};
 
 use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
-use super::jobs::RedriveMembers;
+use super::jobs::{DeadLetterSelection as _, RedriveMembers};
 use super::refused_by_store;
 use super::scan::{CHUNK, Scan};
 use crate::bus::Bus;

@@ -2,23 +2,26 @@
 //!
 //! A session is a JWT with a type and an audience of its own, so it is no access token, and an
 //! access token is no session. Each request checks in the registry that the client was not disabled
-//! since the session began, and still has the secret or the AWS role that it logged in with.
+//! since the session began, and still has the secret or the AWS role that it logged in with. The
+//! session of a user of single sign-on holds the user's groups, and each request maps them to roles.
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
-use storybus_protocol::rights::Rights;
 use storybus_protocol::rule;
 
-use super::admin::Actor;
+use super::admin::{Actor, refused_by_registry};
 use super::token::{TokenRefusal, TokenRequest, UNNAMED_ISSUER};
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Credential, Role};
+use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
@@ -28,6 +31,28 @@ pub const SESSION_LIFETIME: Duration = Duration::from_secs(10 * 3600);
 /// How long a ticket of the operator API can be used.
 pub const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 const TYPE: &str = "session+jwt";
+/// The memo with the time at which an admin last signed everyone out.
+const ALL_ENDED: &str = "signed-out/everyone";
+/// How long that memo is kept: longer than any session or ticket lasts.
+const ALL_ENDED_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+
+/// Gives users of single sign-on their roles, by the settings as they are now.
+#[async_trait]
+pub trait RoleMapping: Send + Sync {
+    /// The roles of a user with these [groups](User::groups). `None` ends the session.
+    async fn grants(&self, groups: &[String]) -> Result<Option<Grants>, Refusal>;
+}
+
+/// A user whom an identity provider has signed in.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct User {
+    /// The provider's id of the user.
+    pub subject: String,
+    /// A name for people. Users can often choose it.
+    pub name: String,
+    /// What the [`RoleMapping`] needs. It must fit into a cookie.
+    pub groups: Vec<String>,
+}
 
 /// A person who is signed in.
 #[derive(Debug, Clone)]
@@ -38,14 +63,16 @@ pub struct Session {
     pub actor: Actor,
     /// What the person may do.
     pub access: Access,
+    /// Whether the person came by single sign-on.
+    pub is_user: bool,
     id: String,
 }
 
 /// What a session may do.
 #[derive(Debug, Clone)]
 pub enum Access {
-    /// What an operator with these rights may do.
-    Operator(Rights),
+    /// What an operator with these roles may do.
+    Operator(Grants),
     /// See and send the messages of this producer.
     Producer(Box<Caller>),
 }
@@ -57,6 +84,9 @@ struct Claims {
     sub: String,
     exp: i64,
     jti: String,
+    /// When the person signed in, or the ticket was created, in milliseconds.
+    #[serde(default)]
+    began: i64,
     identity: Identity,
 }
 
@@ -70,11 +100,15 @@ enum Identity {
         times_disabled: u32,
     },
     /// A user of an identity provider.
-    User {
-        subject: String,
-        name: String,
-        rights: Rights,
-    },
+    User(User),
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredTicket {
+    #[serde(flatten)]
+    identity: Identity,
+    #[serde(default)]
+    began: i64,
 }
 
 /// A ticket is a secret, so only its hash is stored.
@@ -82,8 +116,12 @@ fn ticket_key(ticket: &str) -> String {
     format!("ticket/{}", URL_SAFE_NO_PAD.encode(Sha256::digest(ticket)))
 }
 
-fn ended_key(session: &str) -> [String; 1] {
-    [format!("signed-out/{session}")]
+fn ended_key(session: &str) -> String {
+    format!("signed-out/{session}")
+}
+
+fn provider_key(session: &str) -> String {
+    format!("provider-sign-out/{session}")
 }
 
 impl Bus {
@@ -98,12 +136,16 @@ impl Bus {
         if client.kind() == ConnectionKind::Consumer {
             return Err(TokenRefusal::InvalidScope);
         }
-        self.session_sign(Identity::Client {
-            id: client.id,
+        let identity = Identity::Client {
+            id: client.id.clone(),
             credential: Credential::Secret(secret),
             times_disabled: client.times_disabled,
-        })
-        .await
+        };
+        let token = self
+            .session_sign(identity, self.fresh_secret(), self.ports.clock.now())
+            .await?;
+        self.audit_client_sign_in(&client, "secret").await;
+        Ok(token)
     }
 
     /// Creates a ticket that begins one session of this operator. The session ends when the operator
@@ -131,8 +173,13 @@ impl Bus {
             credential,
             times_disabled: operator.times_disabled,
         };
-        let identity = serde_json::to_string(&identity).map_err(|_| Refusal::internal())?;
-        let (ticket, ends_at) = (self.fresh_secret(), self.ports.clock.now().plus(lifetime));
+        let now = self.ports.clock.now();
+        let identity = json!(StoredTicket {
+            identity,
+            began: now.0
+        })
+        .to_string();
+        let (ticket, ends_at) = (self.fresh_secret(), now.plus(lifetime));
         let stored = self
             .ports
             .memos
@@ -149,31 +196,68 @@ impl Bus {
     /// [`TokenRefusal::InvalidClient`] if the ticket is unknown, used or expired.
     pub async fn session_by_ticket(&self, ticket: &str) -> Result<String, TokenRefusal> {
         let stored = self.ports.memos.take(&ticket_key(ticket)).await?;
-        let identity = stored.and_then(|text| serde_json::from_str(&text).ok());
-        self.session_sign(identity.ok_or(TokenRefusal::InvalidClient)?)
-            .await
+        let stored = stored.and_then(|text| serde_json::from_str(&text).ok());
+        let StoredTicket { identity, began } = stored.ok_or(TokenRefusal::InvalidClient)?;
+        let client = self
+            .client_of(&identity)
+            .await?
+            .ok_or(TokenRefusal::InvalidClient)?;
+        let token = self
+            .session_sign(identity, self.fresh_secret(), Millis(began))
+            .await?;
+        self.audit_client_sign_in(&client, "ticket").await;
+        Ok(token)
     }
 
-    /// Begins a session for a user whose ID token the caller has verified.
+    /// Begins a session for a user whose ID token the caller has verified. `sign_out_url` ends the
+    /// user's session at the provider; [`session_end`](Self::session_end) returns it.
     ///
     /// # Errors
     ///
     /// The signing key cannot be read.
     pub async fn session_for_user(
         &self,
-        subject: String,
-        name: String,
-        rights: Rights,
+        user: User,
+        sign_out_url: Option<&str>,
     ) -> Result<String, TokenRefusal> {
-        self.session_sign(Identity::User {
-            subject,
-            name,
-            rights,
-        })
-        .await
+        let (id, now) = (self.fresh_secret(), self.ports.clock.now());
+        let actor = Actor::in_console(format!("sso:{}", user.subject), user.name.clone());
+        let token = self.session_sign(Identity::User(user), id.clone(), now).await?;
+        if let Some(url) = sign_out_url
+            && let Err(error) = self
+                .ports
+                .memos
+                .put(&[provider_key(&id)], url, now.plus(SESSION_LIFETIME))
+                .await
+        {
+            tracing::error!(%error, "this session will not offer to sign out at the provider");
+        }
+        self.audit_sign_in(&actor, vec![actor.name().to_owned()], "single sign-on")
+            .await;
+        Ok(token)
     }
 
-    async fn session_sign(&self, identity: Identity) -> Result<String, TokenRefusal> {
+    async fn audit_client_sign_in(&self, client: &Connection, with: &str) {
+        let actor = Actor::in_console(client.id.to_string(), client.name.clone());
+        let workspace = client.workspace.iter().map(ToString::to_string);
+        self.audit_sign_in(&actor, workspace.chain([client.id.to_string()]).collect(), with)
+            .await;
+    }
+
+    /// A store that takes no writes must not lock out the operator who comes to repair it.
+    async fn audit_sign_in(&self, actor: &Actor, subject: Vec<String>, with: &str) {
+        let entry = self.audit_entry(actor, "session.create", subject, json!({"with": with}));
+        if let Err(error) = self.ports.audit.append(&entry).await {
+            tracing::error!(%error, actor = entry.actor, "a sign-in is missing from the audit");
+        }
+    }
+
+    async fn session_sign(
+        &self,
+        identity: Identity,
+        id: String,
+        began: Millis,
+    ) -> Result<String, TokenRefusal> {
         let claims = Claims {
             iss: self
                 .settings
@@ -184,10 +268,11 @@ impl Bus {
             aud: self.session_audience(),
             sub: match &identity {
                 Identity::Client { id, .. } => id.to_string(),
-                Identity::User { subject, .. } => format!("sso:{subject}"),
+                Identity::User(user) => format!("sso:{}", user.subject),
             },
             exp: self.ports.clock.now().plus(SESSION_LIFETIME).0.div_euclid(1000),
-            jti: self.fresh_secret(),
+            jti: id,
+            began: began.0,
             identity,
         };
         self.jwt_sign(TYPE, &claims).await
@@ -197,59 +282,80 @@ impl Bus {
         format!("{}#console", self.settings.audience)
     }
 
-    /// The session of a cookie. `None` if it has ended, or never was one.
+    /// The session of a cookie. `None` if it has ended, or never was one. Without a `mapping`, the
+    /// sessions of single sign-on have ended.
     ///
     /// # Errors
     ///
     /// `503 bus.unavailable`.
-    pub async fn session_check(&self, token: &str) -> Result<Option<Session>, Refusal> {
-        self.session_find(token)
-            .await
-            .map_err(|e| refused_by_store("session_check", &e))
+    pub async fn session_check(
+        &self,
+        token: &str,
+        mapping: Option<&dyn RoleMapping>,
+    ) -> Result<Option<Session>, Refusal> {
+        let unavailable = |error| refused_by_store("session_check", &error);
+        let Some(claims) = self.live_claims(token).await.map_err(unavailable)? else {
+            return Ok(None);
+        };
+        let found = match (&claims.identity, mapping) {
+            (Identity::User(user), Some(mapping)) => {
+                let grants = mapping.grants(&user.groups).await?;
+                grants.map(|grants| (user.name.clone(), Access::Operator(grants)))
+            }
+            (identity, _) => self.client_access(identity).await.map_err(unavailable)?,
+        };
+        Ok(found.map(|(name, access)| Session {
+            actor: Actor::in_console(claims.sub, name.clone()),
+            name,
+            access,
+            is_user: matches!(claims.identity, Identity::User(_)),
+            id: claims.jti,
+        }))
     }
 
-    async fn session_find(&self, token: &str) -> Result<Option<Session>, StoreError> {
+    /// The claims of a session that has not expired and was not signed out.
+    async fn live_claims(&self, token: &str) -> Result<Option<Claims>, StoreError> {
         let Some((_, claims)) = self
             .jwt_verify::<Claims>(token, TYPE, &self.session_audience())
             .await?
         else {
             return Ok(None);
         };
-        let expired = self.ports.clock.now() >= Millis(claims.exp.saturating_mul(1000));
-        if expired || self.ports.memos.get(&ended_key(&claims.jti)).await? != [None] {
+        if self.ports.clock.now() >= Millis(claims.exp.saturating_mul(1000)) {
             return Ok(None);
         }
-        let found = match claims.identity {
-            Identity::User { name, rights, .. } => Some((name, Access::Operator(rights))),
-            Identity::Client {
-                id,
-                credential,
-                times_disabled,
-            } => self.client_access(&id, &credential, times_disabled).await?,
+        let keys = [ended_key(&claims.jti), ALL_ENDED.to_owned()];
+        let is_live = match &self.ports.memos.get(&keys).await?[..] {
+            [None, None] => true,
+            [None, Some(all_ended)] => all_ended.parse().is_ok_and(|at: i64| claims.began > at),
+            _ => false,
         };
-        Ok(found.map(|(name, access)| Session {
-            actor: Actor::in_console(claims.sub, name.clone()),
-            name,
-            access,
-            id: claims.jti,
-        }))
+        Ok(is_live.then_some(claims))
     }
 
-    async fn client_access(
-        &self,
-        id: &ConnectionId,
-        credential: &Credential,
-        times_disabled: u32,
-    ) -> Result<Option<(String, Access)>, StoreError> {
-        let is_valid = |client: &Connection| {
-            !client.disabled && client.times_disabled == times_disabled && client.has_credential(credential)
+    /// The client of an identity, if it may still use the console.
+    async fn client_of(&self, identity: &Identity) -> Result<Option<Connection>, StoreError> {
+        let Identity::Client {
+            id,
+            credential,
+            times_disabled,
+        } = identity
+        else {
+            return Ok(None);
         };
-        let Some(connection) = self.ports.connections.get(id).await?.filter(is_valid) else {
+        let is_valid = |client: &Connection| {
+            !client.disabled && client.times_disabled == *times_disabled && client.has_credential(credential)
+        };
+        Ok(self.ports.connections.get(id).await?.filter(is_valid))
+    }
+
+    async fn client_access(&self, identity: &Identity) -> Result<Option<(String, Access)>, StoreError> {
+        let Some(connection) = self.client_of(identity).await? else {
             return Ok(None);
         };
         let name = connection.name.clone();
         let access = match (&connection.role, &connection.workspace) {
-            (Role::Operator(operator), _) => Some(Access::Operator(operator.rights.clone())),
+            (Role::Operator(operator), _) => Some(Access::Operator(operator.rights.clone().into())),
             (Role::Producer(_), Some(workspace)) => {
                 let workspace = self.ports.workspaces.get(workspace).await?;
                 workspace.map(|workspace| {
@@ -264,14 +370,38 @@ impl Bus {
         Ok(access.map(|access| (name, access)))
     }
 
-    /// Ends a session, also for copies of its cookie.
+    /// Ends a session, also for copies of its cookie. Returns the address that signs the user out at
+    /// the identity provider, if there is one.
     ///
     /// # Errors
     ///
     /// `503 bus.unavailable`.
-    pub async fn session_end(&self, session: &Session) -> Result<(), Refusal> {
+    pub async fn session_end(&self, session: &Session) -> Result<Option<String>, Refusal> {
+        let (memos, unavailable) = (&self.ports.memos, |error| refused_by_store("session_end", &error));
         let until = self.ports.clock.now().plus(SESSION_LIFETIME);
-        let stored = self.ports.memos.put(&ended_key(&session.id), "", until).await;
-        stored.map_err(|e| refused_by_store("session_end", &e))
+        memos
+            .put(&[ended_key(&session.id)], "", until)
+            .await
+            .map_err(unavailable)?;
+        if !session.is_user {
+            return Ok(None);
+        }
+        memos.take(&provider_key(&session.id)).await.map_err(unavailable)
+    }
+
+    /// Ends every session, and voids every ticket. Access tokens stay valid.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub async fn sessions_end_all(&self, actor: &Actor) -> Result<(), Refusal> {
+        let entry = self.audit_entry(actor, "session.delete_all", Vec::new(), json!({}));
+        let (at, until) = (entry.at.0.to_string(), entry.at.plus(ALL_ENDED_LIFETIME));
+        let ended = self.ports.memos.put(&[ALL_ENDED.to_owned()], &at, until).await;
+        ended.map_err(|e| refused_by_registry("sessions_end_all", &e))?;
+        if let Err(error) = self.ports.audit.append(&entry).await {
+            tracing::error!(%error, actor = entry.actor, "signing everyone out is missing from the audit");
+        }
+        Ok(())
     }
 }

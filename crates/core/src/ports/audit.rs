@@ -1,4 +1,4 @@
-//! The audit of the operators' writes.
+//! The audit of changes, sign-ins and downloads.
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::StoreError;
 use crate::domain::time::Millis;
 
-/// One write by an operator. Never has a secret.
+/// One change, sign-in or download. Never has a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     /// When.
@@ -25,6 +25,9 @@ pub struct AuditEntry {
     pub subject: Vec<String>,
     /// The members of the request with their values, without secrets.
     pub details: serde_json::Value,
+    /// The earlier values of the settings that were changed or deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<serde_json::Value>,
 }
 
 /// The end of a page of the audit. It gets the next page.
@@ -34,6 +37,9 @@ pub struct AuditCursor(pub String);
 /// The audit, newest first.
 #[async_trait]
 pub trait AuditLog: Send + Sync {
+    /// Adds an entry that belongs to no other write. Other ports write theirs with the change.
+    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError>;
+
     /// Lists up to `limit` entries before `before`, and the cursor of the last one if there may be
     /// more. Returns `None` if the cursor is invalid.
     async fn list(

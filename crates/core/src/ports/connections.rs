@@ -85,4 +85,18 @@ pub trait Connections: Send + Sync {
     fn account_of_roles(&self) -> Option<AwsAccount<'_>> {
         None
     }
+
+    /// How much the registry holds. `None` if it has no limit.
+    fn capacity(&self) -> Option<Capacity> {
+        None
+    }
+}
+
+/// The limits of a registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Capacity {
+    /// The most workspaces.
+    pub workspaces: u32,
+    /// The most consumers of a workspace.
+    pub consumers: u32,
 }

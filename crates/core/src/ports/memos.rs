@@ -1,5 +1,5 @@
 //! Small values that expire: a consumer's last receive, samples of its queue, the answers of its push
-//! endpoint, sign-in tickets.
+//! endpoint, sign-in tickets, forms that were sent.
 
 use async_trait::async_trait;
 
@@ -11,6 +11,9 @@ use crate::domain::time::Millis;
 pub trait Memos: Send + Sync {
     /// Writes the value under each key, not atomically. The keys differ from each other.
     async fn put(&self, keys: &[String], value: &str, expires_at: Millis) -> Result<(), StoreError>;
+
+    /// Writes the value unless the key has one. Of concurrent calls, exactly one returns `true`.
+    async fn add(&self, key: &str, value: &str, expires_at: Millis) -> Result<bool, StoreError>;
 
     /// Gets the value of each key, in order. The keys differ from each other.
     async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError>;

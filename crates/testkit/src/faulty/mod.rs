@@ -100,6 +100,7 @@ pub enum Call {
     ConnectionList,
     ConnectionUpdate,
     ConnectionDelete,
+    AuditAppend,
     AuditList,
 }
 
@@ -128,6 +129,7 @@ impl Call {
             | Self::ConnectionList
             | Self::AuditList => false,
             Self::Record
+            | Self::AuditAppend
             | Self::Claim
             | Self::Supersede
             | Self::Remove

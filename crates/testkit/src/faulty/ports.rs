@@ -223,6 +223,11 @@ impl<P: Connections + ?Sized + 'static> Connections for Faulty<P> {
 
 #[async_trait]
 impl<P: AuditLog + ?Sized + 'static> AuditLog for Faulty<P> {
+    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        let entry = entry.clone();
+        through!(self, AuditAppend, |inner| inner.append(&entry))
+    }
+
     async fn list(
         &self,
         before: Option<&AuditCursor>,

@@ -8,6 +8,11 @@ use super::Memory;
 
 #[async_trait]
 impl AuditLog for Memory {
+    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
+        self.lock().audit.push(entry.clone());
+        Ok(())
+    }
+
     async fn list(
         &self,
         before: Option<&AuditCursor>,

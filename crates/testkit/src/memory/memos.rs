@@ -16,6 +16,15 @@ impl Memos for Memory {
         Ok(())
     }
 
+    async fn add(&self, key: &str, value: &str, expires_at: Millis) -> Result<bool, StoreError> {
+        let (now, mut state) = (self.clock.now(), self.lock());
+        let is_free = live(state.memos.get(key).cloned(), now).is_none();
+        if is_free {
+            state.memos.insert(key.to_owned(), (value.to_owned(), expires_at));
+        }
+        Ok(is_free)
+    }
+
     async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError> {
         let (now, state) = (self.clock.now(), self.lock());
         Ok(keys

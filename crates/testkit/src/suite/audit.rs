@@ -10,6 +10,7 @@ use super::world::World;
 super::behaviours![
     a_new_audit_is_empty,
     an_entry_is_read_as_written,
+    an_entry_is_appended_alone,
     entries_come_newest_first,
     entries_of_one_instant_keep_their_order,
     pages_meet_without_gap_or_overlap,
@@ -56,9 +57,20 @@ pub async fn an_entry_is_read_as_written(world: &mut World) {
         action: "tenant.create".to_owned(),
         subject: vec!["w1".to_owned(), "\"é\\".to_owned(), String::new()],
         details: serde_json::json!({ "b": [1, null, true, "ü"], "a": { "x": -1.5 } }),
+        previous: Some(serde_json::json!({ "b": null })),
     };
     let workspace = sample::workspace("w1", world.now());
     world.workspaces().create(&workspace, &entry).await.unwrap();
+    assert_eq!(
+        world.audit().list(None, 10).await.unwrap(),
+        Some((vec![entry], None))
+    );
+}
+
+/// A sign-in or a download has an entry without a change.
+pub async fn an_entry_is_appended_alone(world: &mut World) {
+    let entry = sample::audit("session.create", &["o7"], world.now());
+    world.audit().append(&entry).await.unwrap();
     assert_eq!(
         world.audit().list(None, 10).await.unwrap(),
         Some((vec![entry], None))

@@ -7,7 +7,11 @@ use futures::future::join_all;
 use super::behaviours;
 use super::world::World;
 
-behaviours![a_memo_is_replaced_and_expires, only_one_caller_takes_a_memo];
+behaviours![
+    a_memo_is_replaced_and_expires,
+    only_one_caller_takes_a_memo,
+    only_one_caller_adds_a_memo
+];
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -43,4 +47,23 @@ pub async fn only_one_caller_takes_a_memo(world: &mut World) {
         ["once"]
     );
     assert_eq!(memos.get(&keys).await.unwrap(), [None]);
+}
+
+/// A form acts once. A memo that was taken or has expired can be added again.
+pub async fn only_one_caller_adds_a_memo(world: &mut World) {
+    let (memos, until) = (world.ports().memos, world.now().plus(MINUTE));
+    let added = join_all((0..5).map(|_| memos.add("form", "", until))).await;
+    assert_eq!(
+        added.into_iter().filter(|added| *added.as_ref().unwrap()).count(),
+        1
+    );
+    assert_eq!(memos.take("form").await.unwrap().as_deref(), Some(""));
+    assert!(memos.add("form", "second", until).await.unwrap());
+    assert!(!memos.add("form", "third", until).await.unwrap());
+    assert_eq!(
+        memos.get(&["form".to_owned()]).await.unwrap(),
+        [Some("second".to_owned())]
+    );
+    world.clock.advance(MINUTE);
+    assert!(memos.add("form", "", world.now().plus(MINUTE)).await.unwrap());
 }

@@ -109,6 +109,7 @@ pub fn operator(id: &str, now: Millis) -> Connection {
 #[must_use]
 pub fn audit(action: &str, subject: &[&str], now: Millis) -> AuditEntry {
     AuditEntry {
+        previous: None,
         person: Some("Night desk".to_owned()),
         via: Some("console".to_owned()),
         at: now,

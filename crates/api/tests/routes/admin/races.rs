@@ -69,6 +69,7 @@ impl Connections for Rival {
                 &AuditEntry {
                     person: None,
                     via: None,
+                    previous: None,
                     actor: "rival".to_owned(),
                     ..audit.clone()
                 },

@@ -94,10 +94,10 @@ impl World {
             keys: Arc::new(FixedKeys::default()),
         };
         let bus = Bus::new(ports, Settings::default());
-        let issued = run(bus.operator_bootstrap("first operator"))
+        let issued = run(bus.operator_bootstrap("first operator", Default::default()))
             .expect("bootstrap")
             .expect("the first operator");
-        assert_eq!(run(bus.operator_bootstrap("again")), Ok(None));
+        assert_eq!(run(bus.operator_bootstrap("again", Default::default())), Ok(None));
         let nobody = Who {
             id: String::new(),
             secret: String::new(),

@@ -43,7 +43,7 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
             .await
             .map_err(refused)?
     } else {
-        bus.operator_bootstrap(FIRST).await.map_err(refused)?.ok_or_else(|| {
+        bus.operator_bootstrap(FIRST, Default::default()).await.map_err(refused)?.ok_or_else(|| {
             Failure::unusable(format!(
                 "the bus has operators, and {} holds no secret of one: give another --credentials-file, or make one more with --new-operator",
                 file.display()

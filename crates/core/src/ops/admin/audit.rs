@@ -1,8 +1,10 @@
-//! The audit: every write of an operator, newest first.
+//! The audit: every change, sign-in and download, newest first.
 
-use storybus_protocol::rights::Rights;
+use storybus_protocol::rights::OperatorRole::Admin;
 
+use super::Actor;
 use crate::bus::Bus;
+use crate::domain::grants::Grants;
 use crate::domain::refusal::Refusal;
 use crate::ops::refused_by_store;
 use crate::ops::scan::Scan;
@@ -10,7 +12,7 @@ use crate::ports::audit::{AuditCursor, AuditEntry};
 
 /// What the details of a page weigh together, at most, and some more: it ends behind the entries that were read then.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
-/// How many entries are read at a time: the heaviest has some 260 kB.
+/// How many entries are read at a time: the heaviest has some 400 kB.
 const CHUNK: usize = 25;
 
 /// A part of the audit.
@@ -22,8 +24,36 @@ pub struct AuditPage {
     pub next: Option<String>,
 }
 
+fn weight(entry: &AuditEntry) -> usize {
+    entry
+        .previous
+        .iter()
+        .chain([&entry.details])
+        .map(|value| value.to_string().len())
+        .sum()
+}
+
 impl Bus {
-    /// Like [`audit_list`](Self::audit_list), limited to the workspaces in which the rights apply,
+    /// Records that messages leave the bus. Call it before they do.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub async fn audit_download(
+        &self,
+        actor: &Actor,
+        what: &str,
+        subject: &[&str],
+        count: usize,
+    ) -> Result<(), Refusal> {
+        let subject = subject.iter().map(|id| (*id).to_owned()).collect();
+        let details = serde_json::json!({"messages": count});
+        let entry = self.audit_entry(actor, &format!("{what}.download"), subject, details);
+        let appended = self.ports.audit.append(&entry).await;
+        appended.map_err(|e| refused_by_store("audit_download", &e))
+    }
+
+    /// Like [`audit_list`](Self::audit_list), limited to the workspaces of which the person is an admin,
     /// and to entries whose action, actor, person or subject contains `search`. A page may be short
     /// and still have a `next`.
     ///
@@ -32,12 +62,13 @@ impl Bus {
     /// The same.
     pub async fn audit_search(
         &self,
-        rights: &Rights,
+        grants: &Grants,
         search: &str,
         before: Option<&str>,
         limit: usize,
     ) -> Result<AuditPage, Refusal> {
-        if rights.tenants.is_empty() && search.is_empty() {
+        let sees_all = grants.role_in_all() == Some(Admin);
+        if sees_all && search.is_empty() {
             return self.audit_list(before, limit).await;
         }
         let search = search.to_lowercase();
@@ -46,7 +77,8 @@ impl Bus {
                 .into_iter()
                 .chain(&entry.person)
                 .chain(&entry.subject);
-            rights.covers(entry.subject.first().map_or("", String::as_str))
+            let workspace = entry.subject.first().filter(|id| id.starts_with('w'));
+            (sees_all || workspace.is_some_and(|id| grants.role_in(id) == Some(Admin)))
                 && texts.any(|text| text.to_lowercase().contains(&search))
         };
         let mut found = AuditPage {
@@ -58,7 +90,7 @@ impl Bus {
             let count = CHUNK.min(limit - found.entries.len());
             let page = self.audit_list(found.next.as_deref(), count).await?;
             for entry in page.entries.into_iter().filter(matches) {
-                bytes += entry.details.to_string().len();
+                bytes += weight(&entry);
                 found.entries.push(entry);
             }
             found.next = page.next;
@@ -89,7 +121,7 @@ impl Bus {
                         "not a place in the audit; give back what `next` said, or leave it out",
                     )
                 })?;
-            bytes += found.iter().map(|e| e.details.to_string().len()).sum::<usize>();
+            bytes += found.iter().map(weight).sum::<usize>();
             entries.extend(found);
             next = behind;
             if next.is_none() || entries.len() >= limit || bytes >= PAGE_BYTES {

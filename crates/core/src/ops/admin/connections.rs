@@ -2,11 +2,16 @@
 
 use std::fmt;
 
+use serde_json::{Map, Value};
+use storybus_protocol::admin;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId, WorkspaceId};
 use storybus_protocol::rule;
 
 use super::ids::prefix;
-use super::{Actor, MAX_ATTEMPTS, Page, after, overtaken, refused_connection, tenant_not_found};
+use super::{
+    Actor, Fixed, MAX_ATTEMPTS, Page, after, members_of, overtaken, previous, refused_connection,
+    tenant_not_found,
+};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
@@ -52,6 +57,19 @@ pub struct Issued {
     pub connection: Connection,
     /// Its first secret.
     pub secret: NewSecret,
+}
+
+/// A client's settings and state, as the operator API answers them to an admin.
+///
+/// # Errors
+///
+/// The stored client is damaged.
+pub fn settings_of(client: &Connection) -> Result<Map<String, Value>, Refusal> {
+    Ok(match client.kind() {
+        ConnectionKind::Producer => members_of(&admin::Producer::try_from(client.clone())?),
+        ConnectionKind::Consumer => members_of(&admin::Consumer::try_from(client.clone())?),
+        ConnectionKind::Operator => members_of(&admin::Operator::try_from(client.clone())?),
+    })
 }
 
 /// The noun of a kind, as in actions and rules.
@@ -119,12 +137,13 @@ impl Bus {
         tenant: Option<&str>,
         name: &str,
         role: &Role,
-        details: serde_json::Value,
+        details: Value,
+        fixed: Fixed<'_>,
     ) -> Result<Issued, Refusal> {
         let workspace = self.workspace_of(tenant).await?;
-        let (secret, new) = self.secret_make().await?;
+        let (secret, new) = self.secret_make(fixed.secret).await?;
         let mut connection = Connection {
-            id: self.fresh_id(prefix(kind_of(role)))?,
+            id: self.id_or_fresh(fixed, prefix(kind_of(role)))?,
             workspace,
             name: name.to_owned(),
             disabled: false,
@@ -144,7 +163,9 @@ impl Bus {
                         secret: new,
                     });
                 }
-                Err(RegistryError::Changed) => connection.id = self.fresh_id(prefix(kind_of(role)))?,
+                Err(RegistryError::Changed) => {
+                    connection.id = self.id_or_fresh(fixed, prefix(kind_of(role)))?
+                }
                 // the workspace was deleted since
                 Err(RegistryError::NotFound) => return Err(tenant_not_found()),
                 Err(error) => return Err(refused_connection("connection_create", &connection, &error)),
@@ -208,7 +229,8 @@ impl Bus {
             changed.version += 1;
             let mut subject = subject(&changed);
             subject.extend(write.part.clone());
-            let entry = self.audit_entry(actor, &write.action, subject, write.details.clone());
+            let mut entry = self.audit_entry(actor, &write.action, subject, write.details.clone());
+            entry.previous = previous(settings_of(&read)?, &settings_of(&changed)?);
             match self.ports.connections.update(&changed, &entry).await {
                 Ok(()) => return Ok(changed),
                 Err(RegistryError::Changed) => {}
@@ -226,7 +248,8 @@ impl Bus {
     ) -> Result<(), Refusal> {
         let connection = self.connection_find(path).await?;
         let action = format!("{}.delete", noun(path.kind));
-        let entry = self.audit_entry(actor, &action, subject(&connection), serde_json::json!({}));
+        let mut entry = self.audit_entry(actor, &action, subject(&connection), serde_json::json!({}));
+        entry.previous = previous(settings_of(&connection)?, &Map::new());
         let deleted = self.ports.connections.delete(&connection.id, &entry).await;
         deleted.map_err(|e| refused_connection("connection_delete", &connection, &e))
     }
@@ -239,7 +262,7 @@ pub(super) struct Write {
     /// The id of a part of the connection, if the write is to one.
     pub(super) part: Option<String>,
     /// What was given.
-    pub(super) details: serde_json::Value,
+    pub(super) details: Value,
 }
 
 fn kind_of(role: &Role) -> ConnectionKind {

@@ -2,12 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use serde::Serialize;
-use storybus_protocol::Violation;
 use storybus_protocol::id::ConnectionKind;
+use storybus_protocol::{Violation, admin};
 
 use super::connections::{ConnectionPath, Issued, Write};
-use super::{Actor, Page, Purpose, Warning, details, limits, refuse_faults, warnings};
+use super::{
+    Actor, ConsumerMembers, Fixed, Limits, Members, Page, Purpose, Warning, details, limits, refuse_faults,
+    warnings,
+};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, Role};
 use crate::domain::filter::Filter;
@@ -16,47 +18,8 @@ use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ports::queues::MAX_VISIBILITY;
 
-/// After so many receives a message goes to the dead letters, unless the operator says otherwise.
-pub const DEFAULT_MAX_RECEIVES: u32 = 5;
-/// The most receives.
+/// The largest `max_receives`.
 pub const MAX_MAX_RECEIVES: u32 = 1000;
-/// How long a received message stays hidden, in seconds, unless the operator or the receive says otherwise.
-pub const DEFAULT_VISIBILITY_SECONDS: u32 = 60;
-
-/// What an operator says of a consumer.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct ConsumerMembers {
-    /// 1–200 characters; a new one must have it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The types it wants: exact, `family.*` or `*`. Empty, or not given for a new one: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message_types: Option<Vec<String>>,
-    /// Beginnings of `topic`, of 1–256 characters. Empty, or not given for a new one: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub topic_prefixes: Option<Vec<String>>,
-    /// `system_id`s, of 1–256 characters. Empty, or not given for a new one: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sources: Option<Vec<String>>,
-    /// 1–1000; `null` for 5.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_receives: Option<Option<i64>>,
-    /// 1–43,200 s; `null` for 60.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub visibility_seconds: Option<Option<i64>>,
-    /// Its AWS role. Kept by every engine, used on AWS alone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reader_role_arn: Option<Option<String>>,
-    /// The endpoint that the bus posts its messages to; `null` to let it pull.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub push_url: Option<Option<String>>,
-    /// Whether it is shut out; only in a change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub disabled: Option<bool>,
-    /// Whether receives answer an empty list while messages wait; only in a change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub paused: Option<bool>,
-}
 
 /// A consumer that was written, and when its filter holds for everything that is accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,16 +30,28 @@ pub struct Settling<T> {
     pub settled_by: Option<Millis>,
 }
 
-impl ConsumerMembers {
-    /// Everything that is wrong with them.
-    #[must_use]
-    pub fn faults(&self, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = Vec::new();
-        match &self.name {
-            Some(name) => limits::name(&mut faults, name),
-            None if purpose == Purpose::Create => faults.push(limits::missing("/name")),
-            None => {}
+impl Members for ConsumerMembers {
+    fn defaults() -> Self {
+        let default = Consumer::default();
+        Self {
+            name: None,
+            message_types: Some(Vec::new()),
+            topic_prefixes: Some(Vec::new()),
+            sources: Some(Vec::new()),
+            max_receives: Some(Some(default.max_receives.into())),
+            visibility_seconds: Some(Some(default.visibility_seconds.into())),
+            reader_role_arn: Some(None),
+            push_url: Some(None),
+            // A restart must not undo what an operator did during an incident.
+            paused: None,
+            disabled: None,
+            _non_exhaustive: (),
         }
+    }
+
+    fn faults(&self, purpose: Purpose) -> Vec<Violation> {
+        let (mut faults, is_new) = (Vec::new(), purpose == Purpose::Create);
+        limits::name(&mut faults, self.name.as_deref(), is_new);
         if let Some(types) = &self.message_types {
             limits::patterns(&mut faults, "/message_types", types, limits::MAX_FILTER_LIST);
         }
@@ -101,54 +76,121 @@ impl ConsumerMembers {
         if let Some(Some(arn)) = &self.reader_role_arn {
             limits::role_arn(&mut faults, "/reader_role_arn", arn);
         }
-        faults.extend(self.push_fault(&Networks::all()));
-        if purpose == Purpose::Create {
-            let mut consumer = new_consumer();
-            self.apply(&mut consumer);
+        faults.extend(push_fault(self, &Networks::all()));
+        limits::only_in_change(&mut faults, "/paused", self.paused, is_new);
+        limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
+        if is_new {
+            let mut consumer = Consumer::default();
+            apply(self, &mut consumer);
             combinations_once(&mut faults, &consumer.filter);
         }
         faults
     }
 
-    fn push_fault(&self, networks: &Networks) -> Option<Violation> {
-        let why = networks.endpoint(self.push_url.as_ref()?.as_ref()?).err()?;
-        Some(limits::fault("/push_url", why))
+    fn faults_on(&self, limits: &Limits) -> Vec<Violation> {
+        let mut faults = Vec::from_iter(limits::role_in(
+            "/reader_role_arn",
+            self.reader_role_arn.as_ref(),
+            limits,
+        ));
+        if let (None, Ok(networks)) = (
+            push_fault(self, &Networks::all()),
+            limits.push_networks.join(",").parse(),
+        ) {
+            faults.extend(push_fault(self, &networks));
+        }
+        faults
     }
 
-    /// Entries of the filter that match no message.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<Warning> {
+    fn warnings(&self) -> Vec<Warning> {
         let types = warnings::of_types(self.message_types.as_ref());
         types
             .chain(warnings::of_topics(self.topic_prefixes.as_ref()))
             .collect()
     }
+}
 
-    fn apply(&self, consumer: &mut Consumer) {
-        if let Some(types) = &self.message_types {
-            consumer.filter.message_types = limits::parsed(types);
+fn push_fault(members: &ConsumerMembers, networks: &Networks) -> Option<Violation> {
+    let why = networks.endpoint(members.push_url.as_ref()?.as_ref()?).err()?;
+    Some(limits::fault("/push_url", why))
+}
+
+fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
+    let ConsumerMembers {
+        name: _,
+        message_types,
+        topic_prefixes,
+        sources,
+        max_receives,
+        visibility_seconds,
+        reader_role_arn,
+        // An endpoint needs a signing secret: see `Bus::set_push`.
+        push_url: _,
+        paused,
+        disabled: _,
+        _non_exhaustive: (),
+    } = members;
+    let default = Consumer::default();
+    if let Some(types) = message_types {
+        consumer.filter.message_types = limits::parsed(types);
+    }
+    if let Some(prefixes) = topic_prefixes {
+        consumer.filter.topic_prefixes.clone_from(prefixes);
+    }
+    if let Some(sources) = sources {
+        consumer.filter.sources.clone_from(sources);
+    }
+    if let Some(receives) = *max_receives {
+        consumer.max_receives = in_range(receives, default.max_receives);
+    }
+    if let Some(seconds) = *visibility_seconds {
+        consumer.visibility_seconds = in_range(seconds, default.visibility_seconds);
+    }
+    if let Some(arn) = reader_role_arn {
+        if arn.is_some() && *arn == consumer.reader_role_arn {
+            consumer.reader_renewals = consumer.reader_renewals.wrapping_add(1);
         }
-        if let Some(prefixes) = &self.topic_prefixes {
-            consumer.filter.topic_prefixes.clone_from(prefixes);
-        }
-        if let Some(sources) = &self.sources {
-            consumer.filter.sources.clone_from(sources);
-        }
-        if let Some(receives) = self.max_receives {
-            consumer.max_receives = in_range(receives, DEFAULT_MAX_RECEIVES);
-        }
-        if let Some(seconds) = self.visibility_seconds {
-            consumer.visibility_seconds = in_range(seconds, DEFAULT_VISIBILITY_SECONDS);
-        }
-        if let Some(arn) = &self.reader_role_arn {
-            if arn.is_some() && *arn == consumer.reader_role_arn {
-                consumer.reader_renewals = consumer.reader_renewals.wrapping_add(1);
-            }
-            consumer.reader_role_arn.clone_from(arn);
-        }
-        if let Some(paused) = self.paused {
-            consumer.paused = paused;
-        }
+        consumer.reader_role_arn.clone_from(arn);
+    }
+    if let Some(paused) = *paused {
+        consumer.paused = paused;
+    }
+}
+
+impl TryFrom<Connection> for admin::Consumer {
+    type Error = Refusal;
+
+    fn try_from(client: Connection) -> Result<Self, Refusal> {
+        let (Role::Consumer(consumer), Some(workspace)) = (client.role, client.workspace) else {
+            return Err(Refusal::internal());
+        };
+        let Consumer {
+            filter,
+            max_receives,
+            visibility_seconds,
+            reader_role_arn,
+            reader_renewals: _,
+            paused,
+            former_filters: _,
+            push,
+        } = consumer;
+        Ok(Self {
+            client_id: client.id,
+            tenant: workspace,
+            name: client.name,
+            message_types: filter.message_types.into_iter().map(String::from).collect(),
+            topic_prefixes: filter.topic_prefixes,
+            sources: filter.sources,
+            max_receives,
+            visibility_seconds,
+            reader_role_arn,
+            push_url: push.map(|push| push.url),
+            paused,
+            disabled: client.disabled,
+            created_at: client.created_at,
+            settled_by: None,
+            warnings: Vec::new(),
+        })
     }
 }
 
@@ -168,19 +210,6 @@ fn in_range(number: Option<i64>, default: u32) -> u32 {
     number.and_then(|n| u32::try_from(n).ok()).unwrap_or(default)
 }
 
-fn new_consumer() -> Consumer {
-    Consumer {
-        filter: Filter::default(),
-        max_receives: DEFAULT_MAX_RECEIVES,
-        visibility_seconds: DEFAULT_VISIBILITY_SECONDS,
-        reader_role_arn: None,
-        paused: false,
-        reader_renewals: 0,
-        former_filters: Vec::new(),
-        push: None,
-    }
-}
-
 pub(super) fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
     ConnectionPath {
         kind: ConnectionKind::Consumer,
@@ -190,16 +219,6 @@ pub(super) fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
 }
 
 impl Bus {
-    fn consumer_faults(&self, members: &ConsumerMembers, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = members.faults(purpose);
-        let arn = members.reader_role_arn.as_ref().and_then(Option::as_deref);
-        self.role_place(&mut faults, "/reader_role_arn", arn);
-        if members.push_fault(&Networks::all()).is_none() {
-            faults.extend(members.push_fault(&self.settings.push_networks));
-        }
-        faults
-    }
-
     /// Makes a consumer with its queue and its first secret. Every message that is accepted from when this came back goes
     /// to it if its filter matches.
     ///
@@ -212,9 +231,25 @@ impl Bus {
         tenant: &str,
         members: &ConsumerMembers,
     ) -> Result<Settling<Issued>, Refusal> {
-        refuse_faults(self.consumer_faults(members, Purpose::Create))?;
-        let mut consumer = new_consumer();
-        members.apply(&mut consumer);
+        self.consumer_create_fixed(actor, tenant, members, Fixed::default())
+            .await
+    }
+
+    /// The same, with an id or a secret that the caller chooses.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn consumer_create_fixed(
+        &self,
+        actor: &Actor,
+        tenant: &str,
+        members: &ConsumerMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Settling<Issued>, Refusal> {
+        self.check_members(members, Purpose::Create)?;
+        let mut consumer = Consumer::default();
+        apply(members, &mut consumer);
         self.set_push(&mut consumer, members, 1)?;
         let name = members.name.clone().unwrap_or_default();
         let issued = self
@@ -224,6 +259,7 @@ impl Bus {
                 &name,
                 &Role::Consumer(consumer),
                 details(members),
+                fixed,
             )
             .await?;
         Ok(Settling {
@@ -275,7 +311,7 @@ impl Bus {
         id: &str,
         members: &ConsumerMembers,
     ) -> Result<Settling<Connection>, Refusal> {
-        refuse_faults(self.consumer_faults(members, Purpose::Change))?;
+        self.check_members(members, Purpose::Change)?;
         let write = Write {
             action: "consumer.update".to_owned(),
             part: None,
@@ -292,7 +328,7 @@ impl Bus {
                 }
                 if let Role::Consumer(consumer) = &mut connection.role {
                     let mut changed = consumer.clone();
-                    members.apply(&mut changed);
+                    apply(members, &mut changed);
                     self.set_push(&mut changed, members, connection.version + 1)?;
                     let filter = std::mem::replace(&mut changed.filter, consumer.filter.clone());
                     filter_changed.store(filter != changed.filter, Ordering::Relaxed);

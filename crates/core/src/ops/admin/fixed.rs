@@ -1,23 +1,29 @@
-//! Ids and secrets that the caller chooses, so that a test knows them before the bus starts.
-
-use std::sync::Arc;
+//! Ids and secrets that the caller chooses: those of a definitions file.
 
 use super::Actor;
 use super::connections::{ConnectionPath, Write};
-use crate::bus::{Bus, Fixed};
+use crate::bus::Bus;
 use crate::domain::refusal::Refusal;
 
+/// What a creation uses instead of a random id and secret.
+#[derive(Clone, Copy, Default)]
+pub struct Fixed<'a> {
+    /// The id. The caller has checked that it fits the kind.
+    pub id: Option<&'a str>,
+    /// A client's first secret.
+    pub secret: Option<&'a str>,
+}
+
 impl Bus {
-    /// The same bus for one creation: the new workspace or client gets this id and this secret
-    /// instead of random ones.
-    #[must_use]
-    pub fn with_fixed(&self, id: Option<&str>, secret: Option<&str>) -> Self {
-        let mut bus = self.clone();
-        bus.fixed = Some(Arc::new(Fixed {
-            id: id.map(str::to_owned),
-            secret: secret.map(str::to_owned),
-        }));
-        bus
+    pub(super) fn id_or_fresh<T: std::str::FromStr>(
+        &self,
+        fixed: Fixed<'_>,
+        prefix: char,
+    ) -> Result<T, Refusal> {
+        match fixed.id {
+            Some(id) => id.parse().map_err(|_| Refusal::internal()),
+            None => self.fresh_id(prefix),
+        }
     }
 
     /// Whether this is one of a client's secrets.
@@ -46,7 +52,7 @@ impl Bus {
         path: &ConnectionPath<'_>,
         secret: &str,
     ) -> Result<(), Refusal> {
-        let (stored, _) = self.with_fixed(None, Some(secret)).secret_make().await?;
+        let (stored, _) = self.secret_make(Some(secret)).await?;
         let write = Write {
             action: "secret.create".to_owned(),
             part: Some(stored.id.to_string()),

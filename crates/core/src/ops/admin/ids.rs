@@ -25,10 +25,6 @@ pub(super) fn prefix(kind: ConnectionKind) -> char {
 impl Bus {
     /// An id that was never used, of `[a-z0-9]`: clients differ in how they encode anything else.
     pub(crate) fn fresh_id<T: std::str::FromStr>(&self, prefix: char) -> Result<T, Refusal> {
-        let fixed = self.fixed.as_ref().and_then(|fixed| fixed.id.as_ref());
-        if let Some(id) = fixed.filter(|id| id.starts_with(prefix)) {
-            return id.parse().map_err(|_| Refusal::internal());
-        }
         // the largest multiple of 36 that fits a byte: what is beyond is drawn again, so that no character is likelier
         const FAIR: u8 = 252;
         let mut id = String::with_capacity(1 + ID_LEN);
@@ -47,9 +43,6 @@ impl Bus {
 
     /// A new secret, of `[A-Za-z0-9_-]`.
     pub(crate) fn fresh_secret(&self) -> String {
-        if let Some(secret) = self.fixed.as_ref().and_then(|fixed| fixed.secret.clone()) {
-            return secret;
-        }
         let mut bytes = [0; SECRET_LEN];
         self.ports.random.fill(&mut bytes);
         URL_SAFE_NO_PAD.encode(bytes)

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
+use storybus_protocol::admin::Limits;
 use storybus_protocol::{Source, Violation, rule};
 
 use super::arn::is_role_arn;
-use crate::domain::connection::AwsAccount;
 use crate::domain::filter::{Filter, MAX_COMBINATIONS, TypePattern};
 
 /// The longest name, in characters.
@@ -29,9 +29,20 @@ pub(crate) fn fault(path: impl Into<String>, message: impl Into<String>) -> Viol
     Violation::new(Source::Policy, rule::REQUEST_INVALID, message).at(path)
 }
 
-/// A name for people.
-pub(super) fn name(faults: &mut Vec<Violation>, name: &str) {
-    text(faults, "/name".to_owned(), name, MAX_NAME);
+/// A name for people, which a creation needs.
+pub(super) fn name(faults: &mut Vec<Violation>, name: Option<&str>, is_new: bool) {
+    match name {
+        Some(name) => text(faults, "/name".to_owned(), name, MAX_NAME),
+        None if is_new => faults.push(missing("/name")),
+        None => {}
+    }
+}
+
+/// A member that only a change may have.
+pub(super) fn only_in_change(faults: &mut Vec<Violation>, path: &str, value: Option<bool>, is_new: bool) {
+    if is_new && value.is_some() {
+        faults.push(fault(path, "is not a member of this request"));
+    }
 }
 
 fn text(faults: &mut Vec<Violation>, path: String, value: &str, longest: usize) {
@@ -137,17 +148,13 @@ pub(super) fn role_arn(faults: &mut Vec<Violation>, path: &str, value: &str) {
     }
 }
 
-/// An IAM role that has to lie in this account; what is no role is [`role_arn`]'s to say.
-pub(super) fn role_in(faults: &mut Vec<Violation>, path: &str, value: &str, account: AwsAccount<'_>) {
-    if is_role_arn(value) && !account.has_role(value) {
-        let AwsAccount { partition, id } = account;
-        faults.push(fault(
-            path,
-            format!(
-                "must lie in the account of the bus, arn:{partition}:iam::{id}:role/…; a program of another account assumes such a role"
-            ),
-        ));
-    }
+/// An IAM role that must be in the account of the bus. [`role_arn`] reports a malformed one.
+pub(super) fn role_in(path: &str, arn: Option<&Option<String>>, limits: &Limits) -> Option<Violation> {
+    let (arn, prefix) = (arn?.as_ref()?, limits.role_arn_prefix.as_ref()?);
+    let why = format!(
+        "must lie in the account of the bus, {prefix}…; a program of another account assumes such a role"
+    );
+    (is_role_arn(arn) && !arn.starts_with(prefix)).then(|| fault(path, why))
 }
 
 /// A member that must be there.
@@ -161,14 +168,12 @@ mod tests {
 
     #[test]
     fn a_role_lies_in_the_account_of_the_bus() {
-        let account = AwsAccount {
-            partition: "aws",
-            id: "111122223333",
-        };
+        let mut limits = Limits::default();
+        limits.role_arn_prefix = Some("arn:aws:iam::111122223333:role/".to_owned());
         let faults = |arn: &str| {
             let mut faults = Vec::new();
             role_arn(&mut faults, "/role_arn", arn);
-            role_in(&mut faults, "/role_arn", arn, account);
+            faults.extend(role_in("/role_arn", Some(&Some(arn.to_owned())), &limits));
             faults
         };
         assert_eq!(faults("arn:aws:iam::111122223333:role/desk/reader"), []);

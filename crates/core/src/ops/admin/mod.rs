@@ -1,11 +1,11 @@
-//! ADMIN: the operators' work (contract §7): workspaces, connections, their secrets, queues' counts, the audit.
+//! What operators manage: workspaces, clients, their secrets and queues, and the audit.
 //!
-//! One file a noun, functions noun first. What an operator gives comes as a `…Members` value, in which what was not
-//! given is `None`; the same type serves a creation and a change. Its `faults` lists everything that is wrong with it,
-//! each with its place, before anything is looked up.
+//! Each noun has a file. It checks the noun's request ([`Members`]), applies it to the stored value,
+//! and converts that to the answer of the operator API. The API, definitions files and the console
+//! all use these.
 //!
-//! Every write carries an [`AuditEntry`] of who did what to which, without secrets. A change is read, changed and
-//! written as the next version; when somebody else was faster it is read again, a few times.
+//! Every write carries an [`AuditEntry`] without secrets. A change reads, changes and writes the next
+//! version. If another writer was faster, it starts again, a few times.
 //!
 //! **Nobody is locked out by accident**: the last operator that can log in (enabled, with a secret) cannot be disabled,
 //! deleted, or lose its last secret. The registry sees to it within the write, so that two operators cannot remove each
@@ -28,29 +28,31 @@ pub mod producers;
 mod push;
 pub mod queue;
 pub mod secrets;
-pub mod tenants;
 mod warnings;
+mod workspaces;
 
+use serde_json::{Map, Value};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::{Violation, rule};
 
 use super::refused_by_store;
 use crate::bus::Bus;
-use crate::domain::connection::Connection;
+use crate::domain::connection::{AwsAccount, Connection};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ports::StoreError;
 use crate::ports::audit::AuditEntry;
 use crate::ports::workspaces::RegistryError;
 
 pub use audit::AuditPage;
-pub use connections::{ConnectionPath, Issued, NewSecret};
-pub use consumers::{ConsumerMembers, Settling};
-pub use operators::OperatorMembers;
+pub use connections::{ConnectionPath, Issued, NewSecret, settings_of};
+pub use consumers::Settling;
+pub use fixed::Fixed;
 pub(crate) use page_builder::PageBuilder;
-pub use producers::{ProducerMembers, RateMembers};
+pub use push::without_key;
 pub use queue::QueueStatus;
-pub use tenants::TenantMembers;
-pub use warnings::Warning;
+pub use storybus_protocol::admin::{
+    ConsumerMembers, Limits, OperatorMembers, ProducerMembers, RateMembers, TenantMembers, Warning,
+};
 
 /// How many entries a page of a list has unless asked for otherwise.
 pub const DEFAULT_PAGE: usize = 100;
@@ -66,6 +68,25 @@ pub enum Purpose {
     Create,
     /// A change: what is not there stays.
     Change,
+}
+
+/// The checks of a request that creates or changes a workspace or client.
+pub trait Members: serde::Serialize + serde::de::DeserializeOwned {
+    /// What a definitions file means by leaving a setting out. `None` leaves the setting as it is.
+    fn defaults() -> Self;
+
+    /// Everything that is wrong on every bus, each fault with its place.
+    fn faults(&self, purpose: Purpose) -> Vec<Violation>;
+
+    /// What is wrong only on a bus with these limits.
+    fn faults_on(&self, _limits: &Limits) -> Vec<Violation> {
+        Vec::new()
+    }
+
+    /// Valid settings that match no message.
+    fn warnings(&self) -> Vec<Warning> {
+        Vec::new()
+    }
 }
 
 /// Who does it, for the audit.
@@ -202,11 +223,19 @@ fn refused_connection(operation: &'static str, connection: &Connection, error: &
 }
 
 impl Bus {
-    /// Adds what is wrong with the place of a role, if one is given.
-    fn role_place(&self, faults: &mut Vec<Violation>, path: &str, arn: Option<&str>) {
-        if let (Some(arn), Some(account)) = (arn, self.ports.connections.account_of_roles()) {
-            limits::role_in(faults, path, arn, account);
-        }
+    /// The limits that this bus has from its engine and its settings.
+    #[must_use]
+    pub fn limits(&self) -> Limits {
+        let (registry, mut limits) = (&self.ports.connections, Limits::default());
+        limits.push_networks = self.settings.push_networks.list();
+        limits.role_arn_prefix = registry.account_of_roles().map(AwsAccount::role_prefix);
+        limits.max_tenants = registry.capacity().map(|most| most.workspaces);
+        limits.max_consumers = registry.capacity().map(|most| most.consumers);
+        limits
+    }
+
+    fn check_members(&self, members: &impl Members, purpose: Purpose) -> Result<(), Refusal> {
+        refuse_faults([members.faults(purpose), members.faults_on(&self.limits())].concat())
     }
 
     pub(crate) fn audit_entry(
@@ -214,7 +243,7 @@ impl Bus {
         actor: &Actor,
         action: &str,
         subject: Vec<String>,
-        details: serde_json::Value,
+        details: Value,
     ) -> AuditEntry {
         AuditEntry {
             at: self.ports.clock.now(),
@@ -224,14 +253,36 @@ impl Bus {
             action: action.to_owned(),
             subject,
             details,
+            previous: None,
         }
     }
 }
 
-/// The members that were given, for the audit.
-pub(crate) fn details(members: &impl serde::Serialize) -> serde_json::Value {
-    serde_json::to_value(members).unwrap_or_else(|error| {
+/// The members of a request or an answer as the audit keeps them.
+pub(crate) fn details(members: &impl serde::Serialize) -> Value {
+    let mut details = serde_json::to_value(members).unwrap_or_else(|error| {
         tracing::error!(%error, "members not written into the audit");
-        serde_json::Value::Null
-    })
+        Value::Null
+    });
+    if let Some(Value::String(url)) = details.get_mut("push_url") {
+        *url = without_key(url);
+    }
+    details
+}
+
+/// The members of `before` that differ in `after`, for the audit. A deletion has no `after`.
+fn previous(mut before: Map<String, Value>, after: &Map<String, Value>) -> Option<Value> {
+    const NO_SETTINGS: [&str; 3] = ["client_id", "tenant", "created_at"];
+    before.retain(|name, value| {
+        !NO_SETTINGS.contains(&name.as_str()) && value != after.get(name).unwrap_or(&Value::Null)
+    });
+    (!before.is_empty()).then(|| details(&before))
+}
+
+/// The members of a struct, by their names on the wire.
+pub fn members_of(value: &impl serde::Serialize) -> Map<String, Value> {
+    match serde_json::to_value(value) {
+        Ok(Value::Object(members)) => members,
+        _ => Map::new(),
+    }
 }

@@ -1,46 +1,32 @@
 //! Operators.
 
-use serde::Serialize;
-use storybus_protocol::Violation;
 use storybus_protocol::id::{ConnectionKind, WorkspaceId};
 use storybus_protocol::rights::OperatorRole;
+use storybus_protocol::{Violation, admin};
 
 use super::connections::{ConnectionPath, Issued, Write};
-use super::{Actor, Page, Purpose, details, limits, refuse_faults};
+use super::{Actor, Fixed, Limits, Members, OperatorMembers, Page, Purpose, details, limits, refuse_faults};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Operator, Role};
-use crate::domain::refusal::Refusal;
+use crate::domain::refusal::{Refusal, RefusalKind};
 
-/// What an operator says of an operator.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct OperatorMembers {
-    /// 1–200 characters; a new one must have it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// Whether it is shut out; only in a change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub disabled: Option<bool>,
-    /// The AWS role that it may log in with; `Some(None)` for none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub role_arn: Option<Option<String>>,
-    /// `viewer`, `reader`, `operator` or `admin`. A new one without it is an admin.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub role: Option<String>,
-    /// The workspaces in which the role applies, at most 100. Empty: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tenants: Option<Vec<String>>,
-}
-
-impl OperatorMembers {
-    /// Everything that is wrong with them.
-    #[must_use]
-    pub fn faults(&self, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = Vec::new();
-        match &self.name {
-            Some(name) => limits::name(&mut faults, name),
-            None if purpose == Purpose::Create => faults.push(limits::missing("/name")),
-            None => {}
+impl Members for OperatorMembers {
+    fn defaults() -> Self {
+        Self {
+            name: None,
+            // The default is an admin of all workspaces, which a missing line must not grant.
+            role: None,
+            tenants: None,
+            role_arn: Some(None),
+            disabled: None,
+            _non_exhaustive: (),
         }
+    }
+
+    fn faults(&self, purpose: Purpose) -> Vec<Violation> {
+        let (mut faults, is_new) = (Vec::new(), purpose == Purpose::Create);
+        limits::name(&mut faults, self.name.as_deref(), is_new);
+        limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         if let Some(Some(arn)) = &self.role_arn {
             limits::role_arn(&mut faults, "/role_arn", arn);
         }
@@ -69,16 +55,46 @@ impl OperatorMembers {
         faults
     }
 
-    fn apply(&self, operator: &mut Operator) {
-        if let Some(role_arn) = &self.role_arn {
-            operator.role_arn.clone_from(role_arn);
-        }
-        if let Some(role) = self.role.as_deref().and_then(OperatorRole::named) {
-            operator.rights.role = role;
-        }
-        if let Some(tenants) = &self.tenants {
-            operator.rights.tenants = tenants.iter().filter_map(|id| id.parse().ok()).collect();
-        }
+    fn faults_on(&self, limits: &Limits) -> Vec<Violation> {
+        Vec::from_iter(limits::role_in("/role_arn", self.role_arn.as_ref(), limits))
+    }
+}
+
+fn apply(members: &OperatorMembers, operator: &mut Operator) {
+    let OperatorMembers {
+        name: _,
+        role,
+        tenants,
+        role_arn,
+        disabled: _,
+        _non_exhaustive: (),
+    } = members;
+    if let Some(role_arn) = role_arn {
+        operator.role_arn.clone_from(role_arn);
+    }
+    if let Some(role) = role.as_deref().and_then(OperatorRole::named) {
+        operator.rights.role = role;
+    }
+    if let Some(tenants) = tenants {
+        operator.rights.tenants = tenants.iter().filter_map(|id| id.parse().ok()).collect();
+    }
+}
+
+impl TryFrom<Connection> for admin::Operator {
+    type Error = Refusal;
+
+    fn try_from(client: Connection) -> Result<Self, Refusal> {
+        let Role::Operator(Operator { rights, role_arn }) = client.role else {
+            return Err(Refusal::internal());
+        };
+        Ok(Self {
+            client_id: client.id,
+            name: client.name,
+            rights,
+            role_arn,
+            disabled: client.disabled,
+            created_at: client.created_at,
+        })
     }
 }
 
@@ -91,20 +107,32 @@ fn path(id: &str) -> ConnectionPath<'_> {
 }
 
 impl Bus {
-    fn operator_faults(&self, members: &OperatorMembers, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = members.faults(purpose);
-        let arn = members.role_arn.as_ref().and_then(Option::as_deref);
-        self.role_place(&mut faults, "/role_arn", arn);
-        faults
+    /// Refuses ids that no workspace has. Those in `kept` may be of deleted workspaces.
+    async fn check_workspaces(&self, members: &OperatorMembers, kept: &[WorkspaceId]) -> Result<(), Refusal> {
+        let mut faults = Vec::new();
+        for (index, id) in members.tenants.iter().flatten().enumerate() {
+            if kept.iter().any(|kept| kept.as_str() == id) {
+                continue;
+            }
+            match self.tenant_get(id).await {
+                Ok(_) => {}
+                Err(refusal) if refusal.kind == RefusalKind::NotFound => faults.push(limits::fault(
+                    format!("/tenants/{index}"),
+                    "no workspace has this id; give its id, not its name",
+                )),
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        refuse_faults(faults)
     }
 
-    /// Makes the first operator of a new bus, on the bus's own behalf; `None` when there is one already. For the start of
-    /// a node, before anyone can call: two nodes that do it at once make two.
+    /// Creates the first operator of a new bus; `None` if there is one already. Call it before the
+    /// bus takes requests: two processes that call it at once create two.
     ///
     /// # Errors
     ///
     /// `503` when a store cannot be reached.
-    pub async fn operator_bootstrap(&self, name: &str) -> Result<Option<Issued>, Refusal> {
+    pub async fn operator_bootstrap(&self, name: &str, fixed: Fixed<'_>) -> Result<Option<Issued>, Refusal> {
         if !self.operator_list(None, 1).await?.entries.is_empty() {
             return Ok(None);
         }
@@ -112,7 +140,9 @@ impl Bus {
             name: Some(name.to_owned()),
             ..OperatorMembers::default()
         };
-        self.operator_create(&Actor::bus(), &members).await.map(Some)
+        self.operator_create_fixed(&Actor::bus(), &members, fixed)
+            .await
+            .map(Some)
     }
 
     /// Makes an operator with its first secret.
@@ -121,12 +151,27 @@ impl Bus {
     ///
     /// `400 request.invalid`.
     pub async fn operator_create(&self, actor: &Actor, members: &OperatorMembers) -> Result<Issued, Refusal> {
-        refuse_faults(self.operator_faults(members, Purpose::Create))?;
+        self.operator_create_fixed(actor, members, Fixed::default()).await
+    }
+
+    /// The same, with an id or a secret that the caller chooses.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn operator_create_fixed(
+        &self,
+        actor: &Actor,
+        members: &OperatorMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Issued, Refusal> {
+        self.check_members(members, Purpose::Create)?;
+        self.check_workspaces(members, &[]).await?;
         let name = members.name.clone().unwrap_or_default();
         let mut operator = Operator::default();
-        members.apply(&mut operator);
+        apply(members, &mut operator);
         let role = Role::Operator(operator);
-        self.connection_create(actor, None, &name, &role, details(members))
+        self.connection_create(actor, None, &name, &role, details(members), fixed)
             .await
     }
 
@@ -164,7 +209,12 @@ impl Bus {
         id: &str,
         members: &OperatorMembers,
     ) -> Result<Connection, Refusal> {
-        refuse_faults(self.operator_faults(members, Purpose::Change))?;
+        self.check_members(members, Purpose::Change)?;
+        if members.tenants.is_some() {
+            let operator = self.operator_get(id).await?;
+            let kept = operator.rights().map_or(&[][..], |rights| &rights.tenants);
+            self.check_workspaces(members, kept).await?;
+        }
         let write = Write {
             action: "operator.update".to_owned(),
             part: None,
@@ -178,7 +228,7 @@ impl Bus {
                 connection.disabled = disabled;
             }
             if let Role::Operator(operator) = &mut connection.role {
-                members.apply(operator);
+                apply(members, operator);
             }
             Ok(())
         })

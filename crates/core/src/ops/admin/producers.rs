@@ -1,59 +1,34 @@
 //! Producers.
 
-use serde::Serialize;
+use storybus_protocol::admin;
 use storybus_protocol::id::ConnectionKind;
 use storybus_protocol::{Violation, rule};
 
 use super::connections::{ConnectionPath, Issued, Write};
-use super::{Actor, Page, Purpose, Warning, details, limits, refuse_faults, warnings};
+use super::{
+    Actor, Fixed, Limits, Members, Page, ProducerMembers, Purpose, Warning, details, limits, warnings,
+};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Producer, Rate, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
 
-/// What an operator says of a producer.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct ProducerMembers {
-    /// 1–200 characters; a new one must have it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The systems it speaks for, at most 50 of 1–256 characters; a new one must have the list, which may be empty. Each
-    /// belongs to one producer on the whole bus.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub system_ids: Option<Vec<String>>,
-    /// The types it may publish, at most 150: exact, `family.*` or `*`; a new one must have the list. An empty one grants
-    /// nothing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message_types: Option<Vec<String>>,
-    /// Its AWS role. Kept by every engine, used on AWS alone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub role_arn: Option<Option<String>>,
-    /// How often it may publish; `null` for as often as it likes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub rate: Option<Option<RateMembers>>,
-    /// Whether it is shut out; only in a change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub disabled: Option<bool>,
-}
-
-/// A token bucket as given: both 1–1,000,000.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct RateMembers {
-    /// Refill, requests a second.
-    pub per_second: i64,
-    /// Size of the bucket.
-    pub burst: i64,
-}
-
-impl ProducerMembers {
-    /// Everything that is wrong with them.
-    #[must_use]
-    pub fn faults(&self, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = Vec::new();
-        let absent = |path: &str| (purpose == Purpose::Create).then(|| limits::missing(path));
-        match &self.name {
-            Some(name) => limits::name(&mut faults, name),
-            None => faults.extend(absent("/name")),
+impl Members for ProducerMembers {
+    fn defaults() -> Self {
+        Self {
+            name: None,
+            system_ids: None,
+            message_types: None,
+            role_arn: Some(None),
+            rate: Some(None),
+            disabled: None,
+            _non_exhaustive: (),
         }
+    }
+
+    fn faults(&self, purpose: Purpose) -> Vec<Violation> {
+        let (mut faults, is_new) = (Vec::new(), purpose == Purpose::Create);
+        let absent = |path: &str| is_new.then(|| limits::missing(path));
+        limits::name(&mut faults, self.name.as_deref(), is_new);
         match &self.system_ids {
             Some(ids) => limits::texts(&mut faults, "/system_ids", ids, limits::MAX_SYSTEM_IDS),
             None => faults.extend(absent("/system_ids")),
@@ -74,31 +49,71 @@ impl ProducerMembers {
             );
             limits::number(&mut faults, "/rate/burst", rate.burst, 1..=limits::MAX_RATE);
         }
+        limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         faults
     }
 
-    /// Grants of types that no message has.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<Warning> {
-        warnings::of_types(self.message_types.as_ref()).collect()
+    fn faults_on(&self, limits: &Limits) -> Vec<Violation> {
+        Vec::from_iter(limits::role_in("/role_arn", self.role_arn.as_ref(), limits))
     }
 
-    fn apply(&self, producer: &mut Producer) {
-        if let Some(ids) = &self.system_ids {
-            producer.system_ids.clone_from(ids);
-        }
-        if let Some(types) = &self.message_types {
-            producer.message_types = limits::parsed(types);
-        }
-        if let Some(arn) = &self.role_arn {
-            producer.role_arn.clone_from(arn);
-        }
-        if let Some(rate) = self.rate {
-            producer.rate = rate.map(|r| Rate {
-                per_second: clamped(r.per_second),
-                burst: clamped(r.burst),
-            });
-        }
+    fn warnings(&self) -> Vec<Warning> {
+        warnings::of_types(self.message_types.as_ref()).collect()
+    }
+}
+
+fn apply(members: &ProducerMembers, producer: &mut Producer) {
+    let ProducerMembers {
+        name: _,
+        system_ids,
+        message_types,
+        role_arn,
+        rate,
+        disabled: _,
+        _non_exhaustive: (),
+    } = members;
+    if let Some(ids) = system_ids {
+        producer.system_ids.clone_from(ids);
+    }
+    if let Some(types) = message_types {
+        producer.message_types = limits::parsed(types);
+    }
+    if let Some(arn) = role_arn {
+        producer.role_arn.clone_from(arn);
+    }
+    if let Some(rate) = rate {
+        producer.rate = rate.map(|r| Rate {
+            per_second: clamped(r.per_second),
+            burst: clamped(r.burst),
+        });
+    }
+}
+
+impl TryFrom<Connection> for admin::Producer {
+    type Error = Refusal;
+
+    fn try_from(client: Connection) -> Result<Self, Refusal> {
+        let (Role::Producer(producer), Some(workspace)) = (client.role, client.workspace) else {
+            return Err(Refusal::internal());
+        };
+        let Producer {
+            system_ids,
+            message_types,
+            role_arn,
+            rate,
+        } = producer;
+        Ok(Self {
+            client_id: client.id,
+            tenant: workspace,
+            name: client.name,
+            system_ids,
+            message_types: message_types.into_iter().map(String::from).collect(),
+            role_arn,
+            rate,
+            disabled: client.disabled,
+            created_at: client.created_at,
+            warnings: Vec::new(),
+        })
     }
 }
 
@@ -141,13 +156,6 @@ fn path<'a>(tenant: &'a str, id: &'a str) -> ConnectionPath<'a> {
 }
 
 impl Bus {
-    fn producer_faults(&self, members: &ProducerMembers, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = members.faults(purpose);
-        let arn = members.role_arn.as_ref().and_then(Option::as_deref);
-        self.role_place(&mut faults, "/role_arn", arn);
-        faults
-    }
-
     /// Makes a producer with its first secret.
     ///
     /// # Errors
@@ -159,14 +167,25 @@ impl Bus {
         tenant: &str,
         members: &ProducerMembers,
     ) -> Result<Issued, Refusal> {
-        refuse_faults(self.producer_faults(members, Purpose::Create))?;
-        let mut producer = Producer {
-            system_ids: vec![],
-            message_types: vec![],
-            role_arn: None,
-            rate: None,
-        };
-        members.apply(&mut producer);
+        self.producer_create_fixed(actor, tenant, members, Fixed::default())
+            .await
+    }
+
+    /// The same, with an id or a secret that the caller chooses.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn producer_create_fixed(
+        &self,
+        actor: &Actor,
+        tenant: &str,
+        members: &ProducerMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Issued, Refusal> {
+        self.check_members(members, Purpose::Create)?;
+        let mut producer = Producer::default();
+        apply(members, &mut producer);
         let name = members.name.clone().unwrap_or_default();
         self.connection_create(
             actor,
@@ -174,6 +193,7 @@ impl Bus {
             &name,
             &Role::Producer(producer),
             details(members),
+            fixed,
         )
         .await
     }
@@ -216,7 +236,7 @@ impl Bus {
         id: &str,
         members: &ProducerMembers,
     ) -> Result<Connection, Refusal> {
-        refuse_faults(self.producer_faults(members, Purpose::Change))?;
+        self.check_members(members, Purpose::Change)?;
         let write = Write {
             action: "producer.update".to_owned(),
             part: None,
@@ -230,7 +250,7 @@ impl Bus {
                 connection.disabled = disabled;
             }
             if let Role::Producer(producer) = &mut connection.role {
-                members.apply(producer);
+                apply(members, producer);
             }
             Ok(())
         })

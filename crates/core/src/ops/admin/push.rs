@@ -5,14 +5,29 @@
 use storybus_protocol::id::SecretId;
 use storybus_protocol::push::PushSecret;
 
-use super::Actor;
 use super::connections::Write;
-use super::consumers::{ConsumerMembers, path};
+use super::consumers::path;
 use super::secrets::{secret_limit, secret_not_found};
+use super::{Actor, ConsumerMembers};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, MAX_SECRETS, Push, Role};
 use crate::domain::refusal::Refusal;
 use crate::domain::webhook::SigningKey;
+
+/// An endpoint's URL without its path and query. Receivers such as Azure Functions, Zapier and Slack
+/// put their key there, so only admins see them.
+#[must_use]
+pub fn without_key(endpoint: &str) -> String {
+    let Ok(url) = url::Url::parse(endpoint) else {
+        return "…".to_owned();
+    };
+    let is_bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
+    format!(
+        "{}/{}",
+        url.origin().ascii_serialization(),
+        if is_bare { "" } else { "…" }
+    )
+}
 
 fn push_of(connection: &mut Connection) -> Result<&mut Push, Refusal> {
     match &mut connection.role {

@@ -27,8 +27,8 @@ pub(super) fn secret_not_found() -> Refusal {
 
 impl Bus {
     /// A new secret: as it is kept, and as it is shown once.
-    pub(super) async fn secret_make(&self) -> Result<(Secret, NewSecret), Refusal> {
-        let secret = self.fresh_secret();
+    pub(super) async fn secret_make(&self, fixed: Option<&str>) -> Result<(Secret, NewSecret), Refusal> {
+        let secret = fixed.map_or_else(|| self.fresh_secret(), str::to_owned);
         let hash = self.ports.hasher.hash(&secret).await.map_err(|busy| {
             tracing::warn!(%busy, "no secret made");
             let mut refusal = Refusal::unavailable();
@@ -67,7 +67,7 @@ impl Bus {
         if self.connection_find(path).await?.secrets.len() >= MAX_SECRETS {
             return Err(secret_limit());
         }
-        let (secret, new) = self.secret_make().await?;
+        let (secret, new) = self.secret_make(None).await?;
         let write = Write {
             action: "secret.create".to_owned(),
             part: Some(new.id.to_string()),

@@ -1,6 +1,6 @@
 //! What an operator should know of values that are valid and will not do what they look like.
 
-pub use storybus_protocol::admin::Warning;
+use storybus_protocol::admin::Warning;
 use storybus_som::Family;
 
 /// How every topic begins, by SOM's schema of the envelope.

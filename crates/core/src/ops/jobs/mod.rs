@@ -20,9 +20,10 @@ use crate::domain::time::Millis;
 use crate::ports::ledger::Written;
 
 pub use preview::ReplayPreview;
-pub use redrive::{MAX_MESSAGE_IDS, RedriveMembers};
-pub use replay::{MAX_SELECTED, ReplayMembers};
+pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS};
+pub use replay::{MAX_SELECTED, replay_faults};
 pub use step::{StepFailed, Stepped};
+pub use storybus_protocol::admin::{RedriveMembers, ReplayMembers};
 
 /// The most unfinished jobs of a workspace.
 pub const MAX_UNFINISHED: usize = 100;

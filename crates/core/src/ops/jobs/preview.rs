@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::replay::ReplayMembers;
+use super::ReplayMembers;
 use crate::bus::Bus;
 use crate::domain::archived::{Head, Order, Selection, TimeRange};
 use crate::domain::connection::Role;

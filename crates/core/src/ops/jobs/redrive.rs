@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
 use storybus_protocol::Violation;
+use storybus_protocol::admin::RedriveMembers;
 use storybus_protocol::id::MessageId;
 
 use crate::bus::Bus;
@@ -20,27 +20,23 @@ use crate::ops::refused_by_store;
 pub const MAX_MESSAGE_IDS: usize = 1000;
 const MAX_RECEIVES: &str = "max_receives";
 
-/// Which dead letters an operator wants to redrive or delete.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct RedriveMembers {
-    /// The dead letters of these messages, 1–1,000; all when not given.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message_ids: Option<Vec<String>>,
-    /// Only those that were dead letters at this time, in RFC 3339.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub until: Option<String>,
-    /// `max_receives`: only those that were received too often.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cause: Option<String>,
-    /// Only those that the consumer rejected with exactly this reason.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
+/// The checks of [`RedriveMembers`], and what they select.
+pub trait DeadLetterSelection {
+    /// The members that select what this filter selects.
+    fn matching(filter: &DeadLetterFilter) -> Self;
+
+    /// The filter of members without faults.
+    fn filter(&self) -> DeadLetterFilter;
+
+    /// The chosen messages of members without faults.
+    fn chosen(&self) -> Option<BTreeSet<MessageId>>;
+
+    /// Everything that is wrong with them.
+    fn faults(&self) -> Vec<Violation>;
 }
 
-impl RedriveMembers {
-    /// The members that select what this filter selects.
-    #[must_use]
-    pub fn matching(filter: &DeadLetterFilter) -> Self {
+impl DeadLetterSelection for RedriveMembers {
+    fn matching(filter: &DeadLetterFilter) -> Self {
         let mut members = Self {
             until: filter.until.map(Millis::to_rfc3339),
             ..Self::default()
@@ -53,9 +49,7 @@ impl RedriveMembers {
         members
     }
 
-    /// The filter of members without faults.
-    #[must_use]
-    pub fn filter(&self) -> DeadLetterFilter {
+    fn filter(&self) -> DeadLetterFilter {
         let rejected = self.reason.clone().map(Cause::Rejected);
         DeadLetterFilter {
             until: self.until.as_deref().and_then(ceil_millis).map(Millis),
@@ -63,8 +57,7 @@ impl RedriveMembers {
         }
     }
 
-    /// The chosen messages of members without faults.
-    pub(crate) fn chosen(&self) -> Option<BTreeSet<MessageId>> {
+    fn chosen(&self) -> Option<BTreeSet<MessageId>> {
         Some(
             self.message_ids
                 .as_ref()?
@@ -74,9 +67,7 @@ impl RedriveMembers {
         )
     }
 
-    /// Everything that is wrong with them.
-    #[must_use]
-    pub fn faults(&self) -> Vec<Violation> {
+    fn faults(&self) -> Vec<Violation> {
         let mut faults = Vec::new();
         if self
             .until

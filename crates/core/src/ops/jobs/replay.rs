@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
 use storybus_protocol::Violation;
+use storybus_protocol::admin::ReplayMembers;
 use storybus_protocol::id::CorrelationId;
 
 use crate::bus::Bus;
@@ -20,77 +20,55 @@ pub const MAX_SELECTED: usize = 100;
 /// How much older than the archive a range may begin: `30 days ago` was a moment before the request came.
 const GRACE: Duration = Duration::from_secs(60);
 
-/// What an operator says of a replay.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct ReplayMembers {
-    /// RFC 3339, inclusive; must be given.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub from: Option<String>,
-    /// RFC 3339, exclusive; must be given. In the future it means now.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub to: Option<String>,
-    /// Exact types, `family.*` or `*`; empty or not given: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub message_types: Option<Vec<String>>,
-    /// `payload.story_id`s; empty or not given: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub story_ids: Option<Vec<String>>,
-    /// Correlation ids; empty or not given: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub correlation_ids: Option<Vec<String>>,
+/// Everything that is wrong with a replay, as far as no clock tells.
+#[must_use]
+pub fn replay_faults(members: &ReplayMembers) -> Vec<Violation> {
+    let mut faults = Vec::new();
+    for (path, text) in [("/from", &members.from), ("/to", &members.to)] {
+        match text {
+            None => faults.push(limits::missing(path)),
+            Some(text) if ceil_millis(text).is_none() => faults.push(limits::fault(
+                path,
+                "is not a time in RFC 3339, such as 2026-09-11T16:41:00Z",
+            )),
+            Some(_) => {}
+        }
+    }
+    if let Some(types) = &members.message_types {
+        limits::patterns(&mut faults, "/message_types", types, MAX_SELECTED);
+    }
+    if let Some(ids) = &members.story_ids {
+        limits::list(
+            &mut faults,
+            "/story_ids",
+            ids,
+            MAX_SELECTED,
+            |faults, path, id| {
+                if !(1..=MAX_STORY_ID).contains(&id.len()) {
+                    faults.push(limits::fault(path, format!("must be 1 to {MAX_STORY_ID} bytes")));
+                }
+            },
+        );
+    }
+    if let Some(ids) = &members.correlation_ids {
+        limits::list(
+            &mut faults,
+            "/correlation_ids",
+            ids,
+            MAX_SELECTED,
+            |faults, path, id| {
+                if id.parse::<CorrelationId>().is_err() {
+                    faults.push(limits::fault(path, "is not a correlation id: a UUID"));
+                }
+            },
+        );
+    }
+    faults
 }
 
-impl ReplayMembers {
-    /// Everything that is wrong with them, as far as no clock tells.
-    #[must_use]
-    pub fn faults(&self) -> Vec<Violation> {
-        let mut faults = Vec::new();
-        for (path, text) in [("/from", &self.from), ("/to", &self.to)] {
-            match text {
-                None => faults.push(limits::missing(path)),
-                Some(text) if ceil_millis(text).is_none() => faults.push(limits::fault(
-                    path,
-                    "is not a time in RFC 3339, such as 2026-09-11T16:41:00Z",
-                )),
-                Some(_) => {}
-            }
-        }
-        if let Some(types) = &self.message_types {
-            limits::patterns(&mut faults, "/message_types", types, MAX_SELECTED);
-        }
-        if let Some(ids) = &self.story_ids {
-            limits::list(
-                &mut faults,
-                "/story_ids",
-                ids,
-                MAX_SELECTED,
-                |faults, path, id| {
-                    if !(1..=MAX_STORY_ID).contains(&id.len()) {
-                        faults.push(limits::fault(path, format!("must be 1 to {MAX_STORY_ID} bytes")));
-                    }
-                },
-            );
-        }
-        if let Some(ids) = &self.correlation_ids {
-            limits::list(
-                &mut faults,
-                "/correlation_ids",
-                ids,
-                MAX_SELECTED,
-                |faults, path, id| {
-                    if id.parse::<CorrelationId>().is_err() {
-                        faults.push(limits::fault(path, "is not a correlation id: a UUID"));
-                    }
-                },
-            );
-        }
-        faults
-    }
-
-    fn range(&self) -> Option<(Millis, Millis)> {
-        let at = |text: &Option<String>| text.as_deref().and_then(ceil_millis).map(Millis);
-        Some((at(&self.from)?, at(&self.to)?))
-    }
+fn range(members: &ReplayMembers) -> Option<(Millis, Millis)> {
+    let at = |text: &Option<String>| text.as_deref().and_then(ceil_millis).map(Millis);
+    Some((at(&members.from)?, at(&members.to)?))
 }
 
 impl Bus {
@@ -121,9 +99,9 @@ impl Bus {
         members: &ReplayMembers,
         now: Millis,
     ) -> Result<(Connection, Work), Refusal> {
-        refuse_faults(members.faults())?;
+        refuse_faults(replay_faults(members))?;
         let consumer = self.consumer_get(tenant, consumer).await?;
-        let (from, to) = members.range().ok_or_else(Refusal::internal)?;
+        let (from, to) = range(members).ok_or_else(Refusal::internal)?;
         let retention = self.ports.archive.retention();
         if from >= to {
             return Err(Refusal::request_invalid("/from", "must be before `to`"));

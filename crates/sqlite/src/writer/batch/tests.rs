@@ -109,6 +109,7 @@ fn positions_after_a_restart_lie_behind_a_purge() {
     let audit = AuditEntry {
         person: None,
         via: None,
+        previous: None,
         at: Millis(0),
         actor: "o1".to_owned(),
         action: "consumer.purge".to_owned(),

@@ -1,50 +1,58 @@
 //! Workspaces, on the wire `tenants`.
 
-use serde::Serialize;
+use serde_json::Map;
+use storybus_protocol::admin::Tenant;
 use storybus_protocol::id::WorkspaceId;
-use storybus_protocol::rights::Rights;
 use storybus_protocol::{Violation, rule};
 
 use super::{
-    Actor, MAX_ATTEMPTS, Page, Purpose, after, details, limits, overtaken, refuse_faults,
-    refused_by_registry, tenant_not_found,
+    Actor, Fixed, MAX_ATTEMPTS, Members, Page, Purpose, TenantMembers, after, details, limits, members_of,
+    overtaken, previous, refused_by_registry, tenant_not_found,
 };
 use crate::bus::Bus;
 use crate::domain::connection::Workspace;
+use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ops::refused_by_store;
 use crate::ports::workspaces::RegistryError;
 
-/// What an operator says of a workspace.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct TenantMembers {
-    /// 1–200 characters; a new one must have it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// Whether types without a schema are refused; `false` when it is not given or `null`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub strict_message_types: Option<Option<bool>>,
-}
-
-impl TenantMembers {
-    /// Everything that is wrong with them.
-    #[must_use]
-    pub fn faults(&self, purpose: Purpose) -> Vec<Violation> {
-        let mut faults = Vec::new();
-        match &self.name {
-            Some(name) => limits::name(&mut faults, name),
-            None if purpose == Purpose::Create => faults.push(limits::missing("/name")),
-            None => {}
+impl Members for TenantMembers {
+    fn defaults() -> Self {
+        Self {
+            name: None,
+            strict_message_types: Some(Some(false)),
+            _non_exhaustive: (),
         }
-        faults
     }
 
-    fn apply(&self, workspace: &mut Workspace) {
-        if let Some(name) = &self.name {
-            workspace.name.clone_from(name);
-        }
-        if let Some(strict) = self.strict_message_types {
-            workspace.strict_message_types = strict.unwrap_or_default();
+    fn faults(&self, purpose: Purpose) -> Vec<Violation> {
+        let mut faults = Vec::new();
+        limits::name(&mut faults, self.name.as_deref(), purpose == Purpose::Create);
+        faults
+    }
+}
+
+fn apply(members: &TenantMembers, workspace: &mut Workspace) {
+    let TenantMembers {
+        name,
+        strict_message_types,
+        _non_exhaustive: (),
+    } = members;
+    if let Some(name) = name {
+        workspace.name.clone_from(name);
+    }
+    if let Some(strict) = strict_message_types {
+        workspace.strict_message_types = strict.unwrap_or_default();
+    }
+}
+
+impl From<Workspace> for Tenant {
+    fn from(workspace: Workspace) -> Self {
+        Self {
+            tenant: workspace.id,
+            name: workspace.name,
+            strict_message_types: workspace.strict_message_types,
+            created_at: workspace.created_at,
         }
     }
 }
@@ -56,16 +64,30 @@ impl Bus {
     ///
     /// `400 request.invalid`; `409 request.invalid` when there are as many as the engine carries.
     pub async fn tenant_create(&self, actor: &Actor, members: &TenantMembers) -> Result<Workspace, Refusal> {
-        refuse_faults(members.faults(Purpose::Create))?;
+        self.tenant_create_fixed(actor, members, Fixed::default()).await
+    }
+
+    /// The same, with an id that the caller chooses.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn tenant_create_fixed(
+        &self,
+        actor: &Actor,
+        members: &TenantMembers,
+        fixed: Fixed<'_>,
+    ) -> Result<Workspace, Refusal> {
+        self.check_members(members, Purpose::Create)?;
         for _ in 0..MAX_ATTEMPTS {
             let mut workspace = Workspace {
-                id: self.fresh_id('w')?,
+                id: self.id_or_fresh(fixed, 'w')?,
                 name: String::new(),
                 strict_message_types: false,
                 created_at: self.ports.clock.now(),
                 version: 1,
             };
-            members.apply(&mut workspace);
+            apply(members, &mut workspace);
             let entry = self.audit_entry(
                 actor,
                 "tenant.create",
@@ -120,20 +142,19 @@ impl Bus {
     /// `400 request.invalid` when `after` is not an id.
     pub async fn tenant_list_for(
         &self,
-        rights: &Rights,
+        grants: &Grants,
         from: Option<&str>,
         limit: usize,
     ) -> Result<Page<Workspace>, Refusal> {
-        if rights.tenants.is_empty() {
+        let Some(ids) = grants.workspaces() else {
             return self.tenant_list(from, limit).await;
-        }
+        };
         let from: Option<WorkspaceId> = after(from)?;
         let mut found = Vec::new();
-        for id in rights.tenants.iter().filter(|id| Some(*id) > from.as_ref()) {
+        for id in ids.into_iter().filter(|id| Some(*id) > from.as_ref()) {
             let workspace = self.ports.workspaces.get(id).await;
             found.extend(workspace.map_err(|e| refused_by_store("tenant_list", &e))?);
         }
-        found.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(Page::of(found, limit, |w| w.id.to_string()))
     }
 
@@ -148,20 +169,24 @@ impl Bus {
         tenant: &str,
         members: &TenantMembers,
     ) -> Result<Workspace, Refusal> {
-        refuse_faults(members.faults(Purpose::Change))?;
+        self.check_members(members, Purpose::Change)?;
         for _ in 0..MAX_ATTEMPTS {
             let read = self.tenant_get(tenant).await?;
             let mut changed = read.clone();
-            members.apply(&mut changed);
+            apply(members, &mut changed);
             if changed == read {
                 return Ok(read);
             }
             changed.version += 1;
-            let entry = self.audit_entry(
+            let mut entry = self.audit_entry(
                 actor,
                 "tenant.update",
                 vec![changed.id.to_string()],
                 details(members),
+            );
+            entry.previous = previous(
+                members_of(&Tenant::from(read)),
+                &members_of(&Tenant::from(changed.clone())),
             );
             match self.ports.workspaces.update(&changed, &entry).await {
                 Ok(()) => return Ok(changed),
@@ -178,13 +203,15 @@ impl Bus {
     ///
     /// `404 tenant.not_found`, `409 tenant.not_empty`.
     pub async fn tenant_delete(&self, actor: &Actor, tenant: &str) -> Result<(), Refusal> {
-        let id: WorkspaceId = tenant.parse().map_err(|_| tenant_not_found())?;
-        let entry = self.audit_entry(
+        let workspace = self.tenant_get(tenant).await?;
+        let id = workspace.id.clone();
+        let mut entry = self.audit_entry(
             actor,
             "tenant.delete",
             vec![id.to_string()],
             serde_json::json!({}),
         );
+        entry.previous = previous(members_of(&Tenant::from(workspace)), &Map::new());
         self.ports
             .workspaces
             .delete(&id, &entry)

@@ -1,0 +1,72 @@
+//! Consumers.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::{Warning, members, nullable};
+use crate::id::{ConnectionId, WorkspaceId};
+use crate::time::{Millis, rfc3339};
+
+/// A consumer. An empty list in its filter matches everything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consumer {
+    /// Its id, which is also its OAuth client id.
+    pub client_id: ConnectionId,
+    /// Its workspace.
+    pub tenant: WorkspaceId,
+    /// Its name, for people.
+    pub name: String,
+    /// The message types that it receives: exact types, `family.*` or `*`.
+    pub message_types: Vec<String>,
+    /// The beginnings of the topics that it receives.
+    pub topic_prefixes: Vec<String>,
+    /// The systems whose messages it receives.
+    pub sources: Vec<String>,
+    /// After so many receives a message becomes a dead letter.
+    pub max_receives: u32,
+    /// How long a received message is hidden, unless a receive says otherwise.
+    pub visibility_seconds: u32,
+    /// The AWS role that may read its queue directly.
+    pub reader_role_arn: Option<String>,
+    /// The endpoint that the bus posts its messages to. Only admins see its path and query.
+    #[serde(default)]
+    pub push_url: Option<String>,
+    /// Whether receives find nothing for now.
+    pub paused: bool,
+    /// Whether its access is blocked.
+    pub disabled: bool,
+    /// When it was made.
+    #[serde(with = "rfc3339")]
+    pub created_at: Millis,
+    /// In the answer to a write: when the new filter applies everywhere, if it does not yet.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub settled_by: Option<Millis>,
+    /// In the answer to a write: valid settings that match no message.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+members! {
+    /// The settings of a new consumer, or those that change.
+    ConsumerMembers {
+        /// 1 to 200 characters. A new consumer needs it.
+        name: String,
+        /// The types that it receives: exact types, `family.*` or `*`. Empty: all.
+        message_types: Vec<String>,
+        /// The beginnings of the topics that it receives. Empty: all.
+        topic_prefixes: Vec<String>,
+        /// The systems whose messages it receives. Empty: all.
+        sources: Vec<String>,
+        /// After so many receives a message becomes a dead letter: 1 to 1,000. The default is 5.
+        max_receives: Option<i64> = "nullable",
+        /// How long a received message is hidden: 1 to 43,200. The default is 60.
+        visibility_seconds: Option<i64> = "nullable",
+        /// The AWS role that may read its queue directly.
+        reader_role_arn: Option<String> = "nullable",
+        /// The endpoint that the bus posts its messages to. Without one, the consumer pulls.
+        push_url: Option<String> = "nullable",
+        /// Whether receives find nothing while messages wait. Only in a change.
+        paused: bool,
+        /// Whether its access is blocked. Only in a change.
+        disabled: bool,
+    }
+}

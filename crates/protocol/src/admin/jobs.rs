@@ -1,0 +1,151 @@
+//! Replays and redrives.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::members::members;
+use super::stories::StoryMessage;
+use crate::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
+use crate::time::{Millis, rfc3339};
+
+/// A replay or a redrive, which works in the background.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Job {
+    /// Its id.
+    pub job_id: JobId,
+    /// What it does.
+    pub kind: JobKind,
+    /// The workspace.
+    pub tenant: WorkspaceId,
+    /// The consumer into whose queue it delivers.
+    pub consumer: ConnectionId,
+    /// Its state.
+    pub state: JobState,
+    /// How many messages it has delivered.
+    pub moved: u64,
+    /// How many messages it has looked at.
+    pub scanned: u64,
+    /// How far it is, from 0 to 1.
+    pub progress: f64,
+    /// Of a redrive: the chosen dead letters. Absent: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message_ids: Option<Vec<MessageId>>,
+    /// Of a redrive that is done: the chosen messages that were not among the dead letters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<Vec<MessageId>>,
+    /// Of a replay: the beginning of the range, inclusive.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub from: Option<Millis>,
+    /// Of a replay: the end of the range, exclusive.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub to: Option<Millis>,
+    /// Of a replay: the chosen message types. Empty: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message_types: Option<Vec<String>>,
+    /// Of a replay: the chosen stories. Empty: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story_ids: Option<Vec<String>>,
+    /// Of a replay: the chosen correlation ids. Empty: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correlation_ids: Option<Vec<CorrelationId>>,
+    /// When it was made.
+    #[serde(with = "rfc3339")]
+    pub created_at: Millis,
+    /// When its first step was done.
+    #[serde(default, with = "rfc3339::option")]
+    pub started_at: Option<Millis>,
+    /// When it ended.
+    #[serde(default, with = "rfc3339::option")]
+    pub finished_at: Option<Millis>,
+    /// The operator who made it.
+    pub created_by: String,
+    /// Whether an operator has asked it to end.
+    pub cancel_requested: bool,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<JobError>,
+}
+
+/// What a job does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobKind {
+    /// Moves dead letters back into the queue.
+    Redrive,
+    /// Delivers archived messages again.
+    Replay,
+}
+
+/// The state of a job. The engines store it in this form, too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobState {
+    /// It has not begun.
+    Queued,
+    /// It is at work.
+    Running,
+    /// It has ended, and looked at everything.
+    Done,
+    /// It could not go on.
+    Failed,
+    /// An operator ended it.
+    Cancelled,
+}
+
+/// Why a job failed. The engines store it in this form, too.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobError {
+    /// The rule id.
+    pub rule: String,
+    /// For people.
+    pub message: String,
+}
+
+members! {
+    /// Selects dead letters to redrive or delete. The default selects all.
+    RedriveMembers {
+        /// Only those of these messages, 1 to 1,000. It excludes the other members.
+        message_ids: Vec<String>,
+        /// Only those that were dead letters at this time, in RFC 3339.
+        until: String,
+        /// `max_receives`: only those that were received too often.
+        cause: String,
+        /// Only those that the consumer rejected with exactly this reason.
+        reason: String,
+    }
+}
+
+members! {
+    /// Selects archived messages to replay.
+    ReplayMembers {
+        /// The start of the range in RFC 3339, inclusive. Required.
+        from: String,
+        /// The end of the range in RFC 3339, exclusive. Required. A time in the future means now.
+        to: String,
+        /// Exact types, `family.*` or `*`. Empty: all.
+        message_types: Vec<String>,
+        /// Values of `payload.story_id`. Empty: all.
+        story_ids: Vec<String>,
+        /// Correlation ids. Empty: all.
+        correlation_ids: Vec<String>,
+    }
+}
+
+/// What a replay would deliver.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplayPreview {
+    /// How many of the counted messages it would deliver.
+    pub count: u64,
+    /// How many the selection or the consumer's filter leaves out.
+    pub skipped: u64,
+    /// Whether all messages of the range were counted.
+    pub complete: bool,
+    /// `count` by message type.
+    pub message_types: BTreeMap<String, u64>,
+    /// The first messages.
+    pub first: Vec<StoryMessage>,
+    /// The last messages that are not among the first.
+    pub last: Vec<StoryMessage>,
+}

@@ -1,0 +1,55 @@
+//! What the requests of the operator API share.
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// Declares a request in which every member is optional. `= "nullable"` lets a member take `null`.
+///
+/// The struct has a hidden field instead of `#[non_exhaustive]`. Programs use `..Default::default()`
+/// as usual. Our own crates list every field, so the compiler names a place that forgets a new one.
+macro_rules! members {
+    ($(#[$doc:meta])* $name:ident {
+        $($(#[$field_doc:meta])* $field:ident: $type:ty $(= $read:literal)?,)*
+    }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub struct $name {
+            $(
+                $(#[$field_doc])*
+                #[serde(skip_serializing_if = "Option::is_none" $(, deserialize_with = $read)?)]
+                pub $field: Option<$type>,
+            )*
+            #[doc(hidden)]
+            #[serde(skip)]
+            pub _non_exhaustive: (),
+        }
+    };
+}
+pub(super) use members;
+
+/// The newtype tells the bus's reader that `null` is allowed. Other formats ignore it.
+#[derive(Deserialize)]
+struct Nullable<T>(Option<T>);
+
+/// Reads a member whose `null` resets it.
+pub(super) fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<T>>, D::Error> {
+    null_is_absent(deserializer).map(Some)
+}
+
+/// Reads a member whose `null` means that it is not given.
+pub(super) fn null_is_absent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    Nullable::deserialize(deserializer).map(|Nullable(value)| value)
+}
+
+/// A valid setting that matches no message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// Where it is in the request, as a JSON Pointer.
+    pub path: String,
+    /// Why, and what to write instead.
+    pub message: String,
+}

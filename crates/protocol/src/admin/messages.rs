@@ -1,0 +1,87 @@
+//! Where a message is.
+
+use serde::{Deserialize, Serialize};
+
+use crate::answer::MessageState;
+use crate::id::{ConnectionId, MessageId};
+use crate::time::{Millis, rfc3339};
+
+/// Where a message is, for each consumer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageTrace {
+    /// Its id.
+    pub message_id: MessageId,
+    /// Its state.
+    pub state: MessageState,
+    /// When it was recorded.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub recorded_at: Option<Millis>,
+    /// When it was published.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub published_at: Option<Millis>,
+    /// Whether it is in the archive.
+    pub archived: bool,
+    /// Its type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message_type: Option<String>,
+    /// Its correlation id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correlation_id: Option<String>,
+    /// The story that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story_id: Option<String>,
+    /// The producer.
+    pub producer_id: ConnectionId,
+    /// The consumers of the workspace.
+    pub consumers: Vec<ConsumerTrace>,
+}
+
+/// Where a message is, for one consumer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsumerTrace {
+    /// The consumer.
+    pub client_id: ConnectionId,
+    /// The consumer's name.
+    pub name: String,
+    /// The first delivery, and those by jobs.
+    pub deliveries: Vec<Delivery>,
+}
+
+/// One delivery of a message to one consumer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// Its state.
+    pub state: DeliveryState,
+    /// How often it was received.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub receive_count: Option<u32>,
+    /// Since when it has this state.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub at: Option<Millis>,
+    /// Of a dead letter: why, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redelivery: Option<String>,
+}
+
+/// The state of a delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeliveryState {
+    /// In the queue.
+    Waiting,
+    /// Received and not settled.
+    InFlight,
+    /// Put into the queue. The engine cannot tell what happened since.
+    Delivered,
+    /// Acknowledged.
+    Acknowledged,
+    /// A dead letter.
+    DeadLettered,
+    /// No longer in the queue, and the reason is unknown: purged, expired or settled long ago.
+    Gone,
+    /// The consumer's filter did not match, or the consumer is newer than the message.
+    NotRouted,
+}

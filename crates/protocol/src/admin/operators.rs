@@ -1,0 +1,55 @@
+//! Operators.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::{members, null_is_absent, nullable};
+use super::secrets::ClientSecret;
+use crate::id::ConnectionId;
+use crate::rights::Rights;
+use crate::time::{Millis, rfc3339};
+
+/// An operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operator {
+    /// Its id, which is also its OAuth client id.
+    pub client_id: ConnectionId,
+    /// Its name, for people.
+    pub name: String,
+    /// Its role and workspaces.
+    #[serde(flatten)]
+    pub rights: Rights,
+    /// The AWS role that it may log in with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role_arn: Option<String>,
+    /// Whether its access is blocked.
+    pub disabled: bool,
+    /// When it was made.
+    #[serde(with = "rfc3339")]
+    pub created_at: Millis,
+}
+
+members! {
+    /// The settings of a new operator, or those that change.
+    OperatorMembers {
+        /// 1 to 200 characters. A new operator needs it.
+        name: String,
+        /// `viewer`, `reader`, `operator` or `admin`. A new operator without it is an admin.
+        role: String,
+        /// The ids of the workspaces in which the role applies, at most 100. Empty: all.
+        tenants: Vec<String> = "null_is_absent",
+        /// The AWS role that it may log in with.
+        role_arn: Option<String> = "nullable",
+        /// Whether its access is blocked. Only in a change.
+        disabled: bool,
+    }
+}
+
+/// A ticket that signs an operator in to the console once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Ticket {
+    /// The value for `/console/sign-in?ticket=`.
+    pub ticket: ClientSecret,
+    /// For how many seconds it can be used.
+    pub expires_in: u64,
+}

@@ -1,0 +1,82 @@
+//! Producers.
+
+use serde::{Deserialize, Serialize};
+
+use super::members::{Warning, members, nullable};
+use crate::id::{ConnectionId, WorkspaceId};
+use crate::time::{Millis, rfc3339};
+
+/// A producer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Producer {
+    /// Its id, which is also its OAuth client id.
+    pub client_id: ConnectionId,
+    /// Its workspace.
+    pub tenant: WorkspaceId,
+    /// Its name, for people.
+    pub name: String,
+    /// The systems that it may publish for.
+    pub system_ids: Vec<String>,
+    /// The message types that it may publish: exact types, `family.*` or `*`.
+    pub message_types: Vec<String>,
+    /// The AWS role that may publish as this producer.
+    pub role_arn: Option<String>,
+    /// Its rate limit.
+    pub rate: Option<Rate>,
+    /// Whether its access is blocked.
+    pub disabled: bool,
+    /// When it was made.
+    #[serde(with = "rfc3339")]
+    pub created_at: Millis,
+    /// In the answer to a write: valid settings that match no message.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// A token bucket. The engines store it in this form, too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// Refill, requests a second.
+    pub per_second: u32,
+    /// Size of the bucket.
+    pub burst: u32,
+}
+
+members! {
+    /// The settings of a new producer, or those that change.
+    ProducerMembers {
+        /// 1 to 200 characters. A new producer needs it.
+        name: String,
+        /// The systems that it may publish for, at most 50. Each has one producer on the whole bus. A
+        /// new producer needs the list, which may be empty.
+        system_ids: Vec<String>,
+        /// The types that it may publish, at most 150: exact types, `family.*` or `*`. A new producer
+        /// needs the list. An empty one allows nothing.
+        message_types: Vec<String>,
+        /// The AWS role that may publish as this producer.
+        role_arn: Option<String> = "nullable",
+        /// Its rate limit. The default is none.
+        rate: Option<RateMembers> = "nullable",
+        /// Whether its access is blocked. Only in a change.
+        disabled: bool,
+    }
+}
+
+/// A rate limit in a request. Both numbers are 1 to 1,000,000.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with per_second and burst")]
+#[non_exhaustive]
+pub struct RateMembers {
+    /// Requests a second.
+    pub per_second: i64,
+    /// Requests at once.
+    pub burst: i64,
+}
+
+impl RateMembers {
+    /// A limit of `per_second` requests a second, and `burst` at once.
+    #[must_use]
+    pub fn new(per_second: i64, burst: i64) -> Self {
+        Self { per_second, burst }
+    }
+}

@@ -1,0 +1,104 @@
+//! Queues and their dead letters.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ConnectionId, JobId, MessageId};
+use crate::time::{Millis, rfc3339};
+
+/// How full a consumer's queue is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Queue {
+    /// Messages that can be received.
+    pub visible: u64,
+    /// Messages that were received and are not settled.
+    pub in_flight: u64,
+    /// Dead letters.
+    pub dead_lettered: u64,
+    /// The age of the oldest message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_age_seconds: Option<u64>,
+    /// The address of the queue on AWS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue_url: Option<String>,
+}
+
+/// The answer to a purge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purged {
+    /// How many messages were removed.
+    pub purged: u64,
+}
+
+/// A message that the consumer could not process. `E` is the type that envelopes are read as.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeadLetter<E> {
+    /// Its id.
+    pub message_id: MessageId,
+    /// Its type.
+    pub message_type: String,
+    /// Its order group.
+    pub correlation_id: String,
+    /// Its topic.
+    pub topic: String,
+    /// Who published it.
+    pub producer_id: ConnectionId,
+    /// How often it was received.
+    pub receive_count: u32,
+    /// When it came into the queue.
+    #[serde(with = "rfc3339")]
+    pub enqueued_at: Millis,
+    /// When it became a dead letter.
+    #[serde(with = "rfc3339")]
+    pub dead_lettered_at: Millis,
+    /// Why.
+    pub cause: Cause,
+    /// Why, for people. The consumer's own reason, if it rejected the message.
+    pub reason: String,
+    /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redelivery: Option<String>,
+    /// The redrive that is moving it now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job_id: Option<JobId>,
+    /// The producer's bytes. The last member, so that the bus can append them without parsing them.
+    pub envelope: E,
+}
+
+/// Why a message became a dead letter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// It was received as often as the consumer allows, and never acknowledged.
+    MaxReceives,
+    /// The consumer rejected it.
+    Rejected,
+}
+
+/// The dead letters that have one cause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeadLetterGroup {
+    /// Why they became dead letters.
+    pub cause: Cause,
+    /// The consumer's reason, if it rejected them.
+    pub reason: Option<String>,
+    /// How many there are.
+    pub count: u64,
+    /// When the first became a dead letter.
+    #[serde(with = "rfc3339")]
+    pub first_at: Millis,
+    /// When the last became a dead letter.
+    #[serde(with = "rfc3339")]
+    pub last_at: Millis,
+}
+
+/// The answer to a deletion of dead letters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeadLettersDeleted {
+    /// How many this request has deleted.
+    pub deleted: u64,
+    /// Where the next request continues, if this one ran out of time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}

@@ -1,0 +1,130 @@
+//! Stories and their messages.
+
+use serde::{Deserialize, Serialize};
+
+use super::messages::ConsumerTrace;
+use crate::id::{ConnectionId, MessageId};
+use crate::time::{Millis, rfc3339};
+
+/// A story.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Story {
+    /// Its id, if its messages name one.
+    pub story_id: Option<String>,
+    /// The id of its last accepted snapshot.
+    pub head: MessageId,
+    /// The snapshot's sequence number: a whole number of any size, as text.
+    pub sequence_number: Option<String>,
+    /// The snapshot's own time, as sent.
+    pub updated_at: Option<String>,
+    /// The snapshot's story type.
+    pub story_type: Option<String>,
+    /// The start of the snapshot's headline. Not for viewers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headline: Option<String>,
+    /// The start of the snapshot's slug. Not for viewers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slug: Option<String>,
+    /// The snapshot's `lifecycle.phase`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
+    /// The story's first correlation id.
+    pub correlation_id: String,
+    /// When the bus saw it first.
+    #[serde(default, with = "rfc3339::option")]
+    pub begun_at: Option<Millis>,
+}
+
+/// A message of a story.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoryMessage {
+    /// Its id.
+    pub message_id: MessageId,
+    /// Its type.
+    pub message_type: String,
+    /// When it was published.
+    #[serde(with = "rfc3339")]
+    pub published_at: Millis,
+    /// The producer.
+    pub producer_id: ConnectionId,
+    /// The system that it came from.
+    pub system_id: String,
+    /// Its correlation id.
+    pub correlation_id: String,
+    /// The story's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story_id: Option<String>,
+    /// Of a snapshot: its sequence number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence_number: Option<String>,
+}
+
+/// A page of what was published about a story, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoryTimeline {
+    /// The story.
+    #[serde(flatten)]
+    pub story: TimelineStory,
+    /// The messages.
+    pub messages: Vec<StoryMessage>,
+    /// Gets the next page, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// The story of a timeline.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum TimelineStory {
+    /// It has a snapshot.
+    Known(Story),
+    /// There are only messages about it.
+    Named {
+        /// Its id.
+        story_id: String,
+    },
+}
+
+/// A message of a story, with its deliveries and what it changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoryEvent {
+    /// The message.
+    pub message: StoryMessage,
+    /// Where it is, for each consumer.
+    pub consumers: Vec<ConsumerTrace>,
+    /// Of a snapshot: its `lifecycle.phase`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
+    /// Of a snapshot: the one before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<MessageId>,
+    /// The first changes since that snapshot.
+    pub changes: Vec<Change>,
+    /// Whether there are more changes.
+    pub more_changes: bool,
+}
+
+/// What changed from one payload to another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Difference {
+    /// The first 200 changes.
+    pub changes: Vec<Change>,
+    /// Whether there are more.
+    pub more: bool,
+}
+
+/// A value that was added, changed or removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Change {
+    /// The names that lead to it. An entry of a list is named by its id, such as its `asset_id`.
+    pub path: Vec<String>,
+    /// The start of its former value, as JSON text. Absent if it was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<String>,
+    /// The start of its new value, as JSON text. Absent if it was removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+}
