@@ -1,10 +1,15 @@
 //! Forms and confirmations. A refused form comes back as it was sent, with each error at its field.
+//!
+//! A form that changes settings writes only the fields that were edited. Next to each field it has
+//! a hidden fingerprint of the value that it showed.
 
 use std::fmt::Display;
 
 use askama::Template;
-use storybus_core::domain::refusal::Refusal;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_protocol::{Source, Violation, rule};
 
+use crate::digest::{digest, token};
 use crate::link::{Link, Params};
 use crate::reply::{Answer, Content, Page, page};
 use crate::request::Request;
@@ -29,6 +34,8 @@ pub(crate) struct Field {
     help: &'static str,
     input: Input,
     values: Vec<String>,
+    /// The fingerprint of the stored value.
+    stored: String,
     error: Option<String>,
 }
 
@@ -39,14 +46,57 @@ impl Field {
         input: Input,
         values: impl IntoIterator<Item: Display>,
     ) -> Self {
-        Self {
+        let mut field = Self {
             name,
             label: label.to_owned(),
             help: "",
             input,
             values: values.into_iter().map(|value| value.to_string()).collect(),
+            stored: String::new(),
             error: None,
+        };
+        field.stored = field.fingerprint(&field.values);
+        field
+    }
+
+    /// Values without what a browser or a stray key adds: blank lines, spaces at the ends.
+    fn normalised(&self, values: &[String]) -> Vec<String> {
+        if let Input::Checkboxes(choices) = &self.input {
+            let ticked = choices.iter().filter(|(value, _)| values.contains(value));
+            let mut ticked: Vec<_> = ticked.map(|(value, _)| value.clone()).collect();
+            ticked.sort();
+            return ticked;
         }
+        let lines = values.iter().flat_map(|value| value.lines()).map(str::trim);
+        lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
+    }
+
+    fn fingerprint(&self, values: &[String]) -> String {
+        digest(&self.normalised(values))
+    }
+
+    /// The fingerprint of the value that the form showed when it was opened.
+    fn shown<'a>(&self, form: &'a Params) -> Option<&'a str> {
+        form.get(&format!("was-{}", self.name))
+    }
+
+    fn is_edited(&self, form: &Params) -> bool {
+        let sent = form.all(self.name);
+        // A browser leaves out only checkboxes that are not ticked.
+        let is_sent = !sent.is_empty() || matches!(self.input, Input::Checkboxes(_));
+        is_sent && self.shown(form) != Some(&self.fingerprint(&sent))
+    }
+
+    /// The fault of a field that two people changed in different ways.
+    fn conflict(&self, form: &Params) -> Option<Violation> {
+        let is_overtaken =
+            self.shown(form)? != self.stored && self.fingerprint(&form.all(self.name)) != self.stored;
+        (is_overtaken && self.is_edited(form)).then(|| {
+            let now = text::cut(&self.values.join(", "), 200);
+            let why =
+                format!("someone changed it to “{now}” while this form was open. Save again to replace that");
+            Violation::new(Source::Policy, rule::REQUEST_INVALID, why).at(format!("/{}", self.name))
+        })
     }
 
     pub(crate) fn text(name: &'static str, label: &str, value: Option<&str>) -> Self {
@@ -75,6 +125,58 @@ impl Field {
     }
 }
 
+/// What a person has sent in a form. A field that was not edited gives `None`.
+pub(crate) struct Edits(Vec<Sent>);
+
+struct Sent {
+    name: &'static str,
+    is_edited: bool,
+    /// Those that were sent, or else the stored ones.
+    values: Vec<String>,
+}
+
+impl Edits {
+    fn edited(&self, name: &str) -> Option<&[String]> {
+        let sent = self.0.iter().find(|sent| sent.name == name && sent.is_edited)?;
+        Some(&sent.values)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.edited(name).is_some()
+    }
+
+    pub(crate) fn list(&self, name: &str) -> Option<Vec<String>> {
+        self.edited(name).map(<[String]>::to_vec)
+    }
+
+    pub(crate) fn text(&self, name: &str) -> Option<String> {
+        self.edited(name).map(<[String]>::concat)
+    }
+
+    /// `Some(None)` for a field that was emptied.
+    pub(crate) fn optional(&self, name: &str) -> Option<Option<String>> {
+        self.edited(name).map(|values| values.last().cloned())
+    }
+
+    pub(crate) fn ticked(&self, name: &str) -> Option<bool> {
+        self.edited(name).map(|values| !values.is_empty())
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Result<Option<Option<i64>>, Refusal> {
+        self.has(name).then(|| self.present_number(name)).transpose()
+    }
+
+    /// The number that was sent, or else the stored one.
+    pub(crate) fn present_number(&self, name: &str) -> Result<Option<i64>, Refusal> {
+        let sent = self.0.iter().find(|sent| sent.name == name);
+        let number = sent
+            .and_then(|sent| sent.values.last())
+            .map(|text| text.parse())
+            .transpose();
+        number.map_err(|_| Refusal::request_invalid(format!("/{name}"), "must be a whole number"))
+    }
+}
+
 #[derive(Template)]
 #[template(path = "form.html")]
 pub(crate) struct Form {
@@ -84,6 +186,10 @@ pub(crate) struct Form {
     pub(crate) method: &'static str,
     pub(crate) hidden: Params,
     pub(crate) fields: Vec<Field>,
+    /// Whether the fields show stored values, of which only the edited ones are written.
+    pub(crate) is_change: bool,
+    /// Tells a repetition of this form from another one.
+    once: String,
     button: String,
     is_dangerous: bool,
     back: Link,
@@ -105,6 +211,8 @@ impl Form {
             method: "post",
             hidden: Params::default(),
             fields: Vec::new(),
+            is_change: false,
+            once: token(&request.bus),
             button: button.into(),
             is_dangerous: false,
             back,
@@ -124,13 +232,38 @@ impl Form {
         }
     }
 
+    pub(crate) fn edits(&self, request: &Request) -> Edits {
+        let sent = |field: &Field| {
+            let (is_edited, sent) = (field.is_edited(&request.form), request.form.all(field.name));
+            Sent {
+                name: field.name,
+                is_edited,
+                values: field.normalised(if is_edited { &sent } else { &field.values }),
+            }
+        };
+        Edits(self.fields.iter().map(sent).collect())
+    }
+
     /// Shows the form for a `GET`, and does the write for a `POST`.
     pub(crate) async fn handle(mut self, request: &Request, write: impl Future<Output = Answer>) -> Answer {
         if !request.is_post {
             return self.show();
         }
-        write.await.or_else(|refusal| {
-            for field in &mut self.fields {
+        let conflicts: Vec<_> = self
+            .fields
+            .iter()
+            .filter_map(|field| field.conflict(&request.form))
+            .collect();
+        let written = match conflicts.is_empty() {
+            true => write.await,
+            false => Err(Refusal::of(RefusalKind::Conflict, conflicts)),
+        };
+        written.or_else(|refusal| {
+            for field in self
+                .fields
+                .iter_mut()
+                .filter(|field| field.is_edited(&request.form))
+            {
                 field.values = request.form.all(field.name);
             }
             self.refused(&refusal)

@@ -39,7 +39,7 @@ impl Header<'_> {
             ("try", "Try a message", has_workspace && v.may_read()),
             ("workspaces", "Workspaces", v.may_view()),
             ("operators", "Operators", v.is_admin_of_all()),
-            ("audit", "Audit", v.is_admin()),
+            ("audit", "Audit", v.is_admin_anywhere()),
         ];
         let shown = all.into_iter().filter(|(.., shown)| *shown);
         shown
@@ -63,7 +63,7 @@ impl Header<'_> {
     }
 
     fn role(&self) -> &'static str {
-        self.v.rights().map_or("producer", |rights| rights.role.name())
+        self.v.role().map_or("producer", |role| role.name())
     }
 
     /// On AWS every refresh costs money, and SQS's counts lag anyway.

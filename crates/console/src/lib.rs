@@ -1,6 +1,6 @@
 //! The web console: pages that the server renders from the operations of the core.
 //!
-//! A host mounts three routers next to the API. On one machine they share a process. On AWS only
+//! A host mounts two routers next to the API. On one machine they share a process. On AWS only
 //! the token function can sign, so it has [`Console::sign_in`], and the admin function has
 //! [`Console::pages`].
 //!
@@ -9,6 +9,7 @@
 //! - All pages are directly below `/console/`, and all links are relative. So the console works
 //!   below any path prefix. Ids are in the query, because API Gateway decodes paths.
 //! - `GET` changes nothing. A `POST` must come from the console's own origin.
+//! - A form writes only what was edited, and acts once.
 //! - Templates escape every value. `|safe` is only for markup that this crate has rendered.
 //! - No page needs JavaScript.
 //!
@@ -17,20 +18,24 @@
 mod assets;
 mod chart;
 mod cookies;
+mod digest;
 mod form;
 mod frame;
 mod link;
+pub mod oidc;
 mod outline;
 mod pages;
 mod reply;
 mod request;
 mod routes;
 mod sign_in;
-#[cfg(feature = "sso")]
-pub mod sso;
+mod sso;
+mod submission;
 mod text;
 mod visit;
 mod zone;
+
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -39,6 +44,7 @@ use http::header::ACCEPT;
 use http::{Method, Request as HttpRequest};
 use storybus_core::Bus;
 
+use oidc::Sso;
 use reply::Reply;
 use request::Request;
 
@@ -46,15 +52,17 @@ use request::Request;
 #[derive(Clone)]
 pub struct Console {
     bus: Bus,
-    offers_sso: bool,
+    sso: Option<Sso>,
 }
 
 impl Console {
-    /// The console of this bus. With `offers_sso`, the sign-in page has a button for single
-    /// sign-on, and the host must mount its route.
+    /// The console of this bus. With a `host`, it offers single sign-on.
     #[must_use]
-    pub fn new(bus: Bus, offers_sso: bool) -> Self {
-        Self { bus, offers_sso }
+    pub fn new(bus: Bus, host: Option<Arc<dyn oidc::Host>>) -> Self {
+        Self {
+            bus,
+            sso: host.map(Sso),
+        }
     }
 
     /// The pages.
@@ -62,9 +70,14 @@ impl Console {
         self.route("/console/{*page}", routes::answer)
     }
 
-    /// The route that begins a session. It needs the private signing key.
+    /// The routes that begin a session. They need the private signing key.
     pub fn sign_in(&self) -> Router {
-        self.route("/console/session", sign_in::begin_session)
+        let with_secret = self.route("/console/session", sign_in::begin_session);
+        match self.sso.clone() {
+            Some(sso) => with_secret
+                .merge(self.route("/console/sso", move |request| sso::answer(request, sso.clone()))),
+            None => with_secret,
+        }
     }
 
     fn route<F>(
@@ -77,7 +90,7 @@ impl Console {
     {
         let console = self.clone();
         let handler = move |request: HttpRequest<Body>| async move {
-            let reply = match Request::read(console.bus, console.offers_sso, request) {
+            let reply = match Request::read(console.bus, console.sso, request) {
                 Ok(request) => answer(request).await,
                 Err(refusal) => frame::bare(frame::error(&refusal)),
             };

@@ -96,6 +96,11 @@ impl Reply {
         self.header(SET_COOKIE, cookie)
     }
 
+    /// Where a redirect leads.
+    pub(crate) fn location(&self) -> Option<&str> {
+        self.0.headers().get(LOCATION)?.to_str().ok()
+    }
+
     /// Adds what the host logs.
     pub(crate) fn outcome(mut self, outcome: Outcome) -> Self {
         self.0.extensions_mut().insert(outcome);

@@ -1,8 +1,5 @@
 //! What a browser has sent, and whether it may be trusted.
 
-use std::net::IpAddr;
-
-use http::uri::Authority;
 use http::{HeaderMap, Method};
 use storybus_api::{Body, Context};
 use storybus_core::Bus;
@@ -10,6 +7,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_protocol::rule;
 
 use crate::link::{Link, Params};
+use crate::oidc::{Sso, is_loopback};
 
 /// The most fields of a form or a query.
 const MAX_FIELDS: usize = 1100;
@@ -17,7 +15,7 @@ const MAX_FIELDS: usize = 1100;
 /// A `GET`, or a `POST` from the console's own origin.
 pub(crate) struct Request {
     pub(crate) bus: Bus,
-    pub(crate) offers_sso: bool,
+    pub(crate) sso: Option<Sso>,
     /// The path below `/console/`.
     pub(crate) page: String,
     pub(crate) is_post: bool,
@@ -28,7 +26,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    pub(crate) fn read<B>(bus: Bus, offers_sso: bool, request: http::Request<B>) -> Result<Self, Refusal> {
+    pub(crate) fn read<B>(bus: Bus, sso: Option<Sso>, request: http::Request<B>) -> Result<Self, Refusal> {
         let (mut head, _) = request.into_parts();
         if head.method != Method::GET && head.method != Method::POST {
             return Err(Refusal::policy(
@@ -39,7 +37,7 @@ impl Request {
         }
         let mut request = Self {
             bus,
-            offers_sso,
+            sso,
             page: head
                 .uri
                 .path()
@@ -145,14 +143,4 @@ impl Request {
             }
         }
     }
-}
-
-/// Whether a host, with or without a port, is this machine.
-pub(crate) fn is_loopback(authority: &str) -> bool {
-    authority.parse::<Authority>().is_ok_and(|authority| {
-        let host = authority.host().trim_matches(['[', ']']);
-        host == "localhost"
-            || host.ends_with(".localhost")
-            || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-    })
 }

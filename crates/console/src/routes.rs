@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use http::StatusCode;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::ops::session::Access;
+use storybus_core::ops::session::{Access, RoleMapping};
 use storybus_core::ops::{Scope, permit};
 use storybus_protocol::rights::OperatorRole::{self, Admin, Operator, Reader, Viewer};
 use storybus_protocol::rule;
@@ -15,7 +15,7 @@ use crate::pages::{
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
 use crate::visit::Visit;
-use crate::{assets, cookies, frame, sign_in};
+use crate::{assets, cookies, frame, sign_in, submission};
 
 /// Who may open a page.
 #[derive(Clone, Copy)]
@@ -111,6 +111,7 @@ static TABLE: &[Route] = table! {
     }
     "operators" {
         "operators" => clients::list, AdminOfAll;
+        "sign-out-everyone" => account::sign_out_everyone, AdminOfAll;
         "operator" => clients::show, AdminOfAll;
         "operator-form" => client_forms::operator, AdminOfAll;
         "operator-delete" => clients::delete, AdminOfAll;
@@ -126,11 +127,11 @@ impl Need {
     fn check(self, v: &Visit) -> Result<(), Refusal> {
         match (self, &v.session.access) {
             (Self::Session, _) => Ok(()),
-            (Self::Role(role) | Self::RoleOrProducer(role), Access::Operator(rights)) => {
-                permit(rights, role, Scope::Workspace(v.tenant()))
+            (Self::Role(role) | Self::RoleOrProducer(role), Access::Operator(grants)) => {
+                permit(grants, role, Scope::Workspace(v.tenant()))
             }
-            (Self::RoleAnywhere(role), Access::Operator(rights)) => permit(rights, role, Scope::Any),
-            (Self::AdminOfAll, Access::Operator(rights)) => permit(rights, Admin, Scope::All),
+            (Self::RoleAnywhere(role), Access::Operator(grants)) => permit(grants, role, Scope::Any),
+            (Self::AdminOfAll, Access::Operator(grants)) => permit(grants, Admin, Scope::All),
             (Self::RoleOrProducer(_), Access::Producer(caller))
                 if caller.workspace.id.as_str() == v.tenant() =>
             {
@@ -167,7 +168,11 @@ pub(crate) async fn answer(request: Request) -> Reply {
 
 async fn signed_in(request: Request) -> Result<Reply, Refusal> {
     let cookie = request.private_cookie(cookies::SESSION).unwrap_or_default();
-    let Some(session) = request.bus.session_check(cookie).await? else {
+    let Some(session) = request
+        .bus
+        .session_check(cookie, request.sso.as_ref().map(|sso| sso as &dyn RoleMapping))
+        .await?
+    else {
         return Ok(sign_in::required(&request));
     };
     let v = Visit::begin(request, session).await?;
@@ -192,5 +197,5 @@ async fn run(v: &Visit, route: Option<&Route>) -> Answer {
         return redirect("activity");
     }
     route.need.check(v)?;
-    (route.handler)(v).await
+    submission::once(v, (route.handler)(v)).await
 }

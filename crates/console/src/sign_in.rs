@@ -1,5 +1,7 @@
 //! Signing in with a secret or a ticket, and what a person sees without a session.
 
+use std::time::Duration;
+
 use askama::Template;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
@@ -49,7 +51,7 @@ pub(crate) fn page(request: &Request, status: StatusCode, error: Option<&str>) -
 /// The answer to a request without a session. A form comes back with all its fields.
 pub(crate) fn required(request: &Request) -> Reply {
     match (request.is_post, request.page.as_str()) {
-        (true, "sign-out") => Reply::redirect("sign-in"),
+        (true, "sign-out") => signed_out(request, Reply::redirect("sign-in")),
         (true, _) => frame::bare(
             Page::new("Your session has ended", &Resend { request }).status(StatusCode::FORBIDDEN),
         ),
@@ -60,6 +62,17 @@ pub(crate) fn required(request: &Request) -> Reply {
 /// Sets the cookie of a new session.
 pub(crate) fn signed_in(request: &Request, session: &str, next: &Link) -> Reply {
     Reply::redirect(next).cookie(request.set_private_cookie(cookies::SESSION, session, SESSION_LIFETIME))
+}
+
+/// Deletes the session's cookie, and notes that the next person may be another one.
+pub(crate) fn signed_out(request: &Request, reply: Reply) -> Reply {
+    let reply = reply.cookie(request.delete_private_cookie(cookies::SESSION));
+    if request.sso.is_none() {
+        return reply;
+    }
+    // Longer than the provider's session: Entra ID keeps one for 90 days.
+    let lifetime = Duration::from_secs(365 * 86_400);
+    reply.cookie(request.set_private_cookie(cookies::SIGNED_OUT, "1", lifetime))
 }
 
 /// `POST session`.

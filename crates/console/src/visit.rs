@@ -3,12 +3,13 @@
 use std::ops::Deref;
 
 use storybus_core::domain::connection::Workspace;
+use storybus_core::domain::grants::Grants;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::session::{Access, Session};
-use storybus_protocol::rights::{OperatorRole, Rights};
+use storybus_protocol::rights::OperatorRole;
 
 use crate::cookies;
 use crate::link::Link;
@@ -39,7 +40,7 @@ impl Deref for Visit {
 impl Visit {
     pub(crate) async fn begin(request: Request, session: Session) -> Result<Self, Refusal> {
         let mut workspaces = match &session.access {
-            Access::Operator(rights) => request.bus.tenant_list_for(rights, None, MAX_PAGE).await?.entries,
+            Access::Operator(grants) => request.bus.tenant_list_for(grants, None, MAX_PAGE).await?.entries,
             Access::Producer(caller) => vec![caller.workspace.clone()],
         };
         workspaces.sort_by_cached_key(|workspace| workspace.name.to_lowercase());
@@ -90,9 +91,9 @@ impl Visit {
         self.query.get("cursor")
     }
 
-    pub(crate) fn rights(&self) -> Result<&Rights, Refusal> {
+    pub(crate) fn grants(&self) -> Result<&Grants, Refusal> {
         match &self.session.access {
-            Access::Operator(rights) => Ok(rights),
+            Access::Operator(grants) => Ok(grants),
             Access::Producer(_) => Err(Refusal::internal()),
         }
     }
@@ -105,8 +106,29 @@ impl Visit {
         }
     }
 
+    /// The role in the workspace of the address. Outside the person's workspaces it is `viewer`,
+    /// which only chooses the links that a page shows: `routes` refuses the workspace's own pages.
+    pub(crate) fn role(&self) -> Option<OperatorRole> {
+        Some(
+            self.grants()
+                .ok()?
+                .role_in(self.tenant())
+                .unwrap_or(OperatorRole::Viewer),
+        )
+    }
+
     fn has(&self, role: OperatorRole) -> bool {
-        self.rights().is_ok_and(|rights| rights.role >= role)
+        self.role() >= Some(role)
+    }
+
+    pub(crate) fn is_admin_of(&self, workspace: &str) -> bool {
+        self.grants()
+            .is_ok_and(|grants| grants.role_in(workspace) == Some(OperatorRole::Admin))
+    }
+
+    pub(crate) fn is_admin_anywhere(&self) -> bool {
+        self.grants()
+            .is_ok_and(|grants| grants.strongest() == OperatorRole::Admin)
     }
 
     pub(crate) fn may_view(&self) -> bool {
@@ -127,7 +149,8 @@ impl Visit {
     }
 
     pub(crate) fn is_admin_of_all(&self) -> bool {
-        self.rights().is_ok_and(Rights::is_unlimited)
+        self.grants()
+            .is_ok_and(|grants| grants.role_in_all() == Some(OperatorRole::Admin))
     }
 
     /// `from` and `to` of the address. The address names their zone, so it can be shared.

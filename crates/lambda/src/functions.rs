@@ -33,7 +33,11 @@ use crate::wiring;
 /// The API, with the routes of the console that the gateway sends to this function.
 fn front(deployment: &Deployment, ports: Ports, console: impl FnOnce(Api, Console) -> Api) -> Front {
     let bus = Bus::new(ports, deployment.settings.bus());
-    let api = console(Api::new(bus.clone()), Console::new(bus, deployment.settings.sso));
+    let sso = deployment
+        .settings
+        .sso
+        .then(|| Arc::new(SecretSettings(deployment.aws.clone())) as _);
+    let api = console(Api::new(bus.clone()), Console::new(bus, sso));
     Front::new(api, Arc::clone(&deployment.meter))
 }
 
@@ -55,11 +59,7 @@ pub fn pull(deployment: &Deployment) -> Front {
 #[must_use]
 pub fn token(deployment: &Deployment) -> Front {
     front(deployment, wiring::token(deployment), |api, console| {
-        let sso = deployment
-            .settings
-            .sso
-            .then(|| console.sso(Arc::new(SecretSettings(deployment.aws.clone()))));
-        api.with(console.sign_in()).with(sso.unwrap_or_default())
+        api.with(console.sign_in())
     })
 }
 

@@ -6,11 +6,11 @@ use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use http_body_util::{BodyExt as _, Limited};
 use lambda_runtime::Error;
 use storybus_aws::Aws;
-use storybus_console::sso::{Host, MAX_ANSWER, Settings};
+use storybus_console::oidc::{Host, MAX_ANSWER, Settings};
 
 use crate::runtime::connector;
 
-/// Reads the settings for each sign-in, so that a change needs no deployment.
+/// Reads the settings for each sign-in and each page of its users, so that a change needs no deployment.
 pub(crate) struct SecretSettings(pub(crate) Aws);
 
 #[async_trait]

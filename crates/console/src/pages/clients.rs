@@ -1,12 +1,11 @@
 //! What consumers, producers and operators share: the list, the settings, the deletion.
 
-use std::fmt::Display;
-
 use askama::Template;
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::Refusal;
 use storybus_protocol::id::ConnectionKind::{self, Consumer, Operator, Producer};
 
+use super::settings::facts as settings;
 use crate::form::Form;
 use crate::link::Link;
 use crate::reply::{Answer, page, redirect};
@@ -34,62 +33,6 @@ pub(super) async fn get(v: &Visit) -> Result<Connection, Refusal> {
         Producer => v.bus.producer_get(v.tenant(), v.id()).await,
         Operator => v.bus.operator_get(v.id()).await,
     }
-}
-
-fn joined(values: impl IntoIterator<Item: Display>, empty: &str) -> String {
-    let values: Vec<_> = values.into_iter().map(|value| value.to_string()).collect();
-    if values.is_empty() {
-        empty.to_owned()
-    } else {
-        values.join(", ")
-    }
-}
-
-/// The settings with their labels. A list shows the first two.
-fn settings(v: &Visit, client: &Connection) -> Vec<(&'static str, String)> {
-    let (mut settings, role_arn) = match &client.role {
-        Role::Consumer(c) => (
-            vec![
-                ("Message types", joined(&c.filter.message_types, "All")),
-                ("Source systems", joined(&c.filter.sources, "All")),
-                ("Topic prefixes", joined(&c.filter.topic_prefixes, "All")),
-                ("Dead letter after", text::count(c.max_receives, "receive")),
-                ("Visibility timeout", text::count(c.visibility_seconds, "second")),
-            ],
-            &c.reader_role_arn,
-        ),
-        Role::Producer(p) => (
-            vec![
-                ("System ids", joined(&p.system_ids, "None")),
-                ("Message types", joined(&p.message_types, "None")),
-                (
-                    "Rate limit",
-                    joined(
-                        p.rate
-                            .map(|r| format!("{} a second, bursts of {}", r.per_second, r.burst)),
-                        "None",
-                    ),
-                ),
-            ],
-            &p.role_arn,
-        ),
-        Role::Operator(o) => (
-            vec![
-                ("Role", o.rights.role.to_string()),
-                (
-                    "Workspaces",
-                    joined(
-                        o.rights.tenants.iter().map(|id| v.workspace_name(id.as_str())),
-                        "All",
-                    ),
-                ),
-            ],
-            &o.role_arn,
-        ),
-    };
-    settings.extend(client.push().map(|push| ("Push endpoint", push.url.clone())));
-    settings.extend(role_arn.clone().map(|arn| ("AWS role", arn)));
-    settings
 }
 
 fn state(client: &Connection) -> (&'static str, &'static str) {

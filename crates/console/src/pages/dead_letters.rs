@@ -11,7 +11,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::dead_letters::{Group, groups};
 use storybus_core::ops::history::Title;
-use storybus_core::ops::jobs::RedriveMembers;
+use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_json::Document;
 use storybus_protocol::rule;
 
@@ -218,10 +218,15 @@ impl Selection {
             format!("{verb} {amount}"),
             v.about("dead-letters"),
         );
-        if let Some(cause) = self.members.filter().cause {
-            form.hidden = Params(vec![("cause".to_owned(), serde_json::json!(cause).to_string())]);
-        }
+        form.hidden = self.hidden();
         form.says(&self.description)
+    }
+
+    fn hidden(&self) -> Params {
+        let cause = self.members.filter().cause;
+        Params(Vec::from_iter(cause.map(|cause| {
+            ("cause".to_owned(), serde_json::json!(cause).to_string())
+        })))
     }
 }
 
@@ -269,7 +274,7 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
             "Delete the rest",
             v.about("dead-letters"),
         );
-        (form.action, form.hidden) = (v.here().with("after", next), v.form.clone());
+        (form.action, form.hidden) = (v.here().with("after", next), selection.hidden());
         form.dangerous()
             .says(format!(
                 "Deleted {} so far. One request works for ten seconds.",
@@ -305,6 +310,14 @@ pub(crate) async fn download(v: &Visit) -> Answer {
             },
         );
     }
+    v.bus
+        .audit_download(
+            &v.session.actor,
+            "dead_letters",
+            &[v.tenant(), v.id()],
+            part.entries.len(),
+        )
+        .await?;
     let bodies: Vec<&[u8]> = part.entries.iter().map(|letter| &*letter.body).collect();
     reply::download(
         &format!("dead-letters-{}", v.id()),

@@ -109,5 +109,9 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 
 pub(crate) async fn download(v: &Visit) -> Answer {
     let id = trace(v).await?.message_id.to_string();
-    reply::download(&id, v.bus.message_get(v.tenant(), &id).await?.body)
+    let message = v.bus.message_get(v.tenant(), &id).await?;
+    v.bus
+        .audit_download(&v.session.actor, "message", &[v.tenant(), &id], 1)
+        .await?;
+    reply::download(&id, message.body)
 }

@@ -1,4 +1,4 @@
-//! One file for each page, or for a list with its details. `diagnosis`, `excerpt` and `names` are parts of pages.
+//! One file for each page, or for a list with its details. `diagnosis`, `excerpt`, `names` and `settings` are parts of pages.
 
 pub(crate) mod account;
 pub(crate) mod activity;
@@ -17,6 +17,7 @@ pub(crate) mod push_secrets;
 pub(crate) mod replay;
 pub(crate) mod search;
 pub(crate) mod secrets;
+mod settings;
 pub(crate) mod stories;
 pub(crate) mod try_message;
 pub(crate) mod workspaces;

@@ -40,7 +40,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         to: Some(to.unwrap_or(v.now).to_rfc3339()),
         message_types: Some(v.query.lines("message_types")),
         story_ids: Some(v.query.lines("story_ids")),
-        correlation_ids: None,
+        ..ReplayMembers::default()
     };
     let answer = async {
         range?;

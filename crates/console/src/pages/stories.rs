@@ -42,7 +42,13 @@ fn name(story: &TitledStory) -> String {
 pub(crate) async fn list(v: &Visit) -> Answer {
     let found = v
         .bus
-        .story_search(v.tenant(), v.rights()?.role, v.query.text("q"), v.cursor(), PAGE)
+        .story_search(
+            v.tenant(),
+            v.role().ok_or_else(Refusal::internal)?,
+            v.query.text("q"),
+            v.cursor(),
+            PAGE,
+        )
         .await?;
     page(
         "Stories",
@@ -137,7 +143,12 @@ fn value(json: &str) -> String {
 pub(crate) async fn show(v: &Visit) -> Answer {
     let history = &v
         .bus
-        .story_history(v.tenant(), v.rights()?.role, v.id(), v.cursor())
+        .story_history(
+            v.tenant(),
+            v.role().ok_or_else(Refusal::internal)?,
+            v.id(),
+            v.cursor(),
+        )
         .await?;
     let events = &history.events.entries;
     let mut columns: Vec<_> = events

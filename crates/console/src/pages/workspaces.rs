@@ -18,7 +18,7 @@ struct List<'a> {
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
-    let mut found = v.bus.tenant_list_for(v.rights()?, v.cursor(), PAGE).await?;
+    let mut found = v.bus.tenant_list_for(v.grants()?, v.cursor(), PAGE).await?;
     found
         .entries
         .sort_by_cached_key(|workspace| workspace.name.to_lowercase());
@@ -43,13 +43,16 @@ fn form(v: &Visit, title: &str, button: &str, old: Option<&Workspace>) -> (Form,
             old.is_some_and(|old| old.strict_message_types),
         ),
     ];
-    (
-        form,
-        TenantMembers {
-            name: Some(v.form.text("name").trim().to_owned()),
-            strict_message_types: Some(Some(v.form.get("strict").is_some())),
-        },
-    )
+    if let Some(old) = old {
+        (form.is_change, form.action) = (true, v.here().with("w", &old.id));
+    }
+    let edits = form.edits(v);
+    let members = TenantMembers {
+        name: edits.text("name"),
+        strict_message_types: edits.ticked("strict").map(Some),
+        _non_exhaustive: (),
+    };
+    (form, members)
 }
 
 fn saved(workspace: &Workspace) -> Answer {

@@ -379,7 +379,10 @@ fn every_write_is_in_the_audit_with_the_person() {
 #[test]
 fn the_audit_shows_the_subject_of_a_user_next_to_the_chosen_name() {
     let (world, room, cookie) = desk();
-    world.post(&world.sign_in_user("u-17", "Ada"), &room.page("pause"), &[]);
+    world
+        .provider
+        .set(|p| p.id_token = json!({"sub": "u-17", "name": "Ada", "groups": ["staff"]}));
+    world.post(&world.sso().cookie(), &room.page("pause"), &[]);
     world.get(&cookie, "audit").says("Ada sso:u-17 via console");
 }
 

@@ -10,10 +10,11 @@ use storybus_api::{Api, Body, Context, Iam};
 use storybus_console::{Console, entrances};
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::{Bus, Settings};
-use storybus_protocol::rights::Rights;
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::Stores;
 use storybus_testkit::{FakeClock, Memory, MemoryRates, SeededRandom};
+
+use crate::provider::Provider;
 
 pub(crate) struct Page {
     pub(crate) status: u16,
@@ -67,6 +68,43 @@ impl Page {
         self
     }
 
+    /// The action of the first form of the main part, and the fields that a browser would send.
+    fn form(&self) -> (String, Vec<(String, String)>) {
+        let form = self
+            .html
+            .split_once("<main")
+            .unwrap()
+            .1
+            .split_once("<form")
+            .unwrap()
+            .1;
+        let attribute = |tag: &str, name: &str| {
+            Some(unescape(
+                tag.split_once(&format!(" {name}=\""))?.1.split('"').next()?,
+            ))
+        };
+        let (mut fields, mut select) = (Vec::new(), None);
+        for (tag, text) in form
+            .split("</form>")
+            .next()
+            .unwrap()
+            .split('<')
+            .filter_map(|part| part.split_once('>'))
+        {
+            let (name, value) = (attribute(tag, "name"), attribute(tag, "value"));
+            match tag.split(' ').next().unwrap() {
+                "input" if !tag.contains("\"checkbox\"") || tag.ends_with(" checked") => {
+                    fields.extend(name.zip(value))
+                }
+                "textarea" => fields.extend(name.zip(Some(unescape(text).replace('\n', "\r\n")))),
+                "select" => select = name,
+                "option" if tag.ends_with(" selected") => fields.extend(select.clone().zip(value)),
+                _ => {}
+            }
+        }
+        (attribute(form, "action").unwrap(), fields)
+    }
+
     /// Every link: its address, and what follows that.
     pub(crate) fn links(&self) -> impl Iterator<Item = (String, &str)> {
         let links = self
@@ -117,6 +155,7 @@ impl Room {
 pub(crate) struct World {
     pub(crate) clock: FakeClock,
     pub(crate) admin: Client,
+    pub(crate) provider: Arc<Provider>,
     api: Api,
     messages: Cell<u64>,
 }
@@ -138,10 +177,14 @@ impl World {
         );
         ports.rates = Arc::new(MemoryRates::default());
         let bus = Bus::new(ports, Settings::default());
-        let first = run(bus.operator_bootstrap("Ada")).unwrap().unwrap();
-        let console = Console::new(bus.clone(), false);
+        let first = run(bus.operator_bootstrap("Ada", Default::default()))
+            .unwrap()
+            .unwrap();
+        let provider = Arc::new(Provider::new(clock.clone()));
+        let console = Console::new(bus.clone(), Some(provider.clone()));
         Self {
             clock,
+            provider,
             admin: Client {
                 id: first.connection.id.into(),
                 secret: first.secret.secret,
@@ -208,11 +251,30 @@ impl World {
         self.try_to_sign_in(&client.id, &client.secret).cookie()
     }
 
-    /// The cookie of an admin who came through single sign-on.
-    pub(crate) fn sign_in_user(&self, subject: &str, name: &str) -> String {
-        let bus = self.api.bus();
-        let session = run(bus.session_for_user(subject.to_owned(), name.to_owned(), Rights::default()));
-        format!("__Host-storybus={}", session.unwrap())
+    /// Opens `sso`. Returns the cookie of the attempt, and the page that the provider sends the browser to.
+    pub(crate) fn begin_sso(&self, cookie: &str, next: &str) -> (String, String) {
+        let begun = self.get(cookie, &format!("sso?next={next}"));
+        (begun.cookie(), Provider::authorize(begun.header("location")))
+    }
+
+    /// Single sign-on from its start to its end.
+    pub(crate) fn sso(&self) -> Page {
+        let (attempt, back) = self.begin_sso("", "overview");
+        self.get(&attempt, &back)
+    }
+
+    /// Sends a page's form as a browser does, with what was typed in place of those fields.
+    pub(crate) fn submit(&self, cookie: &str, page: &Page, typed: &[(&str, &str)]) -> Page {
+        let (action, fields) = page.form();
+        let kept = fields
+            .iter()
+            .filter(|(name, _)| typed.iter().all(|(other, _)| name != other));
+        let kept = kept.map(|(name, value)| (name.as_str(), value.as_str()));
+        self.post(
+            cookie,
+            &action,
+            &kept.chain(typed.iter().copied()).collect::<Vec<_>>(),
+        )
     }
 
     pub(crate) fn token(&self, client: &Client) -> Value {

@@ -56,6 +56,7 @@ impl World {
         let audit = AuditEntry {
             person: None,
             via: None,
+            previous: None,
             at: clock.now(),
             actor: "storybus".to_owned(),
             action: "test".to_owned(),

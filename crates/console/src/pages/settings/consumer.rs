@@ -1,0 +1,89 @@
+//! The settings of a consumer.
+
+use storybus_core::domain::connection::Consumer;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::{ConsumerMembers, without_key};
+
+use super::{Facts, aws_role_fact, aws_role_field, joined};
+use crate::form::{Edits, Field};
+use crate::text;
+use crate::visit::Visit;
+
+pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
+    let Consumer {
+        filter,
+        max_receives,
+        visibility_seconds,
+        reader_role_arn,
+        reader_renewals: _,
+        paused: _,
+        former_filters: _,
+        push,
+    } = consumer;
+    let mut facts = vec![
+        ("Message types", joined(&filter.message_types, "All")),
+        ("Source systems", joined(&filter.sources, "All")),
+        ("Topic prefixes", joined(&filter.topic_prefixes, "All")),
+        ("Dead letter after", text::count(*max_receives, "receive")),
+        ("Visibility timeout", text::count(*visibility_seconds, "second")),
+    ];
+    facts.extend(push.as_ref().map(|push| match v.is_admin() {
+        true => ("Push endpoint", push.url.clone()),
+        false => ("Push endpoint", without_key(&push.url)),
+    }));
+    facts.extend(aws_role_fact(reader_role_arn.as_ref()));
+    facts
+}
+
+pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
+    let filter = old.map(|old| old.filter.clone()).unwrap_or_default();
+    let endpoint = old
+        .and_then(|old| old.push.as_ref())
+        .map(|push| push.url.as_str());
+    let mut fields = vec![
+        Field::lines("message_types", "Message types", &filter.message_types)
+            .help("One on each line, such as story.context or telling.*. Empty: all."),
+        Field::lines("sources", "Source systems", &filter.sources)
+            .help("One system id on each line. Empty: all."),
+        Field::lines("topic_prefixes", "Topic prefixes", &filter.topic_prefixes)
+            .help("One on each line. Empty: all."),
+        Field::number(
+            "max_receives",
+            "Receives before a dead letter",
+            old.map(|old| old.max_receives),
+        )
+        .help("1 to 1,000. Empty: 5."),
+        Field::number(
+            "visibility_seconds",
+            "Visibility timeout in seconds",
+            old.map(|old| old.visibility_seconds),
+        )
+        .help("1 to 43,200. Empty: 60."),
+        Field::text("push_url", "Push endpoint", endpoint)
+            .help("An https:// URL that the bus posts each message to. Empty: the consumer pulls."),
+    ];
+    let reader = old.and_then(|old| old.reader_role_arn.as_deref());
+    fields.extend(aws_role_field(
+        v,
+        "reader_role_arn",
+        "AWS role that reads the queue",
+        reader,
+    ));
+    fields
+}
+
+pub(crate) fn members(edits: &Edits) -> Result<ConsumerMembers, Refusal> {
+    Ok(ConsumerMembers {
+        name: edits.text("name"),
+        message_types: edits.list("message_types"),
+        topic_prefixes: edits.list("topic_prefixes"),
+        sources: edits.list("sources"),
+        max_receives: edits.number("max_receives")?,
+        visibility_seconds: edits.number("visibility_seconds")?,
+        reader_role_arn: edits.optional("reader_role_arn"),
+        push_url: edits.optional("push_url"),
+        paused: None,
+        disabled: edits.ticked("disabled"),
+        _non_exhaustive: (),
+    })
+}

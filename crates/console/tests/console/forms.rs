@@ -1,0 +1,206 @@
+//! A form writes only what was edited, and acts once. The audit says what it replaced.
+
+use serde_json::{Value, json};
+
+use crate::world::World;
+
+#[test]
+fn a_rename_keeps_what_others_changed_while_the_form_was_open() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let operator = world.create("operators", json!({"name": "leaver"})).id;
+    let (workspace, producer, consumer) = (
+        format!("tenants/{}", room.id),
+        &room.producer.id,
+        &room.consumer.id,
+    );
+    for (form, id, path, meanwhile) in [
+        (
+            "operator",
+            &operator,
+            format!("operators/{operator}"),
+            json!({"disabled": true, "role": "viewer", "tenants": [room.id]}),
+        ),
+        (
+            "producer",
+            producer,
+            format!("{workspace}/producers/{producer}"),
+            json!({"disabled": true, "system_ids": [], "message_types": ["story.*"], "rate": {"per_second": 1, "burst": 2}}),
+        ),
+        (
+            "consumer",
+            consumer,
+            format!("{workspace}/consumers/{consumer}"),
+            json!({"disabled": true, "sources": ["a", "b"], "max_receives": 9, "push_url": "https://cms.example/hook"}),
+        ),
+        (
+            "workspace",
+            &room.id,
+            workspace.clone(),
+            json!({"strict_message_types": true}),
+        ),
+    ] {
+        let open = world.get(&cookie, &format!("{form}-form?w={}&id={id}", room.id));
+        let mut expected = world.manage("PATCH", &path, meanwhile);
+        // The form comes back once, and still knows what was edited.
+        let refused = world.submit(&cookie, &open, &[("name", " ")]);
+        assert_eq!(
+            world.submit(&cookie, &refused, &[("name", "renamed")]).status,
+            303,
+            "{form}"
+        );
+        expected["name"] = "renamed".into();
+        assert_eq!(world.manage("GET", &path, Value::Null), expected);
+        assert_eq!(world.audit()[0]["details"], json!({"name": "renamed"}));
+    }
+    world.get(&cookie, "audit").says("name: \"leaver\" → \"renamed\"");
+}
+
+#[test]
+fn a_field_that_two_people_changed_needs_a_second_look() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    let open = world.get(&cookie, &room.page("consumer-form"));
+    world.manage("PATCH", &path, json!({"sources": ["theirs"]}));
+    let refused = world.submit(&cookie, &open, &[("sources", "mine")]);
+    refused.says("someone changed it to “theirs”");
+    assert_eq!(
+        world.manage("GET", &path, Value::Null)["sources"],
+        json!(["theirs"])
+    );
+    world.submit(&cookie, &refused, &[]);
+    assert_eq!(
+        world.manage("GET", &path, Value::Null)["sources"],
+        json!(["mine"])
+    );
+}
+
+#[test]
+fn a_form_that_is_sent_twice_acts_once() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let message = world.dead_letter(&room, "Fire", "no template");
+    world.wait(1);
+    let entries = || {
+        world.manage("GET", "audit?limit=1000", Value::Null)["entries"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    for (page, typed, status) in [
+        (
+            room.page("replay")
+                + "&preview=yes&from="
+                + &world
+                    .clock
+                    .now()
+                    .minus(std::time::Duration::from_secs(60))
+                    .to_rfc3339(),
+            None,
+            303,
+        ),
+        (room.page("redrive") + "&m=" + &message, None, 303),
+        (room.page("purge"), None, 303),
+        ("workspace-new".to_owned(), Some(("name", "sport")), 303),
+        (format!("consumer-form?w={}", room.id), Some(("name", "web")), 409),
+        (room.page("consumer-secret-new"), None, 409),
+        (room.page("consumer-delete"), None, 303),
+    ] {
+        let (open, before) = (world.get(&cookie, &page), entries());
+        let [first, second] = [(); 2].map(|()| world.submit(&cookie, &open, typed.as_slice()));
+        assert_eq!(
+            (second.status, entries()),
+            (status, before + 1),
+            "{page}: {}",
+            second.text()
+        );
+        assert_eq!(second.header("location"), first.header("location"), "{page}");
+    }
+}
+
+#[test]
+fn a_repeated_form_does_not_undo_a_later_change() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    let resume = world.get(&cookie, &room.page("resume"));
+    world.submit(&cookie, &resume, &[]);
+    world.manage("PATCH", &path, json!({"paused": true}));
+    world.submit(&cookie, &resume, &[]);
+    assert_eq!(world.manage("GET", &path, Value::Null)["paused"], true);
+}
+
+#[test]
+fn downloads_are_in_the_audit() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let message = world.dead_letter(&room, "Fire", "no template");
+    world.get(&cookie, &format!("message-download?w={}&id={message}", room.id));
+    assert_eq!(
+        (&world.audit()[0]["action"], &world.audit()[0]["subject"]),
+        (&json!("message.download"), &json!([room.id, message]))
+    );
+    world.get(
+        &cookie,
+        &format!("{}&m={message}", room.page("dead-letters-download")),
+    );
+    assert_eq!(world.audit()[0]["action"], "dead_letters.download");
+    world.manage(
+        "GET",
+        &format!("tenants/{}/messages/{message}/envelope", room.id),
+        Value::Null,
+    );
+    assert_eq!(
+        (&world.audit()[0]["action"], &world.audit()[0]["via"]),
+        (&json!("message.download"), &Value::Null)
+    );
+}
+
+#[test]
+fn only_admins_see_the_key_in_a_push_url() {
+    let world = World::new();
+    let room = world.room("news");
+    let consumers = format!("tenants/{}/consumers", room.id);
+    let path = format!("{consumers}/{}", room.consumer.id);
+    world.manage(
+        "PATCH",
+        &path,
+        json!({"push_url": "https://cms.example/KEY/in?code=KEY#KEY"}),
+    );
+    for role in ["viewer", "reader", "operator", "admin"] {
+        let operator = world.create("operators", json!({"name": role, "role": role}));
+        let mut seen = vec![world.get(&world.sign_in(&operator), &room.page("consumer")).html];
+        seen.extend([&consumers, &path].map(|path| {
+            world
+                .call(&operator, "GET", &format!("admin/{path}"), Value::Null)
+                .to_string()
+        }));
+        if role == "operator" {
+            seen.push(
+                world
+                    .call(
+                        &operator,
+                        "PATCH",
+                        &format!("admin/{path}"),
+                        json!({"paused": true}),
+                    )
+                    .to_string(),
+            );
+        }
+        for text in seen {
+            assert!(
+                text.contains("https://cms.example/") && text.contains("KEY") == (role == "admin"),
+                "{role}: {text}"
+            );
+        }
+    }
+    world.manage("DELETE", &path, Value::Null);
+    assert_eq!(world.audit()[0]["previous"]["push_url"], "https://cms.example/…");
+    assert!(
+        !world
+            .manage("GET", "audit", Value::Null)
+            .to_string()
+            .contains("KEY")
+    );
+}
