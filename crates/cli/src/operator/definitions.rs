@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_client::text::percent_encoded;
-use storybus_protocol::admin::ClientSecret;
+use storybus_protocol::admin::{ClientSecret, Limits};
 use storybus_protocol::rule;
 use storybus_server::definitions::{
     self, Action, Change, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Format, Kind, Registry,
@@ -24,7 +24,7 @@ use crate::output::refusals::{self, Refused};
 use crate::{output, private_file};
 
 pub(super) const APPLY_HELP: &str = "It creates what is missing and updates what differs. It never deletes, and a second run changes nothing. A setting that
-the file leaves out gets its default, except paused and disabled. New secrets are shown once.
+the file leaves out gets its default, except paused, disabled, role and tenants. New secrets are shown once.
 
 A file:
   [[workspaces]]
@@ -53,6 +53,9 @@ pub struct ApplyArgs {
     /// Show the changes without making them
     #[arg(long, short = 'n')]
     dry_run: bool,
+    /// Match entries by name, and let the bus generate IDs: for the export of another bus
+    #[arg(long)]
+    ignore_ids: bool,
     /// Write each generated secret to DIR/CLIENT_ID.json (mode 600) instead of printing it. --credentials-file reads such a file
     #[arg(long, value_name = "DIR")]
     credentials_dir: Option<PathBuf>,
@@ -82,7 +85,15 @@ pub(super) fn export(args: &ExportArgs) -> Result<(), Failure> {
     } else {
         Format::Toml
     };
-    output::text(&definitions::export(&all, format, args.ids)?)
+    let export = definitions::export(&all, format, args.ids)?;
+    warn(&export.warnings);
+    output::text(&export.text)
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        output::note(&format!("warning: {}", plain(warning)));
+    }
 }
 
 /// Runs `storybus apply`.
@@ -92,10 +103,12 @@ pub(super) fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             "apply takes no --workspace: it applies every workspace of the file",
         ));
     }
-    let definitions = Definitions::read(&args.file).map_err(|faults| unusable(&args.file, faults))?;
-    for warning in definitions.warnings() {
-        output::note(&format!("warning: {}", plain(&warning)));
+    let mut definitions = Definitions::read(&args.file);
+    if args.ignore_ids {
+        definitions = definitions.and_then(Definitions::without_ids);
     }
+    let definitions = definitions.map_err(|faults| unusable(&args.file, faults))?;
+    warn(&definitions.warnings());
     let mut api = Api::new(&args.common)?;
     let folder = args.credentials_dir.as_deref().filter(|_| !args.dry_run);
     if let Some(folder) = folder {
@@ -136,6 +149,7 @@ fn run(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>) -> Res
     {
         return run_on_bus(api, definitions, report);
     }
+    warn(plan.warnings());
     if args.dry_run {
         return plan.changes().iter().try_for_each(|change| report.add(change));
     }
@@ -147,6 +161,8 @@ fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>)
     #[derive(Deserialize)]
     struct Answer {
         changes: Vec<Change>,
+        #[serde(default)]
+        warnings: Vec<String>,
         error: Option<String>,
         #[serde(default)]
         conflict: bool,
@@ -164,6 +180,7 @@ fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>)
         answer => answer?,
     };
     let answer: Answer = serde_json::from_str(&answer.0).context("the answer did not come from a bus")?;
+    warn(&answer.warnings);
     answer.changes.iter().try_for_each(|change| report.add(change))?;
     let printable = |text: String| text.lines().map(plain).collect::<Vec<_>>().join("\n");
     match answer.error.map(printable) {
@@ -175,7 +192,7 @@ fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>)
 
 const LOOK: &str =
     "storybus apply --dry-run. A client that was created has lost its secret: storybus secrets create";
-const NOT_FIXED: &str = "it has a secret, or an id that does not exist, and this bus generates those itself. Remove them from the file, or start a bus for tests with storybus serve --allow-fixed-secrets";
+const NOT_FIXED: &str = "it has a secret, or an id that does not exist, and this bus generates those itself. Remove them from the file, give --ignore-ids, or start a bus for tests with storybus serve --allow-fixed-secrets";
 
 fn unusable(file: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::unusable(format!("cannot apply {}: {why}", file.display()))
@@ -297,6 +314,26 @@ fn route(api: &mut Api, kind: Kind, tenant: Option<&str>) -> Result<(names::Kind
 #[async_trait]
 impl Registry for Api {
     type Error = Failure;
+
+    fn caller(&self) -> Option<String> {
+        Some(self.client_id())
+    }
+
+    async fn limits(&mut self) -> Result<Option<Limits>, Failure> {
+        let limits = self.find("admin/limits", rule::ROUTE_NOT_FOUND)?;
+        Ok(limits
+            .map(|limits| serde_json::from_str(&limits.0))
+            .transpose()
+            .context("the answer did not come from a bus")?)
+    }
+
+    async fn can_log_in(&mut self, operator: &Existing) -> Result<bool, Failure> {
+        let secrets = self.get(&format!(
+            "admin/operators/{}/secrets",
+            percent_encoded(&operator.id)
+        ))?;
+        Ok(secrets.value()?["secrets"][0].is_object())
+    }
 
     async fn list(&mut self, kind: Kind, tenant: Option<&str>) -> Result<Vec<Existing>, Failure> {
         let (noun, route) = route(self, kind, tenant)?;

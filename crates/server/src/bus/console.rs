@@ -1,6 +1,6 @@
 //! The web console on one machine: its routes, and the samples for its charts.
 
-use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -8,29 +8,14 @@ use storybus_console::{Console, entrances};
 use storybus_core::Bus;
 use tokio::sync::watch;
 
+use super::sso::FileSettings;
+
 /// How often the depth of the queues is sampled.
 const SAMPLE_EVERY: Duration = Duration::from_secs(60);
 
-/// The checked settings of single sign-on.
-pub(super) struct Sso(Box<dyn Fn(&Console) -> Router + Send + Sync>);
-
-impl Sso {
-    #[cfg(feature = "sso")]
-    pub(super) fn read(file: &Path) -> Result<Self, String> {
-        let host = std::sync::Arc::new(super::sso::FileSettings::read(file)?);
-        Ok(Self(Box::new(move |console| console.sso(host.clone()))))
-    }
-
-    #[cfg(not(feature = "sso"))]
-    pub(super) fn read(_: &Path) -> Result<Self, String> {
-        Err("this build has no single sign-on; add `--features sso` to the cargo command".to_owned())
-    }
-}
-
-pub(super) fn routes(bus: &Bus, sso: Option<Sso>) -> Router {
-    let console = Console::new(bus.clone(), sso.is_some());
-    let routes = entrances().merge(console.pages()).merge(console.sign_in());
-    routes.merge(sso.map(|sso| sso.0(&console)).unwrap_or_default())
+pub(super) fn routes(bus: &Bus, sso: Option<FileSettings>) -> Router {
+    let console = Console::new(bus.clone(), sso.map(|sso| Arc::new(sso) as _));
+    entrances().merge(console.pages()).merge(console.sign_in())
 }
 
 /// Samples the queues until the bus stops.

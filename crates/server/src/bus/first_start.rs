@@ -12,6 +12,7 @@
 //! A start that finds secrets in the note hands them out (again: the same ones). One that finds a step begun and no id looks
 //! for what was created, and gives it a new secret, since the first one was never handed out.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
@@ -20,19 +21,16 @@ use storybus_core::Bus;
 use storybus_core::domain::connection::{Connection, MAX_SECRETS, Role};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::{
-    Actor, ConnectionPath, ConsumerMembers, OperatorMembers, ProducerMembers, TenantMembers,
+    Actor, ConnectionPath, ConsumerMembers, Fixed, OperatorMembers, ProducerMembers, TenantMembers,
 };
 use storybus_protocol::rule;
 
 use crate::credentials::{Client, Clients};
+use crate::definitions::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, Definitions, FIRST_OPERATOR, Kind};
 use crate::{private_file, text_file};
 
 /// The system that the demo's producer speaks for.
 pub const DEMO_SYSTEM: &str = "demo-ncs";
-const DEMO_WORKSPACE: &str = "demo";
-const DEMO_PRODUCER: &str = "demo producer";
-const DEMO_CONSUMER: &str = "demo consumer";
-const FIRST_OPERATOR: &str = "first operator";
 const NEW_OPERATOR: &str = "operator made with --new-operator";
 /// How many entries of a list are looked through.
 const PAGE: usize = 1000;
@@ -58,6 +56,8 @@ pub(super) struct FirstStart<B> {
     durable: B,
     path: PathBuf,
     note: Note,
+    /// The ids that definitions give to what this start creates.
+    ids: HashMap<Kind, String>,
 }
 
 /// A refusal as an error of the command line.
@@ -95,7 +95,31 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             durable,
             path,
             note,
+            ids: HashMap::new(),
         })
+    }
+
+    /// Lets a new bus take its ids from the definitions, which may be the export of another bus.
+    pub(super) fn with_ids_of(&mut self, definitions: Option<&Definitions>) -> &mut Self {
+        let created = [
+            (Kind::Operator, None, FIRST_OPERATOR),
+            (Kind::Workspace, None, DEMO_WORKSPACE),
+            (Kind::Producer, Some(DEMO_WORKSPACE), DEMO_PRODUCER),
+            (Kind::Consumer, Some(DEMO_WORKSPACE), DEMO_CONSUMER),
+        ];
+        // After an earlier start, the definitions may have used these ids already.
+        let definitions = definitions.filter(|_| self.note.clients.operator.is_none());
+        let id =
+            |(kind, workspace, name)| Some((kind, definitions?.id_of(kind, workspace, name)?.to_owned()));
+        self.ids = created.into_iter().filter_map(id).collect();
+        self
+    }
+
+    fn fixed(&self, kind: Kind) -> Fixed<'_> {
+        Fixed {
+            id: self.ids.get(&kind).map(String::as_str),
+            secret: None,
+        }
     }
 
     /// Writes the note, once everything that it names is on disk.
@@ -169,12 +193,20 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             .next();
         let client = match found {
             // Operators without a note: the directory was in use before, and its operators have their secrets.
-            Some(operator) if !self.note.operator_begun => known(&operator),
+            Some(operator) if !self.note.operator_begun => {
+                self.ids.clear();
+                known(&operator)
+            }
             Some(operator) => self.reissue(&operator).await?,
             None => {
                 self.note.operator_begun = true;
                 self.save().await?;
-                match self.bus.operator_bootstrap(FIRST_OPERATOR).await.map_err(said)? {
+                match self
+                    .bus
+                    .operator_bootstrap(FIRST_OPERATOR, self.fixed(Kind::Operator))
+                    .await
+                    .map_err(said)?
+                {
                     Some(issued) => with_secret(&issued.connection, issued.secret.secret),
                     None => bail!("another operator came up meanwhile"),
                 }
@@ -231,7 +263,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                         };
                         let made = self
                             .bus
-                            .tenant_create(&Actor::bus(), &members)
+                            .tenant_create_fixed(&Actor::bus(), &members, self.fixed(Kind::Workspace))
                             .await
                             .map_err(said)?;
                         made.id.as_str().to_owned()
@@ -271,7 +303,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                     };
                     let issued = self
                         .bus
-                        .consumer_create(&Actor::bus(), &tenant, &members)
+                        .consumer_create_fixed(&Actor::bus(), &tenant, &members, self.fixed(Kind::Consumer))
                         .await
                         .map_err(said)?;
                     with_secret(&issued.written.connection, issued.written.secret.secret)
@@ -298,7 +330,11 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             message_types: Some(vec!["*".to_owned()]),
             ..ProducerMembers::default()
         };
-        match self.bus.producer_create(&Actor::bus(), tenant, &members).await {
+        match self
+            .bus
+            .producer_create_fixed(&Actor::bus(), tenant, &members, self.fixed(Kind::Producer))
+            .await
+        {
             Ok(issued) => Ok(with_secret(&issued.connection, issued.secret.secret)),
             Err(refusal) if refusal.violations.iter().any(|v| v.rule == rule::SYSTEM_ID_TAKEN) => bail!(
                 "the system_id {DEMO_SYSTEM} belongs to a producer that was there before; start without --demo, or take it from that one first"

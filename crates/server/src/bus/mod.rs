@@ -7,7 +7,7 @@
 mod console;
 mod consumers;
 mod counted;
-mod defined;
+mod definitions;
 #[cfg(feature = "faults")]
 mod faults;
 mod first_start;
@@ -20,7 +20,6 @@ mod monitoring;
 pub mod ports;
 mod push;
 mod sqs;
-#[cfg(feature = "sso")]
 mod sso;
 mod store_metrics;
 
@@ -238,7 +237,7 @@ pub async fn prepare_on(
         check_credentials_file(file, &options.data)?;
     }
     let sso = options.sso.as_ref().map(|file| {
-        console::Sso::read(file).map_err(|reason| StartError::Sso {
+        sso::FileSettings::read(file).map_err(|reason| StartError::Sso {
             file: file.clone(),
             reason,
         })
@@ -276,11 +275,12 @@ pub async fn prepare_on(
     let mut first =
         FirstStart::open(&bus, on_disk, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
+        .with_ids_of(options.definitions.as_ref())
         .run(options.demo, options.new_operator)
         .await
         .map_err(StartError::Clients)?;
     if let Some(definitions) = &options.definitions {
-        defined::at_start(&bus, &store, definitions, &options.data.join(CLIENTS), &base_url)
+        definitions::at_start(&bus, &store, definitions, &options.data.join(CLIENTS), &base_url)
             .await
             .map_err(StartError::Definitions)?;
     }
@@ -344,7 +344,7 @@ fn router(
     store: &Store,
     disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,
-    sso: Option<console::Sso>,
+    sso: Option<sso::FileSettings>,
     options: &Options,
 ) -> Router {
     let layers = layers::Options {
@@ -376,7 +376,7 @@ fn router(
 fn routes_for_tests(bus: &Bus, store: &Store, options: &Options) -> Router {
     let mut routes = Router::new();
     if options.allow_fixed_secrets {
-        routes = routes.merge(defined::route(bus.clone(), store.clone()));
+        routes = routes.merge(definitions::route(bus.clone(), store.clone()));
     }
     if options.sqs {
         tracing::warn!("the SQS endpoint checks no credentials: use it only for tests");

@@ -1,31 +1,51 @@
 //! Single sign-on on one machine: settings from a file, requests by the product's HTTP client.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use storybus_client::http::{Http, Options, Request};
 use storybus_client::ports::SystemClock;
-use storybus_console::sso::{Host, MAX_ANSWER, Settings};
+use storybus_console::oidc::{Host, MAX_ANSWER, Settings};
 
 use crate::text_file;
 
 /// The largest file: the size of a secret on AWS, which has the same content.
 const MAX_FILE: usize = 65_536;
 
-pub(super) struct FileSettings(Settings);
+pub(super) enum FileSettings {
+    /// Read for each request, so that a change applies at once.
+    File(PathBuf),
+    /// From a pipe, which can be read only once.
+    Fixed(Box<Settings>),
+}
 
 impl FileSettings {
     pub(super) fn read(file: &Path) -> Result<Self, String> {
-        let text = text_file::read(file, MAX_FILE).map_err(|error| error.to_string())?;
-        Settings::parse(&text.text).map(Self)
+        let settings = parse(file)?;
+        Ok(match file.is_file() {
+            true => Self::File(file.to_owned()),
+            false => Self::Fixed(Box::new(settings)),
+        })
     }
+}
+
+fn parse(file: &Path) -> Result<Settings, String> {
+    let text = text_file::read(file, MAX_FILE).map_err(|error| error.to_string())?;
+    Settings::parse(&text.text)
 }
 
 #[async_trait]
 impl Host for FileSettings {
     async fn settings(&self) -> Result<Settings, String> {
-        Ok(self.0.clone())
+        let file = match self {
+            Self::File(file) => file.clone(),
+            Self::Fixed(settings) => return Ok(Settings::clone(settings)),
+        };
+        let read = move || parse(&file).map_err(|why| format!("cannot use {}: {why}", file.display()));
+        tokio::task::spawn_blocking(read)
+            .await
+            .map_err(|error| error.to_string())?
     }
 
     async fn send(&self, request: http::Request<Vec<u8>>) -> Result<http::Response<Vec<u8>>, String> {

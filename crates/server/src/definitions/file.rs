@@ -1,130 +1,34 @@
-//! The format of a definitions file: reading, checking and writing.
+//! A definitions file, and the checks that need no bus.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::path::Path;
 
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
-use storybus_core::ops::admin::Purpose;
-use storybus_core::ops::admin::consumers::{DEFAULT_MAX_RECEIVES, DEFAULT_VISIBILITY_SECONDS};
-use storybus_protocol::admin::ClientSecret;
+use serde::{Serialize, Serializer};
+use storybus_core::ops::admin::limits::MAX_TENANTS;
+use storybus_core::ops::admin::{Members, members_of};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
-use super::members::{self, settings_of};
-use super::registry::{Entry, Existing, Kind, name, system_ids};
+use super::format::{Defined, File, MAX_ENTRIES, STATE, parse, too_many, without_nulls};
+use super::registry::{Entry, Kind, name, system_ids, workspaces};
 use crate::text_file;
 
-/// Room for more than 10,000 clients.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
 const FAULTS_SHOWN: usize = 20;
-const STATE: [&str; 2] = ["paused", "disabled"];
-/// These stay as they are if the file leaves them out: their default is admin of all workspaces.
-const RIGHTS: [&str; 2] = ["role", "tenants"];
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with workspaces and operators")]
-struct File {
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    workspaces: Vec<Workspace>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    operators: Vec<Operator>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a workspace")]
-struct Workspace {
-    name: String,
-    id: Option<String>,
-    #[serde(default)]
-    strict_message_types: bool,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    producers: Vec<Producer>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    consumers: Vec<Consumer>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a producer")]
-struct Producer {
-    name: String,
-    id: Option<String>,
-    secret: Option<Secret>,
-    system_ids: Vec<String>,
-    message_types: Vec<String>,
-    role_arn: Option<String>,
-    disabled: Option<bool>,
-    rate: Option<Rate>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with per_second and burst")]
-struct Rate {
-    per_second: i64,
-    burst: i64,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a consumer")]
-struct Consumer {
-    name: String,
-    id: Option<String>,
-    secret: Option<Secret>,
-    #[serde(default)]
-    message_types: Vec<String>,
-    #[serde(default)]
-    topic_prefixes: Vec<String>,
-    #[serde(default)]
-    sources: Vec<String>,
-    #[serde(default = "number::<DEFAULT_MAX_RECEIVES>")]
-    max_receives: i64,
-    #[serde(default = "number::<DEFAULT_VISIBILITY_SECONDS>")]
-    visibility_seconds: i64,
-    reader_role_arn: Option<String>,
-    push_url: Option<String>,
-    paused: Option<bool>,
-    disabled: Option<bool>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an operator")]
-struct Operator {
-    name: String,
-    id: Option<String>,
-    secret: Option<Secret>,
-    role: Option<String>,
-    tenants: Option<Vec<String>>,
-    role_arn: Option<String>,
-    disabled: Option<bool>,
-}
-
-fn number<const N: u32>() -> i64 {
-    N.into()
-}
-
-/// Only characters that OAuth libraries send unchanged. An error never quotes the value.
-#[derive(Debug, Clone, Serialize)]
-#[serde(transparent)]
-struct Secret(ClientSecret);
-
-impl<'de> Deserialize<'de> for Secret {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        match String::deserialize(deserializer) {
-            Ok(text) if (8..=128).contains(&text.len()) && text.bytes().all(plain) => {
-                Ok(Self(ClientSecret(text)))
-            }
-            _ => Err(D::Error::custom(
-                "a secret must be a string of 8 to 128 characters of A-Z a-z 0-9 - _ .",
-            )),
-        }
-    }
-}
 
 /// Why definitions cannot be applied. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub struct Faults(pub(super) Vec<String>);
+
+impl Faults {
+    pub(super) fn check(faults: Vec<String>) -> Result<(), Self> {
+        if faults.is_empty() {
+            Ok(())
+        } else {
+            Err(Self(faults))
+        }
+    }
+}
 
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -169,6 +73,40 @@ impl Definitions {
     /// Reads JSON if the text starts with `{`, which TOML never does, and TOML otherwise.
     pub fn parse(text: &str) -> Result<Self, Faults> {
         let file = parse(text).map_err(|fault| Faults(vec![fault.replace(char::is_control, " ")]))?;
+        Self::of(file)
+    }
+
+    /// The same definitions for another bus, which generates ids of its own.
+    pub fn without_ids(mut self) -> Result<Self, Faults> {
+        let mut names = HashMap::new();
+        for workspace in &mut self.file.workspaces {
+            names.extend(workspace.id.take().map(|id| (id, workspace.name.clone())));
+            workspace
+                .producers
+                .iter_mut()
+                .for_each(|producer| producer.id = None);
+            workspace
+                .consumers
+                .iter_mut()
+                .for_each(|consumer| consumer.id = None);
+        }
+        for operator in &mut self.file.operators {
+            operator.id = None;
+            for workspace in operator.members.tenants.iter_mut().flatten() {
+                *workspace = names.get(workspace).unwrap_or(workspace).clone();
+            }
+        }
+        Self::of(self.file)
+    }
+
+    fn of(file: File) -> Result<Self, Faults> {
+        let clients = file
+            .workspaces
+            .iter()
+            .map(|w| 1 + w.producers.len() + w.consumers.len());
+        if clients.sum::<usize>() + file.operators.len() > MAX_ENTRIES {
+            return Err(Faults(vec![too_many()]));
+        }
         let mut entries = Vec::new();
         for workspace in &file.workspaces {
             let parent = Some(entries.len());
@@ -188,10 +126,7 @@ impl Definitions {
         }
         entries.extend(file.operators.iter().map(|o| entry(Kind::Operator, None, o)));
         let definitions = Self { file, entries };
-        match definitions.faults() {
-            faults if faults.is_empty() => Ok(definitions),
-            faults => Err(Faults(faults)),
-        }
+        Faults::check(definitions.faults()).map(|()| definitions)
     }
 
     /// Whether a client has a fixed secret.
@@ -203,20 +138,19 @@ impl Definitions {
     /// Valid filters and permissions that match no message.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let mut all = Vec::new();
-        for entry in &self.entries {
-            let warnings = match entry.kind {
-                Kind::Producer => members::producer(&entry.settings).warnings(),
-                Kind::Consumer => members::consumer(&entry.settings).warnings(),
-                Kind::Workspace | Kind::Operator => continue,
-            };
-            all.extend(
-                warnings
-                    .iter()
-                    .map(|w| format!("{}: {}", self.describe(entry), w.message)),
-            );
-        }
-        all
+        let of_entry = |entry| {
+            let warnings = Entry::warnings(entry).into_iter();
+            warnings.map(move |warning| format!("{}: {}", self.describe(entry), warning.message))
+        };
+        self.entries.iter().flat_map(of_entry).collect()
+    }
+
+    /// The id of the first entry with this name, in the workspace with that name.
+    pub(crate) fn id_of(&self, kind: Kind, workspace: Option<&str>, own: &str) -> Option<&str> {
+        let is_it = |entry: &&Entry| {
+            (entry.kind, self.workspace_of(entry), name(&entry.settings)) == (kind, workspace, own)
+        };
+        self.entries.iter().find(is_it)?.id.as_deref()
     }
 
     pub(super) fn workspace_of(&self, entry: &Entry) -> Option<&str> {
@@ -235,15 +169,9 @@ impl Definitions {
         for (index, entry) in self.entries.iter().enumerate() {
             let mut fault = |text: String| faults.push(format!("{}: {text}", self.describe(entry)));
             let settings = &entry.settings;
-            let violations = match entry.kind {
-                Kind::Workspace => members::workspace(settings).faults(Purpose::Create),
-                Kind::Producer => members::producer(settings).faults(Purpose::Create),
-                Kind::Consumer => members::consumer(settings).faults(Purpose::Create),
-                Kind::Operator => members::operator(settings).faults(Purpose::Create),
-            };
-            for violation in violations {
-                let path = violation.path.as_deref().unwrap_or_default();
-                fault(format!("{}: {}", path.trim_start_matches('/'), violation.message));
+            entry.faults().into_iter().for_each(&mut fault);
+            if workspaces(settings).len() > MAX_TENANTS {
+                fault(format!("tenants: must have at most {MAX_TENANTS} entries"));
             }
             if let Some(id) = &entry.id {
                 let letter = &entry.kind.noun()[..1];
@@ -273,111 +201,23 @@ impl Definitions {
     }
 }
 
-fn parse(text: &str) -> Result<File, String> {
-    if text.trim_start().starts_with('{') {
-        return serde_json::from_str(text).map_err(|error| error.to_string());
-    }
-    // The parser's own text shows the line, which may have a secret.
-    toml::from_str(text).map_err(|error| {
-        let start = error.span().map_or(0, |span| span.start);
-        let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
-        let hint = match error.message().contains("map, expected a sequence") {
-            true => "; write double brackets, such as [[workspaces]], and that before its clients",
-            false => "",
-        };
-        format!("line {line}: {}{hint}", error.message())
-    })
-}
-
-fn entry(kind: Kind, parent: Option<usize>, definition: &impl Serialize) -> Entry {
-    let mut settings = settings_of(definition);
-    settings.retain(|key, _| key != "producers" && key != "consumers");
-    let mut text = |key: &str| settings.remove(key)?.as_str().map(str::to_owned);
-    let (id, secret) = (text("id"), text("secret").map(ClientSecret));
-    settings.retain(|key, value| !(RIGHTS.contains(&key.as_str()) && value.is_null()));
-    let state = STATE.iter().filter_map(|key| settings.remove_entry(*key));
-    let state = state.filter(|(_, value)| !value.is_null()).collect();
+fn entry<M: Members>(kind: Kind, parent: Option<usize>, defined: &Defined<M>) -> Entry {
+    let mut settings = members_of(&M::defaults());
+    settings.extend(
+        members_of(&defined.members)
+            .into_iter()
+            .filter(|(_, value)| !value.is_null()),
+    );
+    settings.insert("name".to_owned(), defined.name.as_str().into());
     Entry {
         kind,
-        id,
-        secret,
+        id: defined.id.clone(),
+        secret: defined.secret.clone().map(|secret| secret.0),
+        state: STATE
+            .iter()
+            .filter_map(|key| settings.remove_entry(*key))
+            .collect(),
         settings,
-        state,
         parent,
     }
-}
-
-/// The syntax of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
-    /// TOML.
-    Toml,
-    /// JSON.
-    Json,
-}
-
-/// Writes workspaces and clients as a file, sorted by name. Without `ids`, only those that share
-/// their name have one.
-pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<String> {
-    let mut groups: HashMap<_, Vec<&Existing>> = HashMap::new();
-    for one in all {
-        groups
-            .entry((one.kind, one.tenant.as_deref()))
-            .or_default()
-            .push(one);
-    }
-    for group in groups.values_mut() {
-        group.sort_by_key(|one| (name(&one.settings), &one.id));
-    }
-    let mut group = |kind, tenant| groups.remove(&(kind, tenant)).unwrap_or_default();
-    let workspaces = group(Kind::Workspace, None);
-    let mut file = File {
-        workspaces: definitions_of(&workspaces, ids)?,
-        operators: definitions_of(&group(Kind::Operator, None), ids)?,
-    };
-    for (workspace, existing) in file.workspaces.iter_mut().zip(workspaces) {
-        workspace.producers = definitions_of(&group(Kind::Producer, Some(&existing.id)), ids)?;
-        workspace.consumers = definitions_of(&group(Kind::Consumer, Some(&existing.id)), ids)?;
-    }
-    Ok(match format {
-        Format::Toml => toml::to_string(&file)?,
-        Format::Json => format!("{:#}\n", without_nulls(&file)),
-    })
-}
-
-fn definitions_of<T: Default + Serialize + DeserializeOwned>(
-    sorted: &[&Existing],
-    ids: bool,
-) -> serde_json::Result<Vec<T>> {
-    let known = settings_of(&T::default());
-    let mut definitions = Vec::new();
-    for namesakes in sorted.chunk_by(|a, b| name(&a.settings) == name(&b.settings)) {
-        for one in namesakes {
-            let mut settings = one.settings.clone();
-            settings.retain(|key, value| {
-                known.contains_key(key) && !(STATE.contains(&key.as_str()) && *value == false)
-            });
-            if ids || namesakes.len() > 1 {
-                settings.insert("id".to_owned(), one.id.as_str().into());
-            }
-            definitions.push(serde_json::from_value(settings.into())?);
-        }
-    }
-    Ok(definitions)
-}
-
-fn without_nulls(file: &File) -> Value {
-    fn strip(value: &mut Value) {
-        match value {
-            Value::Array(items) => items.iter_mut().for_each(strip),
-            Value::Object(members) => {
-                members.retain(|_, member| !member.is_null());
-                members.values_mut().for_each(strip);
-            }
-            _ => {}
-        }
-    }
-    let mut value = settings_of(file).into();
-    strip(&mut value);
-    value
 }

@@ -4,18 +4,25 @@
 //! [`Plan::apply`] then makes the changes. The registry is the bus of this process, or one that the
 //! command line reaches over the operator API.
 //!
-//! To add a setting, add it to its struct in `file.rs` and to its function in `members.rs`.
+//! The settings are those of the operator API's requests, so a new one needs no change here.
 
 mod client_files;
+mod conflicts;
+mod export;
 mod file;
-pub(crate) mod members;
+mod format;
+mod matching;
+mod names;
 mod plan;
 mod registry;
 
 pub use client_files::write_client_file;
-pub use file::{Definitions, Faults, Format, export};
+pub use export::{Export, Format, export};
+pub use file::{Definitions, Faults};
+pub use names::looks_alike;
+pub(crate) use names::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, FIRST_OPERATOR};
 pub use plan::{Action, Change, Difference, Failed, Plan, plan};
-pub use registry::{Created, Entry, Existing, Kind, Registry, Settings, inventory};
+pub use registry::{Created, Entry, Existing, Kind, Registry, Settings, inventory, request};
 
 /// The route below the base URL that applies definitions with fixed ids and secrets. It exists only
 /// on a bus that allows them.

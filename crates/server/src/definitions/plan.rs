@@ -1,13 +1,15 @@
 //! Compares definitions with a bus, and makes the changes. Nothing is ever deleted.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use storybus_protocol::admin::ClientSecret;
 
+use super::conflicts::{Release, beyond_capacity, is_admin, role_releases, system_releases};
 use super::file::{Definitions, Faults};
-use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, system_ids};
+use super::matching::{Found, Workspace, find, operators_workspaces};
+use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, workspaces};
 
 /// What happens to a workspace or client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,152 +111,120 @@ pub struct Plan<'a> {
     entries: &'a [Entry],
     /// One for each entry, then the unlisted clients.
     changes: Vec<Change>,
-    /// Producers without the systems that move to others, each with the index of its entry.
-    releases: Vec<(usize, Settings)>,
+    /// The indices of the changes, in the order in which they are made.
+    order: Vec<usize>,
+    releases: Vec<Release>,
+    /// The workspaces of the operators, by the index of their entries.
+    workspaces: HashMap<usize, Vec<Workspace>>,
+    warnings: Vec<String>,
 }
 
-/// Compares definitions with a bus.
+/// Compares definitions with a bus. What the bus would refuse is a conflict.
 pub async fn plan<'a, R: Registry>(
     definitions: &'a Definitions,
     registry: &mut R,
 ) -> Result<Plan<'a>, Failed<R::Error>> {
-    let all = inventory(registry).await.map_err(Failed::Read)?;
-    let found = find(definitions, &all).map_err(Failed::Conflicts)?;
+    let (all, mut warnings, mut faults) = (
+        inventory(registry).await.map_err(Failed::Read)?,
+        Vec::new(),
+        Vec::new(),
+    );
+    let found = find(definitions, &all, &mut warnings).map_err(Failed::Conflicts)?;
     let listed: HashMap<&str, usize> = (found.iter().enumerate())
         .filter_map(|(index, existing)| Some(((*existing)?.id.as_str(), index)))
         .collect();
-    let releases = releases(definitions, &all, &listed).map_err(Failed::Conflicts)?;
-    let entries = &definitions.entries;
-    let mut changes = Vec::new();
-    for (entry, existing) in entries.iter().zip(&found) {
-        let mut change = Change::new(
-            Action::Create,
-            entry.kind,
-            &entry.settings,
-            definitions.workspace_of(entry),
-        );
-        change.tenant = entry.parent.and_then(|parent| Some(found[parent]?.id.clone()));
-        change.id.clone_from(&entry.id);
-        if let Some(existing) = existing {
-            change.id = Some(existing.id.clone());
-            change.settings = differences(entry, existing);
-            if let Some(secret) = &entry.secret {
-                change.replaces_secret = !registry
-                    .has_secret(existing, secret)
-                    .await
-                    .map_err(Failed::Read)?;
-            }
-            let same = change.settings.is_empty() && !change.replaces_secret;
-            change.action = if same { Action::Unchanged } else { Action::Update };
-        }
-        changes.push(change);
+    let mut plan = Plan {
+        entries: &definitions.entries,
+        changes: Vec::new(),
+        order: Vec::new(),
+        releases: system_releases(definitions, &all, &listed, &mut faults),
+        workspaces: operators_workspaces(definitions, &all, &found).map_err(Failed::Conflicts)?,
+        warnings,
+    };
+    plan.releases
+        .extend(role_releases(definitions, &all, &listed, &mut faults));
+    plan.compare(definitions, &all, &found, registry)
+        .await
+        .map_err(Failed::Read)?;
+    faults.extend(
+        plan.refusals(definitions, &all, &found, registry)
+            .await
+            .map_err(Failed::Read)?,
+    );
+    if !keeps_an_admin(plan.entries, &all, &found, &listed, registry)
+        .await
+        .map_err(Failed::Read)?
+    {
+        faults.push("no admin of all workspaces could log in afterwards; keep one enabled".to_owned());
     }
+    Faults::check(faults).map_err(Failed::Conflicts)?;
+
+    // New admins come before others lose that role, and the caller may take away its own rights last.
+    let caller = registry.caller();
+    plan.order = (0..plan.changes.len()).collect();
+    plan.order
+        .sort_by_key(|index| match (&plan.entries[*index], found[*index]) {
+            (entry, existing) if entry.kind != Kind::Operator || is_admin(Some(entry), existing) => 0,
+            (_, Some(existing)) if Some(&existing.id) == caller.as_ref() => 2,
+            _ => 1,
+        });
     for other in all.iter().filter(|other| !listed.contains_key(other.id.as_str())) {
         if let Some(workspace) = other.tenant.as_deref().and_then(|tenant| listed.get(tenant)) {
-            let workspace = Some(name(&entries[*workspace].settings));
-            changes.push(Change {
+            let workspace = Some(name(&plan.entries[*workspace].settings));
+            plan.order.push(plan.changes.len());
+            plan.changes.push(Change {
                 id: Some(other.id.clone()),
                 tenant: other.tenant.clone(),
                 ..Change::new(Action::Unlisted, other.kind, &other.settings, workspace)
             });
         }
     }
-    Ok(Plan {
-        entries,
-        changes,
-        releases,
-    })
+    Ok(plan)
 }
 
-/// What each entry means on the bus: by its id if it has one, else by its name.
-fn find<'a>(definitions: &Definitions, all: &'a [Existing]) -> Result<Vec<Option<&'a Existing>>, Faults> {
-    let by_id: HashMap<&str, &Existing> = all.iter().map(|one| (one.id.as_str(), one)).collect();
-    let fixed: HashSet<&str> = definitions
-        .entries
-        .iter()
-        .filter_map(|entry| entry.id.as_deref())
-        .collect();
-    let mut by_name: HashMap<_, Vec<&Existing>> = HashMap::new();
-    for one in all.iter().filter(|one| !fixed.contains(one.id.as_str())) {
-        by_name
-            .entry((one.kind, one.tenant.as_deref(), name(&one.settings)))
-            .or_default()
-            .push(one);
-    }
-    let (mut found, mut faults) = (Vec::<Option<&Existing>>::new(), Vec::new());
-    for entry in &definitions.entries {
-        let tenant = entry.parent.and_then(|parent| Some(found[parent]?.id.as_str()));
-        let namesakes = by_name.get(&(entry.kind, tenant, name(&entry.settings)));
-        let with_id = entry.id.as_deref().map(|id| by_id.get(id));
-        let result = match (with_id, namesakes.map_or(&[][..], Vec::as_slice)) {
-            (Some(Some(one)), _) if one.tenant.as_deref() != tenant => Err(format!(
-                "the id {} is in another workspace, and a client cannot move; choose another id",
-                one.id
-            )),
-            (Some(Some(one)), _) | (None, [one]) => Ok(Some(*one)),
-            (_, []) => Ok(None),
-            (Some(None), [one, ..]) => Err(format!(
-                "it exists with the id {}, and an id cannot change; use that id, or none",
-                one.id
-            )),
-            (None, [first, second, ..]) => Err(format!(
-                "several have this name on the bus, such as {} and {}; add the id of the one that you mean",
-                first.id, second.id
-            )),
-        };
-        found.push(result.unwrap_or_else(|fault| {
-            faults.push(format!("{}: {fault}", definitions.describe(entry)));
-            None
-        }));
-    }
-    if faults.is_empty() {
-        Ok(found)
-    } else {
-        Err(Faults(faults))
-    }
-}
-
-/// A system has one producer at a time, so its old producer must give it up first.
-fn releases(
-    definitions: &Definitions,
+/// The bus refuses the change that would leave it without an admin who can log in.
+async fn keeps_an_admin<R: Registry>(
+    entries: &[Entry],
     all: &[Existing],
+    found: &Found<'_>,
     listed: &HashMap<&str, usize>,
-) -> Result<Vec<(usize, Settings)>, Faults> {
-    let mut wanted_by = HashMap::new();
-    for (index, entry) in definitions.entries.iter().enumerate() {
-        wanted_by.extend(
-            system_ids(&entry.settings)
-                .into_iter()
-                .map(|system| (system, index)),
-        );
+    registry: &mut R,
+) -> Result<bool, R::Error> {
+    let entry_of = |one: &Existing| listed.get(one.id.as_str()).map(|index| &entries[*index]);
+    let operators = || all.iter().filter(|one| one.kind == Kind::Operator);
+    let loses_role = |one| is_admin(None, Some(one)) && !is_admin(entry_of(one), Some(one));
+    let gets_secret = |(entry, existing): (&Entry, &Option<&Existing>)| {
+        entry.kind == Kind::Operator
+            && is_admin(Some(entry), *existing)
+            && (existing.is_none() || entry.secret.is_some())
+    };
+    if !operators().any(loses_role) || entries.iter().zip(found).any(gets_secret) {
+        return Ok(true);
     }
-    let (mut releases, mut faults) = (Vec::new(), Vec::new());
-    for owner in all {
-        let own = listed.get(owner.id.as_str());
-        let (moving, staying): (Vec<_>, Vec<_>) = system_ids(&owner.settings)
-            .into_iter()
-            .partition(|system| wanted_by.get(system).is_some_and(|by| Some(by) != own));
-        match (moving.first(), own) {
-            (None, _) => {}
-            (Some(_), Some(own)) => releases.push((*own, Settings::from_iter([("system_ids".to_owned(), staying.into())]))),
-            (Some(system), None) => faults.push(format!(
-                "{}: the system_id {system:?} belongs to producer {:?} ({}), which is not in the file; take it from that producer first, or add that id here to rename it",
-                definitions.describe(&definitions.entries[wanted_by[system]]),
-                name(&owner.settings),
-                owner.id
-            )),
+    let admins: Vec<_> = operators()
+        .filter(|one| is_admin(entry_of(one), Some(one)))
+        .collect();
+    for admin in admins {
+        if registry.can_log_in(admin).await? {
+            return Ok(true);
         }
     }
-    if faults.is_empty() {
-        Ok(releases)
-    } else {
-        Err(Faults(faults))
-    }
+    Ok(false)
 }
 
-fn differences(entry: &Entry, existing: &Existing) -> BTreeMap<String, Difference> {
-    let wanted = entry.settings.iter().chain(&entry.state);
-    wanted
+/// The settings of an entry that differ on the bus. `known` are the ids of its workspaces.
+fn differences(entry: &Entry, existing: &Existing, known: &HashSet<&str>) -> BTreeMap<String, Difference> {
+    // Neither the order of an operator's workspaces counts, nor one that was deleted.
+    let (wanted, held) = (workspaces(&entry.settings), workspaces(&existing.settings));
+    let has_its_workspaces = wanted.is_empty() == held.is_empty()
+        && BTreeSet::from_iter(
+            wanted
+                .iter()
+                .filter(|id| known.contains(*id) || !held.contains(id)),
+        ) == BTreeSet::from_iter(held.iter().filter(|id| known.contains(*id)));
+    let settings = entry.settings.iter().chain(&entry.state);
+    settings
+        .filter(|(key, _)| *key != "tenants" || !has_its_workspaces)
         .filter_map(|(key, to)| {
             let from = existing.settings.get(key).cloned().unwrap_or_default();
             (from != *to).then(|| (key.clone(), Difference { from, to: to.clone() }))
@@ -263,10 +233,91 @@ fn differences(entry: &Entry, existing: &Existing) -> BTreeMap<String, Differenc
 }
 
 impl Plan<'_> {
-    /// The changes, in the order of the file.
+    /// An entry with the ids of an operator's workspaces. Until one is created, its name stands in.
+    fn resolved(&self, index: usize) -> Entry {
+        let mut entry = self.entries[index].clone();
+        if let Some(workspaces) = self.workspaces.get(&index) {
+            let ids = workspaces.iter().map(|workspace| match workspace {
+                Workspace::Existing(id) => id.clone(),
+                Workspace::New(at) => self.changes[*at]
+                    .id
+                    .clone()
+                    .unwrap_or_else(|| format!("{} (new)", self.changes[*at].name)),
+            });
+            entry.settings.insert("tenants".to_owned(), ids.collect());
+        }
+        entry
+    }
+
+    /// Adds the change of each entry.
+    async fn compare<R: Registry>(
+        &mut self,
+        definitions: &Definitions,
+        all: &[Existing],
+        found: &Found<'_>,
+        registry: &mut R,
+    ) -> Result<(), R::Error> {
+        let known = all.iter().filter(|one| one.kind == Kind::Workspace);
+        let known: HashSet<&str> = known.map(|one| one.id.as_str()).collect();
+        for (index, (entry, existing)) in self.entries.iter().zip(found).enumerate() {
+            let mut change = Change::new(
+                Action::Create,
+                entry.kind,
+                &entry.settings,
+                definitions.workspace_of(entry),
+            );
+            change.tenant = entry.parent.and_then(|parent| Some(found[parent]?.id.clone()));
+            change.id.clone_from(&entry.id);
+            if let Some(existing) = existing {
+                change.id = Some(existing.id.clone());
+                change.settings = differences(&self.resolved(index), existing, &known);
+                if let Some(secret) = &entry.secret {
+                    change.replaces_secret = !registry.has_secret(existing, secret).await?;
+                }
+                let same = change.settings.is_empty() && !change.replaces_secret;
+                change.action = if same { Action::Unchanged } else { Action::Update };
+            }
+            self.changes.push(change);
+        }
+        Ok(())
+    }
+
+    /// What the limits of this bus do not allow.
+    async fn refusals<R: Registry>(
+        &self,
+        definitions: &Definitions,
+        all: &[Existing],
+        found: &Found<'_>,
+        registry: &mut R,
+    ) -> Result<Vec<String>, R::Error> {
+        let Some(limits) = registry.limits().await? else {
+            return Ok(Vec::new());
+        };
+        let mut faults = beyond_capacity(definitions, all, found, &limits);
+        for (entry, change) in self.entries.iter().zip(&self.changes) {
+            let mut written = entry.settings.clone();
+            written.retain(|key, _| change.action == Action::Create || change.settings.contains_key(key));
+            let mut own = entry.faults_on(&written, &limits);
+            if let (Action::Create, Kind::Workspace, Some(id)) = (change.action, entry.kind, &entry.id)
+                && registry.has_history(id).await?
+            {
+                own.push("a deleted workspace had this id; choose another id".to_owned());
+            }
+            faults.extend(own.iter().map(|fault| format!("{}: {fault}", change.describe())));
+        }
+        Ok(faults)
+    }
+
+    /// The changes, in the order in which they are made.
     #[must_use]
-    pub fn changes(&self) -> &[Change] {
-        &self.changes
+    pub fn changes(&self) -> Vec<&Change> {
+        self.order.iter().map(|index| &self.changes[*index]).collect()
+    }
+
+    /// What may not be meant, although it can be applied.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// Makes the changes. `done` gets each one at once, with the client's fixed secret if it has
@@ -276,18 +327,18 @@ impl Plan<'_> {
         registry: &mut R,
         mut done: impl FnMut(&Change, Option<&ClientSecret>) -> Result<(), R::Error> + Send,
     ) -> Result<(), Failed<R::Error>> {
-        for (index, settings) in self.releases {
+        for (index, settings) in std::mem::take(&mut self.releases) {
             let change = &self.changes[index];
             let released = registry.update(&change.with(settings)).await;
             released.map_err(|error| Failed::Write(change.describe(), error))?;
         }
-        for index in 0..self.changes.len() {
-            let entry = self.entries.get(index);
-            if let Some(parent) = entry.and_then(|entry| entry.parent) {
+        for index in std::mem::take(&mut self.order) {
+            let entry = (index < self.entries.len()).then(|| self.resolved(index));
+            if let Some(parent) = entry.as_ref().and_then(|entry| entry.parent) {
                 self.changes[index].tenant = self.changes[parent].id.clone();
             }
             let change = &mut self.changes[index];
-            let result = match entry {
+            let result = match &entry {
                 Some(entry) => write(registry, entry, change, &mut done).await,
                 None => done(change, None),
             };
@@ -314,6 +365,13 @@ async fn write<R: Registry>(
             registry.update(&change.with(entry.state.clone())).await?;
         }
         return Ok(());
+    }
+    if let Some((difference, ids)) = change
+        .settings
+        .get_mut("tenants")
+        .zip(entry.settings.get("tenants"))
+    {
+        difference.to = ids.clone();
     }
     let changed = change
         .settings

@@ -3,7 +3,11 @@
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use storybus_protocol::admin::ClientSecret;
+use storybus_core::ops::admin::{Members, Purpose};
+use storybus_protocol::Violation;
+use storybus_protocol::admin::{
+    ClientSecret, ConsumerMembers, Limits, OperatorMembers, ProducerMembers, TenantMembers, Warning,
+};
 
 /// Settings by their names in the operator API, `name` included.
 pub type Settings = Map<String, Value>;
@@ -61,6 +65,55 @@ pub struct Entry {
     pub(super) parent: Option<usize>,
 }
 
+/// Settings as a request of the operator API.
+pub fn request<M: Members>(settings: &Settings) -> serde_json::Result<M> {
+    M::deserialize(settings)
+}
+
+/// Runs a check of the core on settings, as the request of their kind.
+macro_rules! check {
+    ($kind:expr, $settings:expr, $check:ident($($argument:expr)?)) => {
+        match $kind {
+            Kind::Workspace => request::<TenantMembers>($settings).map(|members| members.$check($($argument)?)),
+            Kind::Producer => request::<ProducerMembers>($settings).map(|members| members.$check($($argument)?)),
+            Kind::Consumer => request::<ConsumerMembers>($settings).map(|members| members.$check($($argument)?)),
+            Kind::Operator => request::<OperatorMembers>($settings).map(|members| members.$check($($argument)?)),
+        }
+    };
+}
+
+fn in_words(faults: serde_json::Result<Vec<Violation>>) -> Vec<String> {
+    let line = |fault: Violation| {
+        format!(
+            "{}: {}",
+            fault.path.unwrap_or_default().trim_start_matches('/'),
+            fault.message
+        )
+    };
+    faults.map_or_else(
+        |error| vec![error.to_string()],
+        |faults| faults.into_iter().map(line).collect(),
+    )
+}
+
+impl Entry {
+    /// What is wrong with it on every bus. `tenants` may have names, which only a plan can resolve.
+    pub(super) fn faults(&self) -> Vec<String> {
+        let mut settings = self.settings.clone();
+        settings.remove("tenants");
+        in_words(check!(self.kind, &settings, faults(Purpose::Create)))
+    }
+
+    /// What a bus with these limits refuses of the settings that are written.
+    pub(super) fn faults_on(&self, written: &Settings, limits: &Limits) -> Vec<String> {
+        in_words(check!(self.kind, written, faults_on(limits)))
+    }
+
+    pub(super) fn warnings(&self) -> Vec<Warning> {
+        check!(self.kind, &self.settings, warnings()).unwrap_or_default()
+    }
+}
+
 /// A workspace or client as the bus has it.
 #[derive(Debug, Clone)]
 pub struct Existing {
@@ -88,6 +141,20 @@ pub struct Created {
 pub trait Registry: Send {
     /// Why a call failed.
     type Error: Send;
+
+    /// The operator who applies the definitions, unless the bus does it itself.
+    fn caller(&self) -> Option<String>;
+
+    /// The limits of the bus. `None` if it is too old to tell.
+    async fn limits(&mut self) -> Result<Option<Limits>, Self::Error>;
+
+    /// Whether a deleted workspace has left messages under this id.
+    async fn has_history(&mut self, _workspace: &str) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
+
+    /// Whether a client has any secret.
+    async fn can_log_in(&mut self, client: &Existing) -> Result<bool, Self::Error>;
 
     /// Lists all of a kind.
     async fn list(&mut self, kind: Kind, tenant: Option<&str>) -> Result<Vec<Existing>, Self::Error>;
@@ -121,7 +188,16 @@ pub(super) fn name(settings: &Settings) -> &str {
     settings.get("name").and_then(Value::as_str).unwrap_or_default()
 }
 
+fn texts<'a>(settings: &'a Settings, list: &str) -> Vec<&'a str> {
+    let texts = settings.get(list).and_then(Value::as_array);
+    texts.into_iter().flatten().filter_map(Value::as_str).collect()
+}
+
 pub(super) fn system_ids(settings: &Settings) -> Vec<&str> {
-    let ids = settings.get("system_ids").and_then(Value::as_array);
-    ids.into_iter().flatten().filter_map(Value::as_str).collect()
+    texts(settings, "system_ids")
+}
+
+/// The workspaces of an operator.
+pub(super) fn workspaces(settings: &Settings) -> Vec<&str> {
+    texts(settings, "tenants")
 }

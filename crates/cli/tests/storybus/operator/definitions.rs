@@ -1,5 +1,7 @@
 //! `serve --definitions`, `apply` and `export`.
 
+mod property;
+
 use serde_json::{Value, json};
 
 use super::{done, fails, json, run, text};
@@ -240,4 +242,97 @@ fn no_file_widens_a_role_by_leaving_it_out() {
         ("viewer", 1)
     );
     assert!(done(&copy, &["console"]).contains("/console/sign-in?ticket="));
+}
+
+#[test]
+fn what_the_bus_would_refuse_is_found_before_the_first_write() {
+    let (home, _bus) = with_bus(&["--allow-fixed-secrets"]);
+    apply(&home, "[[workspaces]]\nname = 'Z\u{fc}rich Desk'");
+    let audit = json(&home, &["audit"]);
+    let producer = |name| {
+        format!(
+            "[[workspaces.producers]]\nname = '{name}'\nsystem_ids = []\nmessage_types = []\nrole_arn = 'arn:aws:iam::111122223333:role/{name}/desk'\n"
+        )
+    };
+    let twin = |name| (format!("[[workspaces]]\nname = '{name}'"), "invisible characters");
+    for (last, why) in [
+        (
+            "[[workspaces.consumers]]\nname = 'c'\npush_url = 'https://10.0.0.1/'".to_owned(),
+            "--push-allow",
+        ),
+        (producer("a") + &producer("b"), "has this AWS role too"),
+        (
+            "[[operators]]\nname = 'first operator'\nrole = 'viewer'".to_owned(),
+            "no admin of all workspaces",
+        ),
+        (
+            "[[operators]]\nname = 'first operator'\ndisabled = true".to_owned(),
+            "no admin of all workspaces",
+        ),
+        (
+            "[[operators]]\nname = 'o'\ntenants = ['wires']".to_owned(),
+            "neither the name nor the id",
+        ),
+        twin("Z\u{fc}rich Desk "),
+        twin("Z\u{fc}rich\u{a0}Desk"),
+        twin("Zu\u{308}rich  Desk"),
+        twin("Z\u{fc}rich\u{200b} Desk"),
+    ] {
+        for first in [
+            "",
+            "consumers = [{ name = 'fixed', secret = 'hush-hush' }]\n[[workspaces]]\nname = 'two'\n",
+        ] {
+            let file = save(&home, format!("[[workspaces]]\nname = 'new'\n{first}{last}"));
+            fails(&home, &["apply", &file, "--dry-run"], 2, &[why]);
+            fails(&home, &["apply", &file], 2, &[why]);
+        }
+    }
+    for many in ["{name='c'},".repeat(25_000), "{},".repeat(1_000_000)] {
+        let file = save(&home, format!("[[workspaces]]\nname = 'w'\nconsumers = [{many}]"));
+        fails(&home, &["apply", &file], 2, &["more than 25,000"]);
+    }
+    assert_eq!(json(&home, &["audit"]), audit);
+    for similar in ["z\u{fc}rich desk", "Z\u{fc}rich D\u{435}sk"] {
+        let file = save(&home, format!("[[workspaces]]\nname = '{similar}'"));
+        fails(
+            &home,
+            &["apply", &file, "--dry-run"],
+            0,
+            &["warning", "looks like"],
+        );
+    }
+}
+
+#[test]
+fn an_operator_hands_over_to_another_admin_in_one_file() {
+    let (home, _bus) = with_bus(&[]);
+    let file = "[[operators]]\nname = 'first operator'\ndisabled = true\n[[operators]]\nname = 'guest'\nrole = 'viewer'\n[[operators]]\nname = 'next'";
+    let changes = apply(&home, file);
+    assert_eq!(
+        [0, 1, 2].map(|n| text(&changes, &format!("/changes/{n}/name"))),
+        ["next", "guest", "first operator"]
+    );
+}
+
+#[test]
+fn a_deleted_workspace_never_widens_a_role() {
+    let (home, _bus) = with_bus(&[]);
+    let file = "workspaces = [{ name = 'a' }, { name = 'b' }]\noperators = [{ name = 'only', tenants = ['a'] }, { name = 'both', tenants = ['b', 'a'] }]";
+    apply(&home, file);
+    done(&home, &["workspaces", "delete", "a", "--yes"]);
+    let (_, export, notes) = run(&home, &["export"]);
+    assert!(
+        notes.contains("\"only\" is left out") && export.contains("tenants = [\"b\"]"),
+        "{notes}{export}"
+    );
+    assert_eq!(apply(&home, export)["changed"], 0);
+}
+
+#[test]
+fn a_new_bus_with_a_demo_starts_from_the_export_of_another() {
+    let (old, new) = (Home::new(), Home::new());
+    let _old = old.serve_with(&["--demo"]);
+    let export = done(&old, &["export", "--ids"]);
+    let _new = new.serve_with(&["--demo", "--definitions", &save(&new, &export)]);
+    assert_eq!(done(&new, &["export", "--ids"]), export);
 }

@@ -173,7 +173,11 @@ async fn it_may_end_between_any_creation_and_its_note() {
 #[tokio::test]
 async fn a_directory_of_somebody_else_s_is_left_alone() {
     let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
-    let theirs = bus.operator_bootstrap("theirs").await.unwrap().unwrap();
+    let theirs = bus
+        .operator_bootstrap("theirs", Default::default())
+        .await
+        .unwrap()
+        .unwrap();
     let clients = FirstStart::open(&bus, on_disk, folder.path().join("note.json"))
         .unwrap()
         .run(false, false)

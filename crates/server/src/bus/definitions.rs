@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use axum::Router;
 use axum::extract::{Extension, State};
@@ -15,21 +15,19 @@ use http::{HeaderMap, Method, Uri};
 use serde_json::{Value, json};
 use storybus_api::{Body, MAX_BODY, Outcome};
 use storybus_core::Bus;
-use storybus_core::domain::connection::Connection;
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::admin::{Actor, ConnectionPath, MAX_PAGE};
+use storybus_core::ops::admin::{Actor, ConnectionPath, Fixed, MAX_PAGE, members_of, settings_of};
 use storybus_core::ops::{Scope, permit};
-use storybus_protocol::admin::ClientSecret;
+use storybus_protocol::admin::{ClientSecret, Limits, Tenant};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rights::OperatorRole;
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 
 use super::first_start::said;
-use crate::definitions::members::{self, settings_of};
 use crate::definitions::{
     Action, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan,
-    write_client_file,
+    request, write_client_file,
 };
 
 /// Applies the definitions, and writes the clients' credentials into `folder`.
@@ -49,9 +47,12 @@ pub(super) async fn at_start(
     let mut local = Local {
         bus,
         store,
-        actor: Actor::bus(),
+        caller: None,
     };
     let plan = plan(definitions, &mut local).await.map_err(describe)?;
+    for warning in plan.warnings() {
+        tracing::warn!(warning, "a definition may not be meant");
+    }
     let applied = plan.apply(&mut local, |change, fixed| {
         let file = write_client_file(folder, base_url, change, fixed)?;
         let credentials = file.map(|file| file.display().to_string());
@@ -93,7 +94,7 @@ async fn answer(
             .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         let operator = bus.operator(token).await?;
         permit(
-            operator.rights().ok_or_else(Refusal::internal)?,
+            &operator.rights().cloned().ok_or_else(Refusal::internal)?.into(),
             OperatorRole::Admin,
             Scope::All,
         )?;
@@ -107,7 +108,7 @@ async fn answer(
         let local = Local {
             bus: &bus,
             store: &store,
-            actor: Actor::operator(&operator.id),
+            caller: Some(operator.id.clone()),
         };
         let _turn = turn.lock().await;
         let report = report(local, &definitions, uri.query() == Some("dry_run")).await;
@@ -127,8 +128,13 @@ async fn answer(
 /// The changes that were made, also before a failure: they have the only copy of new secrets.
 async fn report(mut local: Local<'_>, definitions: &Definitions, dry_run: bool) -> Value {
     let mut changes = Vec::new();
-    let result = match plan(definitions, &mut local).await {
-        Ok(plan) if dry_run => return json!({"changes": plan.changes()}),
+    let plan = plan(definitions, &mut local).await;
+    let warnings = plan
+        .as_ref()
+        .map(|plan| plan.warnings().to_vec())
+        .unwrap_or_default();
+    let result = match plan {
+        Ok(plan) if dry_run => return json!({"changes": plan.changes(), "warnings": warnings}),
         Ok(plan) => {
             let applied = plan.apply(&mut local, |change, _| {
                 changes.push(change.clone());
@@ -140,16 +146,20 @@ async fn report(mut local: Local<'_>, definitions: &Definitions, dry_run: bool) 
     };
     let conflict = matches!(result, Err(Failed::Conflicts(_)));
     let error = result.err().map(|failed| format!("{:#}", describe(failed)));
-    json!({"changes": changes, "error": error, "conflict": conflict})
+    json!({"changes": changes, "warnings": warnings, "error": error, "conflict": conflict})
 }
 
 struct Local<'a> {
     bus: &'a Bus,
     store: &'a Store,
-    actor: Actor,
+    caller: Option<ConnectionId>,
 }
 
 impl Local<'_> {
+    fn actor(&self) -> Actor {
+        self.caller.as_ref().map_or_else(Actor::bus, Actor::operator)
+    }
+
     /// Ids with their settings, and where the next page starts.
     async fn page(
         &self,
@@ -160,7 +170,10 @@ impl Local<'_> {
         let page = match kind {
             Kind::Workspace => {
                 let page = self.bus.tenant_list(after, MAX_PAGE).await?;
-                let entries = page.entries.iter().map(|w| (w.id.to_string(), settings_of(w)));
+                let entries = page
+                    .entries
+                    .into_iter()
+                    .map(|w| (w.id.to_string(), members_of(&Tenant::from(w))));
                 return Ok((entries.collect(), page.next));
             }
             Kind::Producer => self.bus.producer_list(tenant, after, MAX_PAGE).await?,
@@ -170,20 +183,9 @@ impl Local<'_> {
         let entries = page
             .entries
             .iter()
-            .map(|c| (c.id.to_string(), client_settings(c)));
-        Ok((entries.collect(), page.next))
+            .map(|client| Ok((client.id.to_string(), settings_of(client)?)));
+        Ok((entries.collect::<Result<_, Refusal>>()?, page.next))
     }
-}
-
-fn client_settings(client: &Connection) -> Settings {
-    let mut settings = settings_of(&client.role);
-    if let Some(Value::Object(filter)) = settings.remove("filter") {
-        settings.extend(filter);
-    }
-    settings.extend(client.rights().map(settings_of).unwrap_or_default());
-    settings.insert("name".to_owned(), client.name.as_str().into());
-    settings.insert("disabled".to_owned(), client.disabled.into());
-    settings
 }
 
 fn path(client: &Existing) -> Result<ConnectionPath<'_>> {
@@ -197,6 +199,27 @@ fn path(client: &Existing) -> Result<ConnectionPath<'_>> {
 #[async_trait]
 impl Registry for Local<'_> {
     type Error = anyhow::Error;
+
+    fn caller(&self) -> Option<String> {
+        self.caller.as_ref().map(ToString::to_string)
+    }
+
+    async fn limits(&mut self) -> Result<Option<Limits>> {
+        Ok(Some(self.bus.limits()))
+    }
+
+    async fn has_history(&mut self, workspace: &str) -> Result<bool> {
+        Ok(self.store.workspaces().has_history(workspace.parse()?).await?)
+    }
+
+    async fn can_log_in(&mut self, client: &Existing) -> Result<bool> {
+        Ok(!self
+            .bus
+            .secret_list(&path(client)?)
+            .await
+            .map_err(said)?
+            .is_empty())
+    }
 
     async fn list(&mut self, kind: Kind, tenant: Option<&str>) -> Result<Vec<Existing>> {
         let (mut all, mut after) = (Vec::new(), None);
@@ -218,27 +241,29 @@ impl Registry for Local<'_> {
 
     async fn create(&mut self, tenant: Option<&str>, entry: &Entry) -> Result<Created> {
         let secret = entry.secret.as_ref().map(|secret| secret.0.as_str());
-        let bus = self.bus.with_fixed(entry.id.as_deref(), secret);
-        let (actor, tenant, settings) = (&self.actor, tenant.unwrap_or_default(), &entry.settings);
+        let (bus, fixed) = (
+            self.bus,
+            Fixed {
+                id: entry.id.as_deref(),
+                secret,
+            },
+        );
+        let (actor, tenant, settings) = (&self.actor(), tenant.unwrap_or_default(), &entry.settings);
         let issued = match entry.kind {
             Kind::Workspace => {
-                if let Some(id) = &entry.id {
-                    let used = self.store.workspaces().has_history(id.parse()?).await?;
-                    ensure!(!used, "a deleted workspace had this id; choose another id");
-                }
-                let created = bus.tenant_create(actor, &members::workspace(settings)).await;
+                let created = bus.tenant_create_fixed(actor, &request(settings)?, fixed).await;
                 let id = created.map_err(said)?.id.into();
                 return Ok(Created { id, secret: None });
             }
             Kind::Producer => {
-                bus.producer_create(actor, tenant, &members::producer(settings))
+                bus.producer_create_fixed(actor, tenant, &request(settings)?, fixed)
                     .await
             }
             Kind::Consumer => bus
-                .consumer_create(actor, tenant, &members::consumer(settings))
+                .consumer_create_fixed(actor, tenant, &request(settings)?, fixed)
                 .await
                 .map(|created| created.written),
-            Kind::Operator => bus.operator_create(actor, &members::operator(settings)).await,
+            Kind::Operator => bus.operator_create_fixed(actor, &request(settings)?, fixed).await,
         };
         let issued = issued.map_err(said)?;
         Ok(Created {
@@ -251,24 +276,21 @@ impl Registry for Local<'_> {
         let Existing { id, settings, .. } = changed;
         let (bus, actor, tenant) = (
             self.bus,
-            &self.actor,
+            &self.actor(),
             changed.tenant.as_deref().unwrap_or_default(),
         );
         let updated = match changed.kind {
-            Kind::Workspace => bus
-                .tenant_update(actor, id, &members::workspace(settings))
-                .await
-                .map(drop),
+            Kind::Workspace => bus.tenant_update(actor, id, &request(settings)?).await.map(drop),
             Kind::Producer => bus
-                .producer_update(actor, tenant, id, &members::producer(settings))
+                .producer_update(actor, tenant, id, &request(settings)?)
                 .await
                 .map(drop),
             Kind::Consumer => bus
-                .consumer_update(actor, tenant, id, &members::consumer(settings))
+                .consumer_update(actor, tenant, id, &request(settings)?)
                 .await
                 .map(drop),
             Kind::Operator => bus
-                .operator_update(actor, id, &members::operator(settings))
+                .operator_update(actor, id, &request(settings)?)
                 .await
                 .map(drop),
         };
@@ -284,7 +306,7 @@ impl Registry for Local<'_> {
 
     async fn set_secret(&mut self, client: &Existing, secret: &ClientSecret) -> Result<()> {
         self.bus
-            .secret_replace(&self.actor, &path(client)?, &secret.0)
+            .secret_replace(&self.actor(), &path(client)?, &secret.0)
             .await
             .map_err(said)
     }

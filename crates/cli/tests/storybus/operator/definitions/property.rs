@@ -1,0 +1,222 @@
+//! For any settings and each way to apply them: the dry run predicts the result, a second run changes
+//! nothing, and an export builds an equal bus.
+
+use serde_json::{Map, Value, json};
+use storybus_core::ops::admin::{
+    ConsumerMembers, Members, OperatorMembers, ProducerMembers, TenantMembers, members_of,
+};
+use storybus_core::ports::Random as _;
+use storybus_testkit::SeededRandom;
+
+use super::{done, json, save};
+use crate::bus::{Bus, Home};
+
+const SEEDS: u64 = 2;
+const FILES: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Way {
+    Apply,
+    ApplyFixed,
+    Start,
+}
+
+struct Generator(SeededRandom, Way);
+
+impl Generator {
+    fn below(&self, end: usize) -> usize {
+        let mut byte = [0];
+        self.0.fill(&mut byte);
+        usize::from(byte[0]) % end
+    }
+
+    /// An entry with one of the values for each setting. `null` leaves it out.
+    fn entry<M: Members>(&self, id: &str, values: &Value) -> Value {
+        for setting in members_of(&M::defaults()).keys() {
+            assert!(
+                values[setting].is_array(),
+                "add values for {setting} to this test"
+            );
+        }
+        let pick = |(name, values): (&String, &Value)| {
+            (
+                name.clone(),
+                values[self.below(values.as_array().unwrap().len())].clone(),
+            )
+        };
+        let mut entry: Map<_, _> = values.as_object().unwrap().iter().map(pick).collect();
+        entry.retain(|_, value| !value.is_null());
+        entry.insert("name".into(), format!("{id} \"é\"").into());
+        if self.1 != Way::Apply && id.ends_with('1') {
+            entry.insert("id".into(), id.into());
+        }
+        if self.1 != Way::Apply && id == "c1" {
+            entry.insert("secret".into(), format!("secret-{}", self.below(2)).into());
+        }
+        entry.into()
+    }
+
+    fn file(&self) -> Value {
+        let role = |n: usize| format!("arn:aws:iam::111122223333:role/r{n}");
+        // Systems and roles move between the producers.
+        let turn = self.below(2);
+        let producers = [0, 1].map(|n| {
+            self.entry::<ProducerMembers>(&format!("p{n}"), &json!({
+                "system_ids": [[], [format!("s{}", n ^ turn)]], "message_types": [[], ["*"], ["story.*", "link.*"]],
+                "role_arn": [null, role(n ^ turn)], "rate": [null, {"per_second": 5, "burst": 9}], "disabled": [null, true, false],
+            }))
+        });
+        let consumers = ["c0", "c1"].map(|id| {
+            self.entry::<ConsumerMembers>(id, &json!({
+                "message_types": [null, ["story.*"]], "topic_prefixes": [null, ["som.story.", "som.link."]], "sources": [null, [], ["s0"]],
+                "max_receives": [null, 5, 9], "visibility_seconds": [null, 1], "reader_role_arn": [null, role(7)],
+                "push_url": [null, "https://a.example/in?key=1", "https://b.example/"], "paused": [null, true, false], "disabled": [null, true, false],
+            }))
+        });
+        let mut workspaces = ["w0", "w1"]
+            .map(|id| self.entry::<TenantMembers>(id, &json!({"strict_message_types": [null, true, false]})));
+        (workspaces[0]["producers"], workspaces[1]["consumers"]) = (json!(producers), json!(consumers));
+        let [first, second] = [0, 1].map(|n| &workspaces[n]["name"]);
+        let operators = ["o0", "o1"].map(|id| {
+            self.entry::<OperatorMembers>(
+                id,
+                &json!({
+                    "role": [null, "viewer", "admin"], "tenants": [null, [], [first], [second, first]],
+                    "role_arn": [null, role(8)], "disabled": [null, true, false],
+                }),
+            )
+        });
+        json!({"workspaces": workspaces, "operators": operators})
+    }
+}
+
+struct Subject {
+    way: Way,
+    bus: Option<Bus>,
+    home: Home,
+}
+
+impl Subject {
+    /// A new bus. For [`Way::Start`], its first start has the file.
+    fn with(way: Way, file: &str) -> Self {
+        let mut subject = Self {
+            way,
+            bus: None,
+            home: Home::new(),
+        };
+        if way != Way::Start {
+            subject.bus = Some(
+                subject
+                    .home
+                    .serve_with(&["--allow-fixed-secrets"][..usize::from(way != Way::Apply)]),
+            );
+        }
+        subject.apply(file);
+        subject
+    }
+
+    fn apply(&mut self, file: &str) -> Option<Value> {
+        let path = save(&self.home, file);
+        if self.way != Way::Start {
+            return Some(json(&self.home, &["apply", &path]));
+        }
+        self.bus.take().map(Bus::stop);
+        self.bus = Some(
+            self.home
+                .serve_with(&["--allow-fixed-secrets", "--definitions", &path]),
+        );
+        None
+    }
+
+    fn audit(&self) -> Vec<Value> {
+        json(&self.home, &["audit", "--all"])["entries"]
+            .as_array()
+            .unwrap()
+            .clone()
+    }
+}
+
+/// What a report says will happen to each entry, without the ids that a creation generates.
+fn outline(report: &Value) -> Vec<Value> {
+    let change = |change: &Value| {
+        let settings = change["settings"]
+            .as_object()
+            .map(|settings| Vec::from_iter(settings.keys()));
+        json!([
+            change["name"],
+            change["action"],
+            change["replaces_secret"],
+            settings
+        ])
+    };
+    report["changes"].as_array().unwrap().iter().map(change).collect()
+}
+
+fn holds(way: Way) {
+    for seed in 0..SEEDS {
+        let generator = Generator(SeededRandom::new(seed * 3 + way as u64), way);
+        let mut subject = Subject::with(way, "{}");
+        for _ in 0..FILES {
+            let (file, before) = (generator.file().to_string(), subject.audit().len());
+            let dry_run = |subject: &Subject| {
+                json(
+                    &subject.home,
+                    &["apply", &save(&subject.home, &file), "--dry-run"],
+                )
+            };
+            let predicted = dry_run(&subject);
+            if let Some(report) = subject.apply(&file) {
+                assert_eq!(outline(&report), outline(&predicted), "{file}");
+            }
+            let audit = subject.audit();
+            let written = audit[..audit.len() - before].iter().map(|entry| {
+                let mut ids = entry["subject"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .filter_map(Value::as_str);
+                ids.rfind(|id| !id.starts_with('s')).unwrap()
+            });
+            assert_eq!(
+                predicted["changed"],
+                std::collections::HashSet::<_>::from_iter(written).len(),
+                "{file}"
+            );
+            assert_eq!(dry_run(&subject)["changed"], 0, "{file}");
+            subject.apply(&file);
+            assert_eq!(subject.audit(), audit, "{file}");
+        }
+        let (plain, with_ids) = (
+            done(&subject.home, &["export"]),
+            done(&subject.home, &["export", "--ids"]),
+        );
+        let copy = match (seed % 2, way) {
+            (0, _) => Subject::with(way, &plain),
+            (_, Way::Apply) => {
+                let copy = Subject::with(way, "{}");
+                done(
+                    &copy.home,
+                    &["apply", &save(&copy.home, &with_ids), "--ignore-ids"],
+                );
+                copy
+            }
+            _ => Subject::with(way, &with_ids),
+        };
+        assert_eq!(done(&copy.home, &["export"]), plain);
+    }
+}
+
+#[test]
+fn with_apply() {
+    holds(Way::Apply);
+}
+
+#[test]
+fn with_apply_and_fixed_secrets() {
+    holds(Way::ApplyFixed);
+}
+
+#[test]
+fn at_the_start() {
+    holds(Way::Start);
+}
