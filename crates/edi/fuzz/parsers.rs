@@ -69,7 +69,10 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         assert!(content.len() <= LIMIT);
     }
     let _ = format::cms::parse(bytes);
-    let _ = format::x509::parse(bytes);
+    let _ = format::cms::certificates(bytes);
+    let _ = format::x509::parse(bytes).map(|fields| format::x509::name(&fields.subject));
+    let parts = interchange::split(bytes).inspect(|part| drop(interchange::Interchange::parse(part)));
+    assert_eq!(parts.map(<[u8]>::len).sum::<usize>(), bytes.len());
     if let Ok(found) = interchange::Interchange::parse(bytes) {
         assert!(!found.control.is_empty());
     }

@@ -80,6 +80,14 @@ impl Agreement {
         self.as2().is_none_or(|as2| as2.require_mic)
     }
 
+    /// The partner's name or party id, and ours.
+    pub(crate) fn names(&self) -> (&str, &str) {
+        match self {
+            Self::As2(profile) => (&profile.to, &profile.from),
+            Self::As4(profile) => (&profile.to.id.value, &profile.from.id.value),
+        }
+    }
+
     /// The partner and we, as the receiver's table has them. No AS2 name has a tab.
     pub(crate) fn inbox_names(&self) -> (String, String) {
         match self {

@@ -8,11 +8,14 @@ use storybus_sender::transport::rest::Span;
 use storybus_sender::{Key, Message, Target};
 
 use crate::error::{ConfigError, Error};
+use crate::interchange::element::{Element, is_document_number};
 use crate::interchange::{Interchange, NAMES, Reference};
 use crate::rule;
 
-/// The references that acknowledgments name, and invoice numbers. They are unique by default.
-pub(crate) const IDENTIFYING: [&str; 5] = ["UNB.0020", "BGM.1004", "ISA13", "GS06", "BIG02"];
+/// The references that acknowledgments name, and the numbers of documents. They are unique by default.
+pub(crate) fn is_identifying(name: &str) -> bool {
+    matches!(name, "UNB.0020" | "ISA13" | "GS06") || is_document_number(name)
+}
 
 /// The table `[partners.NAME.edi]`: the template of the key, the unique references, and how soon an
 /// acknowledgment is due. It needs no certificates, so an application can have its own copy.
@@ -38,17 +41,22 @@ impl TryFrom<String> for Name {
     type Error = String;
 
     fn try_from(name: String) -> Result<Self, String> {
-        let is_rff = name
-            .strip_prefix("RFF.")
-            .is_some_and(|qualifier| (1..=3).contains(&qualifier.len()));
-        if is_rff || NAMES.contains(&name.as_str()) {
+        let is_qualified =
+            matches!(name.split_once('.'), Some(("RFF" | "REF", code)) if (1..=3).contains(&code.len()));
+        if is_qualified || NAMES.contains(&name.as_str()) || Element::named(&name).is_some() {
             return Ok(Self(name));
         }
         Err(format!(
-            "{name:?} is not a reference; use {}, or RFF with a qualifier, such as RFF.ON",
+            "{name:?} is not a reference; use {}, RFF or REF with a qualifier, such as RFF.ON, or a \
+             segment with the position of an element, such as BIG02 or DOC02-1",
             NAMES.join(", ")
         ))
     }
+}
+
+/// The element that a name stands for, unless every interchange has it as a reference anyway.
+fn element(name: &str) -> Option<Element<'_>> {
+    Element::named(name).filter(|_| !NAMES.contains(&name))
 }
 
 /// Text, then pairs of a reference and the text after it.
@@ -105,7 +113,14 @@ impl Checks {
     ) -> Result<(Interchange, Key), Error> {
         let refused =
             |rule, fault: String| Error::refused(rule, format!("the interchange for {target} {fault}"));
-        let interchange = Interchange::parse(body)
+        let in_key = self
+            .key
+            .iter()
+            .flat_map(|template| &template.1)
+            .map(|(name, _)| name);
+        let names = self.unique.iter().flatten().chain(in_key);
+        let wanted: Vec<_> = names.filter_map(|name| element(&name.0)).collect();
+        let interchange = Interchange::parse_with(body, &wanted)
             .map_err(|error| refused(rule::MALFORMED, format!("is invalid: {error}")))?;
         let key = self
             .key(&interchange, key)
@@ -125,7 +140,7 @@ impl Checks {
         interchange
             .references
             .iter()
-            .filter(|it| matches!(it.name.as_str(), "BGM.1004" | "BIG02") && self.is_unique(&it.name))
+            .filter(|it| (it.name == "BGM.1004" || element(&it.name).is_some()) && self.is_unique(&it.name))
             .find(|it| !seen.insert(*it))
     }
 
@@ -152,7 +167,7 @@ impl Checks {
     pub(crate) fn is_unique(&self, name: &str) -> bool {
         match &self.unique {
             Some(names) => names.iter().any(|unique| unique.0 == name),
-            None => IDENTIFYING.contains(&name),
+            None => is_identifying(name),
         }
     }
 

@@ -1,7 +1,7 @@
 //! A partner's settings, as a file has them. `docs/edi-reference.md` describes each.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::Deserialize;
 use storybus_sender::transport::rest::{HeaderText, Span};
@@ -20,11 +20,15 @@ pub struct PartnerConfig {
     pub(crate) concurrency: Option<std::num::NonZeroUsize>,
     pub(crate) memory: Option<Span>,
     pub(crate) dedupes: Option<bool>,
+    #[serde(default)]
+    pub(crate) reuses_control_numbers: bool,
     pub(crate) content_type: Option<String>,
     #[serde(default)]
     pub(crate) headers: BTreeMap<String, HeaderText>,
     #[serde(default)]
     pub(crate) retry: RetryConfig,
+    #[serde(default)]
+    pub(crate) tls: TlsConfig,
     pub(crate) as2: Option<As2Config>,
     pub(crate) as4: Option<As4Config>,
     pub(crate) edi: Option<Checks>,
@@ -40,20 +44,30 @@ pub(crate) struct RetryConfig {
     pub(crate) resends: Option<u16>,
 }
 
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TlsConfig {
+    #[serde(default)]
+    pub(crate) partner_certificates: Vec<CertificateFile>,
+    pub(crate) key: Option<KeyFile>,
+    pub(crate) certificate: Option<CertificateFile>,
+}
+
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct As2Config {
     pub(crate) from: String,
     pub(crate) to: String,
     pub(crate) key: KeyFile,
-    pub(crate) certificate: PathBuf,
+    pub(crate) certificate: CertificateFile,
     #[serde(default)]
     pub(crate) other_keys: Vec<OtherKey>,
-    pub(crate) partner_certificates: Vec<PathBuf>,
-    pub(crate) encryption_certificate: Option<PathBuf>,
+    pub(crate) partner_certificates: Vec<CertificateFile>,
+    pub(crate) encryption_certificate: Option<CertificateFile>,
     pub(crate) domain: Option<String>,
     pub(crate) sign: Option<String>,
     pub(crate) encrypt: Option<String>,
+    pub(crate) accept: Option<Vec<String>>,
     #[serde(default)]
     pub(crate) compress: bool,
     pub(crate) receipt: Option<ReceiptConfig>,
@@ -82,11 +96,11 @@ pub(crate) struct As4Config {
     #[serde(default)]
     pub(crate) properties: BTreeMap<String, TypedConfig>,
     pub(crate) key: KeyFile,
-    pub(crate) certificate: PathBuf,
+    pub(crate) certificate: CertificateFile,
     #[serde(default)]
     pub(crate) other_keys: Vec<OtherKey>,
-    pub(crate) partner_certificates: Vec<PathBuf>,
-    pub(crate) encryption_certificate: Option<PathBuf>,
+    pub(crate) partner_certificates: Vec<CertificateFile>,
+    pub(crate) encryption_certificate: Option<CertificateFile>,
     pub(crate) domain: Option<String>,
     #[serde(default)]
     pub(crate) reject_expired: bool,
@@ -106,10 +120,10 @@ pub(crate) enum TypedConfig {
 /// The settings that both tables have. With serde's `flatten`, unknown settings would pass.
 pub(crate) struct KeyFiles<'a> {
     pub(crate) key: &'a KeyFile,
-    pub(crate) certificate: &'a Path,
+    pub(crate) certificate: &'a CertificateFile,
     pub(crate) other_keys: &'a [OtherKey],
-    pub(crate) partner_certificates: &'a [PathBuf],
-    pub(crate) encryption_certificate: Option<&'a PathBuf>,
+    pub(crate) partner_certificates: &'a [CertificateFile],
+    pub(crate) encryption_certificate: Option<&'a CertificateFile>,
     pub(crate) reject_expired: bool,
 }
 
@@ -135,14 +149,31 @@ key_files!(As2Config, As4Config);
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = "write key = { file = \"PATH\" }")]
 pub(crate) enum KeyFile {
-    At { file: PathBuf },
+    At {
+        file: PathBuf,
+        password: Option<HeaderText>,
+    },
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "write a certificate as \"PATH\", or { file = \"PATH\", password = { env = \"NAME\" } }"
+)]
+pub(crate) enum CertificateFile {
+    Path(PathBuf),
+    At {
+        file: PathBuf,
+        password: Option<HeaderText>,
+    },
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct OtherKey {
     pub(crate) key: KeyFile,
-    pub(crate) certificate: PathBuf,
+    pub(crate) certificate: CertificateFile,
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -16,6 +16,28 @@ pub(crate) struct Expected {
     pub(crate) is_async: bool,
 }
 
+impl Expected {
+    /// `None`: the receipt has no MIC.
+    fn has_mic(&self, receipt: &Receipt) -> Option<bool> {
+        let mic = receipt.mic.as_ref()?.trim_end_matches('=');
+        Some(self.mics.iter().any(|ours| ours.trim_end_matches('=') == mic))
+    }
+
+    /// Whether a receipt that does not count still shows that the partner has the message. A stranger
+    /// has neither the partner's key nor the digest.
+    pub(crate) fn is_known_to(&self, receipt: &Receipt) -> bool {
+        matches!(receipt.signature, Signature::NotAccepted(_)) || self.has_mic(receipt) == Some(true)
+    }
+}
+
+/// The settings of a partner that a decision depends on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rules {
+    pub(crate) requires_mic: bool,
+    pub(crate) dedupes: bool,
+    pub(crate) resends: i64,
+}
+
 /// What has happened to one wire id.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
@@ -44,6 +66,8 @@ pub(crate) enum Signature {
     Valid,
     Absent,
     Invalid(&'static str),
+    /// The partner has signed, with an algorithm or a certificate that the settings do not accept.
+    NotAccepted(&'static str),
 }
 
 #[derive(Debug)]
@@ -148,13 +172,28 @@ impl Decision {
             Verdict::Delivered => yes(Outcome::Accepted),
             Verdict::Duplicate => yes(Outcome::Duplicate),
             Verdict::SenderRejected => no(About::Sender, Left::Nothing),
-            Verdict::Error | Verdict::MicMismatch | Verdict::IdTaken => no(About::Message, Left::Maybe),
-            Verdict::Paused => no(About::Sender, Left::Maybe),
-            Verdict::Unverified | Verdict::Superseded | Verdict::Contradicted | Verdict::Deferred => {
-                no(About::Moment, Left::Maybe)
+            // A further copy would get the same unverified receipt, and the partner may process each.
+            Verdict::Error | Verdict::MicMismatch | Verdict::IdTaken | Verdict::Unverified => {
+                no(About::Message, Left::Maybe)
             }
+            Verdict::Paused => no(About::Sender, Left::Maybe),
+            Verdict::Superseded | Verdict::Contradicted | Verdict::Deferred => no(About::Moment, Left::Maybe),
         }
     }
+}
+
+/// The words of a partner's text in lower case, joined by hyphens.
+pub(crate) fn hyphenated(text: &str) -> String {
+    let words = text
+        .split(|char: char| !char.is_alphanumeric())
+        .filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join("-").to_lowercase()
+}
+
+/// Whether a [`hyphenated`] text says that the partner has had the message before.
+pub(crate) fn says_duplicate(words: &str) -> bool {
+    let had = ["received", "processed", "handled", "delivered"];
+    words.contains("duplicat") || (words.contains("already") && had.iter().any(|word| words.contains(word)))
 }
 
 pub(crate) fn rejection(rule: &str, detail: &str, about: About, left: Left) -> Answer {
@@ -183,14 +222,14 @@ impl Progress {
         );
         let (verdict, remark) = match receipt.signature {
             _ if receipt.protocol == Protocol::As4 => self.judge_signal(expected, receipt),
-            Signature::Invalid(reason) => (Verdict::Unverified, reason),
+            Signature::Invalid(reason) | Signature::NotAccepted(reason) => (Verdict::Unverified, reason),
             Signature::Absent if expected.is_signed => (Verdict::Unverified, "a signed one was requested"),
             Signature::Absent | Signature::Valid => self.judge(expected, receipt, requires_mic),
         };
         let signature = match receipt.signature {
             Signature::Valid => "signed",
             Signature::Absent => "unsigned",
-            Signature::Invalid(_) => "unverified",
+            Signature::Invalid(_) | Signature::NotAccepted(_) => "unverified",
         };
         let decision = Decision {
             protocol: receipt.protocol,
@@ -212,11 +251,7 @@ impl Progress {
 
     fn judge(&self, expected: &Expected, receipt: &Receipt, requires_mic: bool) -> (Verdict, &'static str) {
         use Disposition::{Duplicate, Failed, Processed, SenderRejected, Unavailable};
-        let unpadded = |mic: &String| mic.trim_end_matches('=').to_owned();
-        let mic_is_equal = receipt
-            .mic
-            .as_ref()
-            .map(|mic| expected.mics.iter().any(|ours| unpadded(ours) == unpadded(mic)));
+        let mic_is_equal = expected.has_mic(receipt);
         let earlier = self.decision.as_ref().map(|decision| decision.verdict);
         let is_repeated = self.arrivals > 1;
         match (receipt.disposition, mic_is_equal) {
@@ -274,7 +309,9 @@ impl Progress {
             _ if self.is_spent => (Verdict::Superseded, "an earlier signal reported an error"),
             (Processed, Signature::Valid) => (Verdict::MicMismatch, "it does not have our digests"),
             (Processed, Signature::Absent) => (Verdict::Unverified, "it must be signed"),
-            (Processed, Signature::Invalid(reason)) => (Verdict::Unverified, reason),
+            (Processed, Signature::Invalid(reason) | Signature::NotAccepted(reason)) => {
+                (Verdict::Unverified, reason)
+            }
             (Duplicate, _) => (
                 Verdict::IdTaken,
                 "only a receipt proves a delivery, so ask the partner",

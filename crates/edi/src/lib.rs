@@ -26,11 +26,13 @@
 //! # }
 //! ```
 
+mod acknowledge;
 mod agreement;
 mod as2;
 mod as4;
 mod checks;
 mod config;
+mod connection;
 mod crypto;
 mod decision;
 mod error;
@@ -59,8 +61,10 @@ pub use receipts::{Applied, Receipts};
 pub use store::history::{Evidence, History, Overdue, Wait};
 pub use store::numbers::next_number;
 pub use store::references::enqueue;
+pub use store::rejections::Rejection;
 pub use store::{SCHEMA, Store};
 pub use transport::EdiTransport;
+pub use transport::test::{Repetition, Test};
 
 use std::time::Duration;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use storybus_client::http::{Http, NoReply, NoReplyKind, Options, Reply, seconds, within};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use storybus_client::http::{NoReply, NoReplyKind, Options, Reply};
 use storybus_protocol::time::Millis;
 use storybus_sender::answer::Left;
 use storybus_sender::ports::Clock;
@@ -19,7 +19,9 @@ use url::Url;
 use crate::agreement::Agreement;
 use crate::checks::Checks;
 use crate::config::{PartnerConfig, http_url};
+use crate::connection::Connector;
 use crate::crypto::certificate::Certificate;
+use crate::decision::Rules;
 use crate::error::{ConfigError, Error};
 use crate::format::mime::Entity;
 use crate::{as2, as4, http_entity, names, rule};
@@ -36,11 +38,12 @@ pub struct Partner {
     pub(crate) memory: Duration,
     /// How often a request that got no valid receipt is sent again.
     pub(crate) resends: i64,
+    pub(crate) reuses_control_numbers: bool,
     pub(crate) content_type: Option<String>,
     pub(crate) checks: Option<Checks>,
     pub(crate) agreement: Agreement,
     headers: HeaderMap,
-    http: Http,
+    connector: Connector,
 }
 
 impl Partner {
@@ -65,13 +68,13 @@ impl Partner {
                 "give a media type such as application/xml",
             ));
         }
-        let mut options = Options::default();
-        options.connect_timeout = config
+        let connect_timeout = config
             .connect_timeout
-            .map_or(options.connect_timeout, |span| span.0);
+            .map_or(Options::default().connect_timeout, |span| span.0);
         Ok(Self {
             headers: headers(&config).map_err(|why| ConfigError::new("headers", why))?,
-            http: Http::new(&url, options, clock).map_err(|why| ConfigError::new("url", why))?,
+            connector: Connector::new(&config.tls, directory, connect_timeout, clock)?,
+            reuses_control_numbers: config.reuses_control_numbers,
             resends: config.retry.resends.map_or(3, i64::from),
             content_type: config.content_type,
             checks: config.edi,
@@ -119,6 +122,12 @@ impl Partner {
         self.checks.as_ref()
     }
 
+    /// Whether the settings say that it recognises a repeated message id.
+    #[must_use]
+    pub fn dedupes(&self) -> bool {
+        !self.memory.is_zero()
+    }
+
     /// Whether its receipts arrive in requests of their own.
     #[must_use]
     pub fn sends_receipts_later(&self) -> bool {
@@ -163,8 +172,16 @@ impl Partner {
         Ok(message)
     }
 
+    pub(crate) fn rules(&self) -> Rules {
+        Rules {
+            requires_mic: self.agreement.requires_mic(),
+            dedupes: self.dedupes(),
+            resends: self.resends,
+        }
+    }
+
     pub(crate) fn clock(&self) -> &dyn Clock {
-        self.http.clock()
+        &*self.connector.clock
     }
 
     pub(crate) fn now(&self) -> Millis {
@@ -174,28 +191,17 @@ impl Partner {
     /// Posts a stored header and body. The configured headers are added now and never stored, since
     /// they hold credentials.
     pub(crate) async fn post(&self, url: &Url, stored: Bytes) -> Result<Reply, NoReply> {
-        let failed = |left, detail| NoReply {
+        let entity = Entity::parse(&stored).map_err(|why| NoReply {
             kind: NoReplyKind::Other,
-            left,
-            detail,
-        };
-        let entity = Entity::parse(&stored).map_err(|why| failed(Left::Nothing, why.0.to_owned()))?;
-        let mut request = self
-            .http
-            .request(Method::POST, url.clone())
-            .headers(http_entity::header_map(&entity));
+            left: Left::Nothing,
+            detail: why.0.to_owned(),
+        })?;
+        let mut headers = http_entity::header_map(&entity);
         if url.origin() == self.url.origin() {
-            request = request.headers(self.headers.clone());
+            headers.extend(self.headers.clone());
         }
-        let request = request.body(stored.slice_ref(entity.body)).build()?;
-        let limit = self.schedule.timeout - OVERHEAD;
-        let reply = within(self.clock(), limit, self.http.exchange(request, as2::MAX_MDN + 1)).await;
-        reply.unwrap_or_else(|| {
-            Err(failed(
-                Left::Maybe,
-                format!("no answer within {}", seconds(limit)),
-            ))
-        })
+        let (body, limit) = (stored.slice_ref(entity.body), self.schedule.timeout - OVERHEAD);
+        self.connector.post(url, headers, body, limit).await
     }
 }
 

@@ -1,32 +1,25 @@
-//! Applies MDNs and acknowledgments that arrive outside of an attempt: early, late or twice.
+//! Applies MDNs that arrive outside of an attempt: early, late or twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
-use storybus_sender::message::PayloadHash;
+use storybus_sender::Key;
+use storybus_sender::outbox::State;
 use storybus_sender::outbox::extension::{Conclusion, conclude};
-use storybus_sender::outbox::{Conn, State};
 use storybus_sender::relay::{Policy, Rounds};
-use storybus_sender::{Key, Target};
 
 use crate::as2::mdn::Mdn;
-use crate::crypto::offload;
 use crate::decision::{Decision, Receipt, Verdict};
 use crate::error::Error;
 use crate::format::Malformed;
 use crate::format::mime::Entity;
-use crate::interchange::{Acknowledgment, Interchange};
 use crate::partner::Partner;
 use crate::protocol::MDN;
 use crate::store::Store;
-use crate::store::references::holders;
-use crate::store::requests::{self, Record, Request};
+use crate::store::requests::Request;
 use crate::{http_entity, millis, rule};
-
-/// A file of acknowledgments is stored with each message that it names, up to this many bytes in all.
-const MAX_COPIES: usize = 16 * 1024 * 1024;
 
 /// A receipt or acknowledgment that is stored with its message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,16 +91,17 @@ impl Receipts {
         let mut turn = self.store.writer.turn().await?;
         let (now, conn) = (turn.now, &mut turn.conn());
         let requests = Request::with_wire_id(conn, mdn.original_id()).await?;
-        let Some((mut request, partner, receipt)) = self.choose(&mdn, requests) else {
+        let Some((mut request, partner, mut receipt)) = self.choose(&mdn, requests) else {
             turn.commit().await?;
             let (from, id) = (from(sender.as_deref()), mdn.original_id());
             let detail =
                 format!("the MDN{from} is about <{id}>, which identifies no message to that partner");
             return Err(Error::refused(rule::UNMATCHED, detail));
         };
-        let decision = request
-            .receive(conn, &receipt, partner.agreement.requires_mic(), now)
-            .await?;
+        let decision = request.receive(conn, &mut receipt, partner.rules(), now).await?;
+        if decision.verdict == Verdict::Unverified && request.expected.is_known_to(&receipt) {
+            request.stop_resends();
+        }
         request.save(conn).await?;
         let mut state = None;
         if let Some(conclusion) = self.conclusion(&decision, &request, partner, now) {
@@ -179,97 +173,4 @@ fn invalid(sender: Option<&str>, Malformed(why): Malformed) -> Error {
         rule::MDN_INVALID,
         format!("cannot read the receipt{}: {why}", from(sender)),
     )
-}
-
-impl Store {
-    /// Stores each acknowledgment of an interchange with the message that it names. The result has
-    /// an entry for each, which is an error if it matches no message or several.
-    ///
-    /// `target` limits the search to the partner that the interchange came from.
-    pub async fn acknowledge(
-        &self,
-        target: Option<&Target>,
-        bytes: &[u8],
-    ) -> Result<Vec<Result<Applied, Error>>, Error> {
-        let copy = bytes.to_vec();
-        let (parsed, hash) = offload(move || (Interchange::parse(&copy), PayloadHash::of(&copy))).await;
-        let reply = parsed
-            .map_err(|why| Error::refused(rule::MALFORMED, format!("the interchange is invalid: {why}")))?;
-        let fits = bytes.len().saturating_mul(reply.acknowledgments.len()) <= MAX_COPIES;
-        let content = if fits { bytes } else { &[] };
-        let mut results = Vec::new();
-        // Short transactions, since relays wait for them. Repeating a part changes nothing.
-        for part in reply.acknowledgments.chunks(100) {
-            let mut turn = self.writer.turn().await?;
-            let (now, conn) = (turn.now, &mut turn.conn());
-            for acknowledgment in part {
-                let found = subject(conn, target, &reply, acknowledgment).await?;
-                if let Ok((id, applied)) = &found {
-                    let fingerprint = format!("{hash} {}", results.len());
-                    let record = Record {
-                        kind: &applied.kind,
-                        fingerprint: &fingerprint,
-                        result: applied.result,
-                        detail: &applied.detail,
-                        content,
-                    };
-                    record.insert(conn, (*id, 0), now).await?;
-                    requests::acknowledged(conn, *id).await?;
-                }
-                results.push(found.map(|(_, applied)| applied));
-            }
-            turn.commit().await?;
-        }
-        Ok(results)
-    }
-}
-
-/// The message that an acknowledgment is about. The outer error is the database's.
-async fn subject(
-    conn: &mut Conn<'_>,
-    target: Option<&Target>,
-    reply: &Interchange,
-    acknowledgment: &Acknowledgment,
-) -> Result<Result<(i64, Applied), Error>, Error> {
-    let Acknowledgment {
-        kind,
-        subjects,
-        status,
-        errors,
-    } = acknowledgment;
-    let mut faults = Vec::new();
-    for subject in subjects {
-        let about = format!("{} {}", subject.name, subject.value);
-        match &holders(conn, target, reply, subject).await?[..] {
-            [] => faults.push(format!("no sent message has {about}")),
-            [one, other, ..] => faults.push(format!("both {} and {} have {about}", one.key, other.key)),
-            [holder] => {
-                let errors = if errors.is_empty() {
-                    String::new()
-                } else {
-                    format!("; error codes: {}", errors.join(", "))
-                };
-                let detail = format!("{} {about}{errors}", status.as_str());
-                let applied = Applied {
-                    target: holder.target.clone(),
-                    key: holder.key.clone(),
-                    kind: kind.clone(),
-                    result: status.as_str(),
-                    detail,
-                    state: None,
-                };
-                return Ok(Ok((holder.id, applied)));
-            }
-        }
-    }
-    let why = if faults.is_empty() {
-        "it has no reference".to_owned()
-    } else {
-        faults.join("; ")
-    };
-    let detail = format!(
-        "cannot match the {kind} from {} to {}: {why}",
-        reply.sender, reply.recipient
-    );
-    Ok(Err(Error::refused(rule::UNMATCHED, detail)))
 }

@@ -45,10 +45,10 @@ rules! {
 
     CERTIFICATE = "as2.certificate",
     "The request cannot be signed or encrypted with the configured certificates.",
-    "run storybus partners check FILE, replace the certificate, and restart the relay.";
+    "run storybus partners check FILE, replace the certificate, and send SIGHUP to the relay.";
 
     SENDER_REJECTED = "as2.sender_rejected",
-    "The partner rejects our AS2 name, certificate or algorithms. The relay retries after a pause.",
+    "The partner rejects our AS2 name, certificate or algorithms. The relay retries after a pause, a few times.",
     "compare the names, certificates and algorithms with the partner.";
 
     ERROR_MDN = "as2.error_mdn",
@@ -72,8 +72,8 @@ rules! {
     "check the URL, and ask the partner whether it sends MDNs in the configured way.";
 
     MDN_UNVERIFIED = "as2.mdn_unverified",
-    "The MDN has no valid signature of a configured certificate, so it proves nothing.",
-    "ask whether the partner has a new certificate, add it to partner_certificates, and resend.";
+    "The MDN has no valid signature of a configured certificate, or one that as2.accept does not allow. The partner probably has the message.",
+    "ask the partner. Correct partner_certificates or as2.accept, and apply the MDN from storybus outbox evidence KEY with storybus outbox receipt FILE.";
 
     RECEIPT_OVERDUE = "as2.receipt_overdue",
     "The partner took the request each time, but no valid MDN arrived. A late MDN still counts.",
@@ -81,7 +81,7 @@ rules! {
 
     AS4_CERTIFICATE = "as4.certificate",
     "The request cannot be signed or encrypted with the configured certificates.",
-    "run storybus partners check FILE, replace the certificate, and restart the relay.";
+    "run storybus partners check FILE, replace the certificate, and send SIGHUP to the relay.";
 
     AS4_SENDER_REJECTED = "as4.sender_rejected",
     "The partner rejects our party id, service, certificate or algorithms. The relay repeats the stored request after a pause, and then parks it.",
@@ -108,8 +108,8 @@ rules! {
     "check the URL, and ask the partner whether it sends receipts in the HTTP answer.";
 
     AS4_RECEIPT_UNVERIFIED = "as4.receipt_unverified",
-    "The receipt has no valid signature of a configured certificate, so it proves nothing.",
-    "ask whether the partner has a new certificate, add it to partner_certificates, and resend.";
+    "The receipt has no valid signature of a configured certificate. The partner probably has the message.",
+    "ask the partner, and add its new certificate to partner_certificates. Drop the message if it has arrived.";
 }
 
 /// The outbox's rule that makes a resend ask for confirmation.
@@ -119,6 +119,11 @@ pub(crate) const MAY_REPEAT: &str = "sender.partner_may_have_forgotten";
 /// script must not resend it.
 #[must_use]
 pub fn needs_operator(rule: &str) -> bool {
-    matches!(rule, ERROR_MDN | MIC_MISMATCH | ID_TAKEN | MAY_REPEAT)
-        || matches!(rule, AS4_ERROR_SIGNAL | AS4_DIGEST_MISMATCH | AS4_ID_TAKEN)
+    matches!(
+        rule,
+        ERROR_MDN | MIC_MISMATCH | ID_TAKEN | MDN_UNVERIFIED | MAY_REPEAT
+    ) || matches!(
+        rule,
+        AS4_ERROR_SIGNAL | AS4_DIGEST_MISMATCH | AS4_ID_TAKEN | AS4_RECEIPT_UNVERIFIED
+    )
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::anyhow;
-use storybus_edi::{Error, Store};
+use storybus_edi::{Error, Rejection, Store};
 use storybus_sender::outbox::{EnqueueError, Outbox};
 use tokio::net::TcpListener;
 
@@ -20,6 +20,14 @@ pub(super) async fn prepare(outbox: &Outbox, store: &Store) -> Result<(), Failur
         None => store.probe().await,
     };
     prepared.map_err(|error| failed(&outbox.address(), &error))
+}
+
+/// The messages that an acknowledgment has rejected. An outbox without the EDI tables has none.
+pub(super) async fn rejections(outbox: &Outbox) -> Result<Vec<Rejection>, Failure> {
+    match Store::new(outbox.clone()).rejections().await {
+        Err(Error::NoTables) => Ok(Vec::new()),
+        found => found.map_err(|error| failed(&outbox.address(), &error)),
+    }
 }
 
 /// `subject` is the file or the outbox that the error is about.

@@ -7,13 +7,14 @@ use storybus_sender::message::MAX_BODY;
 
 use super::profile::Profile;
 use super::smime;
-use crate::crypto::algorithm::{Cipher, Digest};
+use crate::crypto::algorithm::Digest;
 use crate::crypto::encryption::{self, UNDECRYPTABLE};
 use crate::crypto::signature::Unverified;
 use crate::format::Malformed;
 use crate::format::ber::SEQUENCE;
 use crate::format::cms::{self, Content};
 use crate::format::mime::Entity;
+use crate::interchange::Standard;
 
 /// The largest request, in bytes: a payload of 16 MiB fits in base64.
 pub const MAX_REQUEST: usize = 24 * 1024 * 1024;
@@ -61,7 +62,7 @@ pub(crate) fn open(
     let mut inner: Option<Vec<u8>> = None;
     loop {
         let entity = match &inner {
-            Some(bytes) => Entity::parse(bytes).map_err(fault(UNEXPECTED))?,
+            Some(bytes) => with_header(bytes).unwrap_or_else(|| without_header(bytes)),
             None => request.clone(),
         };
         let content_type = entity.media_type();
@@ -88,6 +89,23 @@ pub(crate) fn open(
     }
 }
 
+/// `None`: the layer has the bare document, as some systems send it. A line of EDIFACT looks like a
+/// header field, so only the fields of MIME count.
+fn with_header(bytes: &[u8]) -> Option<Entity<'_>> {
+    let is_mime = |(name, _): &(String, String)| name.to_ascii_lowercase().starts_with("content-");
+    Entity::parse(bytes)
+        .ok()
+        .filter(|entity| entity.headers.is_empty() || entity.headers.iter().any(is_mime))
+}
+
+fn without_header(body: &[u8]) -> Entity<'_> {
+    let media_type = Standard::media_type_of(body);
+    Entity {
+        headers: vec![("Content-Type".to_owned(), media_type.to_owned())],
+        body,
+    }
+}
+
 impl Layers {
     fn unwrap_cms(&mut self, entity: &Entity<'_>, profile: &Profile) -> Result<Vec<u8>, Fault> {
         let is_outermost = !self.encrypted && !self.compressed && self.signed.is_none();
@@ -100,9 +118,12 @@ impl Layers {
         match cms::parse(&bytes).map_err(&unreadable)? {
             Content::Enveloped(envelope) if is_outermost => {
                 let ours: Vec<_> = profile.keys.identities().collect();
-                let allows_3des = profile.encrypt == Some(Cipher::TripleDes);
-                let plain = encryption::decrypt(envelope, &ours, allows_3des).map_err(&unreadable)?;
-                if !Entity::parse(&plain.content).is_ok_and(|inner| inner.header("content-type").is_some()) {
+                let plain =
+                    encryption::decrypt(envelope, &ours, profile.accepts.triple_des).map_err(&unreadable)?;
+                // A signature needs a header, so this is what a wrong key yields.
+                let has_type =
+                    with_header(&plain.content).is_some_and(|inner| inner.header("content-type").is_some());
+                if !has_type && !profile.accepts.unsigned {
                     return Err(unreadable(UNDECRYPTABLE));
                 }
                 (self.encrypted, self.badly_padded) = (true, !plain.is_padded);
@@ -128,7 +149,7 @@ impl Layers {
         entity.signed_parts().map_err(fault(INTEGRITY))?;
         let (content, digest) = smime::verify(entity, profile, now).map_err(|why| match why {
             Unverified::Altered => Fault(INTEGRITY, why.reason()),
-            Unverified::Because(reason) => Fault(AUTHENTICATION, reason),
+            Unverified::NotAccepted(reason) | Unverified::Because(reason) => Fault(AUTHENTICATION, reason),
         })?;
         self.signed = Some((digest.mic(&content), digest));
         Ok(content.into_owned())
@@ -140,10 +161,16 @@ impl Layers {
                 UNEXPECTED,
                 "this is an MDN; post it to the URL in Receipt-Delivery-Option",
             )
-        } else if profile.encrypt.is_some() && !self.encrypted {
-            Fault(SECURITY, "the message must be encrypted")
-        } else if profile.sign.is_some() && self.signed.is_none() {
-            Fault(SECURITY, "the message must be signed")
+        } else if !profile.accepts.unencrypted && !self.encrypted {
+            Fault(
+                SECURITY,
+                "the message must be encrypted, since the setting as2.accept lacks \"unencrypted\"",
+            )
+        } else if !profile.accepts.unsigned && self.signed.is_none() {
+            Fault(
+                SECURITY,
+                "the message must be signed, since the setting as2.accept lacks \"unsigned\"",
+            )
         } else if self.badly_padded && self.signed.is_none() {
             Fault(DECRYPTION, UNDECRYPTABLE.0)
         } else if content_type.starts_with("multipart/") {

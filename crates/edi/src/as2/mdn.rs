@@ -1,5 +1,7 @@
 //! Reads and builds message disposition notifications (RFC 4130, 7).
 
+use std::collections::BTreeSet;
+
 use aws_lc_rs::error::Unspecified;
 use storybus_client::text::clean;
 use storybus_protocol::time::Millis;
@@ -9,7 +11,7 @@ use super::incoming::Fault;
 use super::profile::Profile;
 use super::{MAX_MDN, names, smime};
 use crate::crypto::algorithm::Digest;
-use crate::decision::{Disposition, Receipt, Signature};
+use crate::decision::{Disposition, Receipt, Signature, hyphenated, says_duplicate};
 use crate::format::mdn::{self, Report};
 use crate::format::mime::Entity;
 use crate::format::{Malformed, Parsed};
@@ -21,8 +23,14 @@ const ABOUT_THE_SENDER: [&str; 5] = [
     "authentication-failed",
     "decryption-failed",
     "insufficient-message-security",
-    "unknown-trading-",
-    "unsupported",
+    "unknown-trading-partner",
+    "unknown-trading-relationship",
+];
+/// The same for a partner that cannot make the MDN that we ask for (RFC 4130, 7.5.3).
+const ABOUT_THE_MDN: [&str; 3] = [
+    "unsupported-format",
+    "unsupported-mic-algorithm",
+    "unsupported-mic-algorithms",
 ];
 
 /// An MDN whose signature has not been looked at.
@@ -61,39 +69,72 @@ impl<'a> Mdn<'a> {
         let signature = match self.entity.media_type().as_str() {
             "multipart/signed" => match smime::verify(&self.entity, profile, now) {
                 Ok(_) => Signature::Valid,
-                Err(why) => Signature::Invalid(why.reason()),
+                Err(why) => why.into(),
             },
             _ => Signature::Absent,
         };
+        let Report {
+            disposition, remarks, ..
+        } = &self.report;
+        let (kinds, texts): (BTreeSet<_>, Vec<_>) =
+            remarks.iter().filter_map(|it| it.split_once(':')).unzip();
+        let mut text = format!("{disposition:.300}");
+        for (_, field) in kinds.iter().filter_map(|kind| kind.split_once('/')) {
+            text += &format!(", with a field {field}");
+        }
         Receipt {
             protocol: Protocol::As2,
-            disposition: classify(&self.report.disposition),
-            text: clean(&format!("{:.300}", self.report.disposition)),
+            disposition: classify_all(disposition, remarks),
+            text: clean(&text),
             mic: self.report.mic.clone(),
             signature,
-            explanation: String::new(),
+            explanation: clean(texts.join(";").trim()),
             content: self.entity.to_bytes(),
         }
     }
 }
 
+/// The gravest of what the disposition and the further fields say.
+fn classify_all(disposition: &str, remarks: &[String]) -> Disposition {
+    let has_no_text = disposition
+        .split_once(':')
+        .is_none_or(|(_, text)| text.trim().is_empty());
+    let is_error = classify(disposition) == Disposition::Failed;
+    let is_explained = |remark: &String| !remark.starts_with("processed/warning");
+    // `processed/error` alone means what its field `Error` says.
+    let own = (!(is_error && has_no_text && remarks.iter().any(is_explained))).then_some(disposition);
+    let all = own
+        .into_iter()
+        .chain(remarks.iter().map(String::as_str))
+        .map(classify);
+    all.max_by_key(|disposition| match disposition {
+        Disposition::Processed => 0,
+        Disposition::Duplicate => 1,
+        Disposition::SenderRejected => 2,
+        Disposition::Unavailable | Disposition::Failed => 3,
+    })
+    .unwrap_or(Disposition::Failed)
+}
+
 fn classify(disposition: &str) -> Disposition {
     let (kind, reason) = disposition.split_once(':').unwrap_or((disposition, ""));
-    let (kind, reason) = (kind.replace([' ', '\t'], ""), reason.trim());
-    // Not every duplicate is one of this message: a file name or a control number may be another's.
-    let words = reason.replace(' ', "-");
-    let is_processed = matches!(kind.as_str(), "processed" | "processed/warning");
-    // A warning with further text must not pass for `processed`, which delivers without conditions.
-    let is_duplicate = |known: &&str| words == *known || (is_processed && words.contains(*known));
-    if words == "duplicate"
-        || ["duplicate-document", "duplicate-message"]
-            .iter()
-            .any(is_duplicate)
-    {
+    let (kind, words) = (kind.replace([' ', '\t'], ""), hyphenated(reason));
+    if matches!(kind.as_str(), "processed" | "processed/warning") {
+        // `processed` delivers without conditions, so a warning counts however it is worded.
+        return match says_duplicate(&words) && !words.contains("file-name") && !words.contains("filename") {
+            true => Disposition::Duplicate,
+            false => Disposition::Processed,
+        };
+    }
+    // Not every duplicate in an error is this message: a file name or a control number may be another's.
+    if matches!(
+        words.as_str(),
+        "duplicate" | "duplicate-document" | "duplicate-message"
+    ) {
         Disposition::Duplicate
-    } else if is_processed {
-        Disposition::Processed
-    } else if ABOUT_THE_SENDER.iter().any(|known| reason.starts_with(known)) {
+    } else if ABOUT_THE_SENDER.iter().any(|known| words.starts_with(known))
+        || (kind.starts_with("failed") && ABOUT_THE_MDN.contains(&words.as_str()))
+    {
         Disposition::SenderRejected
     } else {
         Disposition::Failed
@@ -117,7 +158,7 @@ impl Wanted {
         let named = options
             .split([',', ';'])
             .filter_map(Digest::named)
-            .find(|digest| profile.allows(*digest));
+            .find(|digest| profile.accepts.digest(*digest));
         // An unsigned MDN's MIC is only a checksum, and SHA-1 is its default (RFC 4130, 7.4.3).
         let default = if is_signed { profile.digest() } else { Digest::Sha1 };
         Some(Self {
@@ -187,6 +228,15 @@ mod tests {
             ("processed/error: duplicate-message-reference", Failed),
             ("processed/error: no duplicate-document check", Failed),
             ("processed/warning: duplicate file name", Processed),
+            ("processed/warning: duplicate_document", Duplicate),
+            ("processed / warning : document was already received", Duplicate),
+            ("processed/error: unsupported document type", Failed),
+            ("processed/error: unsupported format", Failed),
+            ("failed/failure: unsupported invoice", Failed),
+            (
+                "failed/failure: unsupported mic-algorithms",
+                Disposition::SenderRejected,
+            ),
         ] {
             assert_eq!(classify(text), expected, "{text}");
         }

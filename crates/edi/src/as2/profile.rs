@@ -22,6 +22,7 @@ pub(crate) struct Profile {
     pub(crate) keys: Keys,
     pub(crate) sign: Option<Digest>,
     pub(crate) encrypt: Option<Cipher>,
+    pub(crate) accepts: Accepts,
     pub(crate) compress: bool,
     /// `None`: the MDN is in the HTTP answer.
     pub(crate) receipt_url: Option<Url>,
@@ -29,6 +30,53 @@ pub(crate) struct Profile {
     pub(crate) signed_receipt: bool,
     pub(crate) require_mic: bool,
     pub(crate) partner_receipt_urls: Vec<Url>,
+}
+
+/// The weak forms that the partner may use. The strong ones are always accepted.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Accepts {
+    pub(crate) sha1: bool,
+    pub(crate) triple_des: bool,
+    pub(crate) unsigned: bool,
+    pub(crate) unencrypted: bool,
+}
+
+impl Accepts {
+    /// Without the setting, the partner may do what we do.
+    fn new(
+        names: Option<&[String]>,
+        sign: Option<Digest>,
+        encrypt: Option<Cipher>,
+    ) -> Result<Self, ConfigError> {
+        let Some(names) = names else {
+            return Ok(Self {
+                sha1: sign == Some(Digest::Sha1),
+                triple_des: encrypt == Some(Cipher::TripleDes),
+                unsigned: sign.is_none(),
+                unencrypted: encrypt.is_none(),
+            });
+        };
+        let mut accepts = Self::default();
+        for name in names {
+            match (name.as_str(), Digest::named(name), Cipher::named(name)) {
+                ("unsigned", ..) => accepts.unsigned = true,
+                ("unencrypted", ..) => accepts.unencrypted = true,
+                (_, Some(digest), _) => accepts.sha1 |= digest == Digest::Sha1,
+                (_, _, Some(cipher)) => accepts.triple_des |= cipher == Cipher::TripleDes,
+                _ => {
+                    return Err(ConfigError::new(
+                        "as2.accept",
+                        "list any of 3des, sha-1, unsigned and unencrypted",
+                    ));
+                }
+            }
+        }
+        Ok(accepts)
+    }
+
+    pub(crate) fn digest(self, digest: Digest) -> bool {
+        digest != Digest::Sha1 || self.sha1
+    }
 }
 
 impl Profile {
@@ -46,19 +94,21 @@ impl Profile {
         if receipt_within.is_zero() || receipt_within > Duration::from_hours(30 * 24) {
             return Err(ConfigError::new("as2.receipt.within", "give 1ms to 30d"));
         }
+        let sign = algorithm(config.sign.as_deref(), Digest::Sha256, Digest::named).ok_or(
+            ConfigError::new("as2.sign", "give sha-256, sha-384, sha-512, sha-1 or none"),
+        )?;
+        let encrypt =
+            algorithm(config.encrypt.as_deref(), Cipher::Aes256, Cipher::named).ok_or(ConfigError::new(
+                "as2.encrypt",
+                "give aes-256-cbc, aes-192-cbc, aes-128-cbc, 3des or none",
+            ))?;
         Ok(Self {
             from: config.from.clone(),
             to: config.to.clone(),
             domain: domain(config)?,
-            sign: algorithm(config.sign.as_deref(), Digest::Sha256, Digest::named).ok_or(
-                ConfigError::new("as2.sign", "give sha-256, sha-384, sha-512, sha-1 or none"),
-            )?,
-            encrypt: algorithm(config.encrypt.as_deref(), Cipher::Aes256, Cipher::named).ok_or(
-                ConfigError::new(
-                    "as2.encrypt",
-                    "give aes-256-cbc, aes-192-cbc, aes-128-cbc, 3des or none",
-                ),
-            )?,
+            sign,
+            encrypt,
+            accepts: Accepts::new(config.accept.as_deref(), sign, encrypt)?,
             keys: Keys::read("as2", &config.key_files(), directory)?,
             compress: config.compress,
             receipt_url,
@@ -76,10 +126,6 @@ impl Profile {
     /// The digest of signed MDNs, unless a message asks for another.
     pub(crate) fn digest(&self) -> Digest {
         self.sign.unwrap_or(Digest::Sha256)
-    }
-
-    pub(crate) fn allows(&self, digest: Digest) -> bool {
-        digest != Digest::Sha1 || self.sign == Some(Digest::Sha1)
     }
 }
 

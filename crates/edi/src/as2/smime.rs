@@ -88,9 +88,9 @@ pub(super) fn verify<'a>(
         }
         verified => verified?,
     };
-    if !profile.allows(digest) {
-        return Err(Unverified::Because(
-            "the signature uses SHA-1, which the partner's configuration does not name",
+    if !profile.accepts.digest(digest) {
+        return Err(Unverified::NotAccepted(
+            "the signature uses SHA-1, and the setting as2.accept lacks \"sha-1\"",
         ));
     }
     if profile.keys.reject_expired && !certificate.is_valid(now) {

@@ -99,7 +99,9 @@ fn user_message(profile: &Profile, purpose: &Purpose, wire_id: &str, now: Millis
 }
 
 fn payload_info(message: Outgoing<'_>, url: &str) -> Xml {
-    let content_type = message.content_type.unwrap_or_else(|| media_type(message.body));
+    let content_type = message
+        .content_type
+        .unwrap_or_else(|| Standard::media_type_of(message.body));
     let entity = Entity {
         headers: vec![("content-type".to_owned(), content_type.to_owned())],
         body: &[],
@@ -111,20 +113,6 @@ fn payload_info(message: Outgoing<'_>, url: &str) -> Xml {
         .children(charset.map(|charset| property("CharacterSet", &charset)))
         .child(property("CompressionType", GZIP));
     Xml::new("eb:PayloadInfo").child(Xml::new("eb:PartInfo").with("href", url).child(properties))
-}
-
-fn media_type(body: &[u8]) -> &'static str {
-    let start = body
-        .strip_prefix(b"\xef\xbb\xbf")
-        .unwrap_or(body)
-        .trim_ascii_start();
-    match Standard::of(body) {
-        Some(standard) => standard.media_type(),
-        None if start.starts_with(b"<") => "application/xml",
-        // In UTF-16, as PowerShell saves it.
-        None if matches!(body, [0xFF, 0xFE, b'<', 0, ..] | [0xFE, 0xFF, 0, b'<', ..]) => "application/xml",
-        None => "application/octet-stream",
-    }
 }
 
 fn typed(name: &'static str, typed: &Typed) -> Xml {

@@ -6,7 +6,7 @@ use storybus_protocol::time::Millis;
 use super::security;
 use super::signal::{AUTHENTICATION, DECRYPTION, MODE, OTHER, POLICY};
 use crate::crypto::keys::Keys;
-use crate::decision::{self, Disposition, Receipt};
+use crate::decision::{self, Disposition, Receipt, hyphenated, says_duplicate};
 use crate::format::mime::Entity;
 use crate::format::soap::ebms::{Reported, Signal};
 use crate::format::soap::envelope::Envelope;
@@ -71,7 +71,7 @@ fn verify(envelope: &Envelope<'_>, keys: &Keys, now: Millis) -> decision::Signat
         Ok(None) => decision::Signature::Absent,
         Ok(Some(signature)) => match security::verify(&signature, keys, now) {
             Ok(()) => decision::Signature::Valid,
-            Err(why) => decision::Signature::Invalid(why.reason()),
+            Err(why) => why.into(),
         },
     }
 }
@@ -79,6 +79,10 @@ fn verify(envelope: &Envelope<'_>, keys: &Keys, now: Millis) -> decision::Signat
 fn classify(error: &Reported, is_transient: bool) -> Disposition {
     match error.code.as_str() {
         DUPLICATE => Disposition::Duplicate,
+        // ebMS has no code for it. phase4 sends `Other`, and only its text tells.
+        code if MAY_PASS.contains(&code) && says_duplicate(&hyphenated(&error.explanation)) => {
+            Disposition::Duplicate
+        }
         code if ABOUT_THE_SENDER.contains(&code) => Disposition::SenderRejected,
         code if is_transient && MAY_PASS.contains(&code) => Disposition::Unavailable,
         _ => Disposition::Failed,

@@ -1,29 +1,27 @@
 //! A pinned certificate.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aws_lc_rs::rsa::PublicEncryptingKey;
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
+use storybus_client::text::clean;
 use storybus_protocol::time::{Millis, ceil_millis};
 use storybus_sender::message::PayloadHash;
 
+use super::bundle::{Bundle, Entry};
 use crate::format::ber::{SEQUENCE, der};
 use crate::format::cms::CertificateId;
 use crate::format::x509::{self, Fields};
 
 /// How long before its end a certificate is reported.
 const NOTICE: Duration = Duration::from_secs(30 * 86_400);
-/// Far more than any key or chain of certificates.
-const MAX_FILE: u64 = 1024 * 1024;
 
 /// An X.509 certificate with an RSA key. It is trusted because the configuration names it.
 #[derive(Debug, Clone)]
 pub struct Certificate {
     path: PathBuf,
+    /// How many certificates of its file could have been meant instead.
+    pub(super) alternatives: usize,
     pub(crate) not_before: Millis,
     not_after: Millis,
     pub(crate) der: Vec<u8>,
@@ -32,16 +30,22 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Reads a DER file, or the first certificate of a PEM file.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
-        let name = path.display();
-        let bytes = read_file(path)?;
-        let der = CertificateDer::from_pem_slice(&ascii(&bytes)).map_or(bytes, |der| der.to_vec());
-        let invalid = || format!("{name} is not an X.509 certificate in PEM or DER form");
-        let fields = x509::parse(&der).map_err(|_| invalid())?;
+    /// The partner's own certificate in a file that may have a chain.
+    pub(crate) fn leaf(bundle: &Bundle) -> Result<Self, String> {
+        let leaves = bundle.leaves()?;
+        Ok(Self {
+            alternatives: leaves.len() - 1,
+            ..Self::new(&bundle.path, leaves[0])?
+        })
+    }
+
+    pub(super) fn new(path: &Path, entry: &Entry) -> Result<Self, String> {
+        let (name, Entry { der, fields }) = (path.display(), entry.clone());
+        let invalid = || format!("{name} has a certificate with an invalid time");
         let time = |text: &str| ceil_millis(text).map(Millis).ok_or_else(invalid);
         Ok(Self {
             path: path.to_owned(),
+            alternatives: 0,
             not_before: time(&fields.not_before)?,
             not_after: time(&fields.not_after)?,
             key: PublicEncryptingKey::from_der(&fields.public_key)
@@ -55,6 +59,30 @@ impl Certificate {
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whose it is, and who has issued it, such as `CN=ACME, self-signed`.
+    #[must_use]
+    pub fn owner(&self) -> String {
+        let [subject, issuer] =
+            [&self.fields.subject, &self.fields.issuer].map(|name| x509::name(name).unwrap_or_default());
+        clean(&match self.fields.is_self_issued() {
+            true => format!("{subject}, self-signed"),
+            false => format!("{subject}, issued by {issuer}"),
+        })
+    }
+
+    /// A sentence for an operator if it may not be the certificate that was meant.
+    #[must_use]
+    pub fn doubt(&self) -> Option<String> {
+        let name = self.path.display();
+        if self.alternatives > 0 {
+            return Some(format!(
+                "{name} has several certificates, and only the first counts; give each its own file"
+            ));
+        }
+        (self.fields.is_authority && !self.fields.is_self_issued())
+            .then(|| format!("{name} is the certificate of an authority; ask whether it is the right one"))
     }
 
     /// Its SHA-256 fingerprint in hexadecimal digits.
@@ -106,21 +134,4 @@ impl Certificate {
             CertificateId::Key(key) => self.fields.key_id.as_deref() == Some(key),
         }
     }
-}
-
-pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_FILE).read_to_end(&mut bytes))
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(bytes)
-}
-
-/// PEM is ASCII. Dropping all other bytes removes a byte-order mark and undoes UTF-16.
-pub(super) fn ascii(bytes: &[u8]) -> Vec<u8> {
-    bytes
-        .iter()
-        .copied()
-        .filter(|byte| (1..0x80).contains(byte))
-        .collect()
 }

@@ -1,17 +1,14 @@
 //! CMS enveloped data (RFC 5652, 6): a random content key, encrypted with the recipient's RSA key.
 
-use aws_lc_rs::cipher::{
-    self, DecryptingKey, DecryptionContext, EncryptingKey, EncryptionContext, UnboundCipherKey,
-};
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rsa::{self, OaepPrivateDecryptingKey, Pkcs1PrivateDecryptingKey, Pkcs1PublicEncryptingKey};
 use aws_lc_rs::{hmac, rand};
 
 use super::algorithm::{Cipher, Digest, RSA, RSA_OAEP};
+use super::blocks::{decrypt_blocks, encrypt_blocks};
 use super::certificate::Certificate;
 use super::identity::Identity;
-use super::legacy;
 use crate::format::ber::{
     CONTEXT, IMPLICIT, INTEGER, NULL, OCTETS, OID, Reader, SEQUENCE, SET, der, identified,
 };
@@ -31,15 +28,12 @@ pub(crate) fn encrypt(
     rand::fill(&mut iv)?;
     let padding = iv.len() - data.len() % iv.len();
     data.resize(data.len() + padding, padding as u8);
-    if let Some(aes) = aes(cipher, &key)? {
-        let context = EncryptionContext::Iv128(iv[..].try_into()?);
-        EncryptingKey::cbc(aes)?.less_safe_encrypt(&mut data, context)?;
-    } else {
+    if cipher == Cipher::TripleDes {
         // Each byte of a DES key has odd parity (RFC 3370, 4.2.1).
         key.iter_mut()
             .for_each(|byte| *byte ^= u8::from(byte.count_ones().is_multiple_of(2)));
-        legacy::encrypt_3des(&key, &iv, &mut data)?;
     }
+    encrypt_blocks(cipher, &key, &iv, &mut data)?;
     let mut wrapped = vec![0; recipient.key.key_size_bytes()];
     let wrapped = Pkcs1PublicEncryptingKey::new(recipient.key.clone())?.encrypt(&key, &mut wrapped)?;
     let version = der(INTEGER, &[&[0]]);
@@ -77,7 +71,7 @@ pub(crate) fn decrypt(
         Cipher::with_oid(envelope.cipher).ok_or(Malformed("the cipher is not supported; use AES-CBC"))?;
     if cipher == Cipher::TripleDes && !allows_3des {
         return Err(Malformed(
-            "the message uses 3DES, which the partner's configuration does not name",
+            "the message uses 3DES, and the setting as2.accept lacks \"3des\"",
         ));
     }
     let ours = envelope.recipients.iter().find_map(|recipient| {
@@ -99,18 +93,6 @@ pub(crate) fn decrypt(
         content.truncate(content.len() - padding.len());
     }
     Ok(Decrypted { content, is_padded })
-}
-
-fn decrypt_blocks(cipher: Cipher, key: &[u8], iv: &[u8], data: &mut [u8]) -> Result<(), Unspecified> {
-    if !data.len().is_multiple_of(cipher.block_length()) {
-        return Err(Unspecified);
-    }
-    match aes(cipher, key)? {
-        Some(aes) => DecryptingKey::cbc(aes)?
-            .decrypt(data, DecryptionContext::Iv128(iv.try_into()?))
-            .map(drop),
-        None => legacy::decrypt_3des(key, iv, data),
-    }
 }
 
 /// An invalid key yields an unpredictable one instead of an error, against Bleichenbacher's attack
@@ -153,14 +135,4 @@ fn oaep(mut parameters: Reader<'_>) -> Option<&'static rsa::OaepAlgorithm> {
         Digest::Sha384 => &rsa::OAEP_SHA384_MGF1SHA384,
         Digest::Sha512 => &rsa::OAEP_SHA512_MGF1SHA512,
     })
-}
-
-fn aes(cipher: Cipher, key: &[u8]) -> Result<Option<UnboundCipherKey>, Unspecified> {
-    let algorithm = match cipher {
-        Cipher::TripleDes => return Ok(None),
-        Cipher::Aes128 => &cipher::AES_128,
-        Cipher::Aes192 => &cipher::AES_192,
-        Cipher::Aes256 => &cipher::AES_256,
-    };
-    UnboundCipherKey::new(algorithm, key).map(Some)
 }

@@ -1,6 +1,5 @@
 //! Our own private key with its certificate.
 
-use std::path::Path;
 use std::time::Duration;
 
 use aws_lc_rs::encoding::AsDer as _;
@@ -10,21 +9,18 @@ use aws_lc_rs::rsa::{KeyPair, KeySize, PrivateDecryptingKey};
 use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustls_pki_types::PrivateKeyDer;
-use rustls_pki_types::pem::PemObject as _;
 use storybus_protocol::time::Millis;
 use storybus_sender::Secret;
 
 use super::algorithm::{Digest, RSA_SHA256};
-use super::certificate::{Certificate, ascii, read_file};
+use super::bundle::Bundle;
+use super::certificate::Certificate;
 use super::legacy;
 use crate::format::ber::{self, BITS, CONTEXT, INTEGER, NULL, OCTETS, SEQUENCE, SET, UTF8, der, identified};
-use crate::format::x509::SUBJECT_KEY_ID;
+use crate::format::x509::{KEY_USAGE, SUBJECT_KEY_ID};
 
 /// 2.5.4.3
 const COMMON_NAME: &[u8] = b"\x55\x04\x03";
-/// 2.5.29.15
-const KEY_USAGE: &[u8] = b"\x55\x1d\x0f";
 /// A new certificate is valid from this long ago, since a partner's clock may be behind.
 const BACKDATE: Duration = Duration::from_secs(3600);
 
@@ -35,29 +31,36 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(crate) fn read(key: &Path, certificate: &Path) -> Result<Self, String> {
-        let certificate = Certificate::read(certificate)?;
-        let bytes = read_file(key)?;
-        let der =
-            PrivateKeyDer::from_pem_slice(&ascii(&bytes)).map_or(bytes, |der| der.secret_der().to_vec());
-        let name = key.display();
-        let (signing, decrypting) = parse_key(&der).map_err(|_| {
-            format!(
-                "{name} is not an RSA private key of 2048 to 8192 bits without a password; \
-                 `openssl pkey` removes a password, and `openssl pkcs12 -nodes` converts a .p12 file"
-            )
-        })?;
-        match (signing.public_key().as_der(), certificate.key.as_der()) {
-            (Ok(ours), Ok(certified)) if ours.as_ref() == certified.as_ref() => Ok(Self {
+    /// The key, with its own certificate out of a chain.
+    pub(crate) fn new(key: &Bundle, chain: &Bundle) -> Result<Self, String> {
+        let name = key.path.display();
+        let keys: Vec<_> = key.keys.iter().filter_map(|der| parse_key(der).ok()).collect();
+        if keys.is_empty() {
+            return Err(format!(
+                "{name} is not an RSA private key of 2048 to 8192 bits, as PEM without a password, DER or .pfx; \
+                 `openssl pkey` removes a password"
+            ));
+        }
+        let pair = keys.into_iter().find_map(|(signing, decrypting)| {
+            let public = signing.public_key().as_der().ok()?;
+            let mut all = chain
+                .certificates
+                .iter()
+                .filter_map(|entry| Certificate::new(&chain.path, entry).ok());
+            let certificate =
+                all.find(|it| it.key.as_der().is_ok_and(|der| der.as_ref() == public.as_ref()))?;
+            Some(Self {
                 certificate,
                 signing,
                 decrypting,
-            }),
-            _ => Err(format!(
+            })
+        });
+        pair.ok_or_else(|| {
+            format!(
                 "{name} is not the key of the certificate {}",
-                certificate.path().display()
-            )),
-        }
+                chain.path.display()
+            )
+        })
     }
 }
 

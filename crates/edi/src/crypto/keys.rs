@@ -1,12 +1,13 @@
 //! Our keys and the pinned certificates of one partner.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use storybus_protocol::time::Millis;
 
+use super::bundle::Bundle;
 use super::certificate::Certificate;
 use super::identity::Identity;
-use crate::config::{KeyFile, KeyFiles};
+use crate::config::{CertificateFile, KeyFile, KeyFiles};
 use crate::error::ConfigError;
 
 pub(crate) struct Keys {
@@ -28,12 +29,15 @@ impl Keys {
                 "name at least one file".to_owned(),
             ));
         }
-        let identity = |setting: &str, KeyFile::At { file }: &KeyFile, certificate: &Path| {
-            Identity::read(&directory.join(file), &directory.join(certificate))
+        let identity = |setting: &str, key: &KeyFile, certificate: &CertificateFile| {
+            Bundle::of_key(key, certificate, directory)
+                .and_then(|(key, chain)| Identity::new(&key, &chain))
                 .map_err(|why| invalid(setting, why))
         };
-        let certificate = |setting: &str, file: &PathBuf| {
-            Certificate::read(&directory.join(file)).map_err(|why| invalid(setting, why))
+        let certificate = |setting: &str, file: &CertificateFile| {
+            Bundle::of_certificate(file, directory)
+                .and_then(|bundle| Certificate::leaf(&bundle))
+                .map_err(|why| invalid(setting, why))
         };
         Ok(Self {
             identity: identity(

@@ -1,13 +1,14 @@
-//! SHA-1 signatures and 3DES, for partners whose configuration names them.
+//! SHA-1 signatures and 3DES, for partners whose configuration names them. RC2 for old key files.
 
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rsa::KeyPair;
 use cbc::cipher::array::Array;
-use cbc::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, KeyIvInit as _};
+use cbc::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyIvInit as _};
 use crypto_bigint::modular::runtime_mod::{DynResidue, DynResidueParams};
 use crypto_bigint::{U2048, U4096, Uint};
 use des::TdesEde3;
+use rc2::Rc2;
 
 use super::algorithm::Digest;
 use crate::format::Parsed;
@@ -63,6 +64,14 @@ pub(super) fn encrypt_3des(key: &[u8], iv: &[u8], data: &mut [u8]) -> Result<(),
 /// Decrypts whole blocks in CBC mode.
 pub(super) fn decrypt_3des(key: &[u8], iv: &[u8], data: &mut [u8]) -> Result<(), Unspecified> {
     let mut cipher = cbc::Decryptor::<TdesEde3>::new_from_slices(key, iv).map_err(|_| Unspecified)?;
+    cipher.decrypt_blocks(Array::slice_as_chunks_mut(data).0);
+    Ok(())
+}
+
+/// The same with RC2, whose effective length is that of the key.
+pub(super) fn decrypt_rc2(key: &[u8], iv: &[u8], data: &mut [u8]) -> Result<(), Unspecified> {
+    let rc2 = Rc2::new_with_eff_key_len(key, key.len() * 8);
+    let mut cipher = cbc::Decryptor::inner_iv_slice_init(rc2, iv).map_err(|_| Unspecified)?;
     cipher.decrypt_blocks(Array::slice_as_chunks_mut(data).0);
     Ok(())
 }

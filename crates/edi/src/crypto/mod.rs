@@ -1,11 +1,14 @@
 //! Keys, certificates, the CMS operations of S/MIME, and the algorithms of AS4.
 
 pub(crate) mod algorithm;
+mod blocks;
+pub(crate) mod bundle;
 pub(crate) mod certificate;
 pub(crate) mod encryption;
 pub(crate) mod identity;
 pub(crate) mod keys;
 mod legacy;
+mod pkcs12;
 pub(crate) mod signature;
 pub(crate) mod xml_security;
 

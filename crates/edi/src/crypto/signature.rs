@@ -7,6 +7,7 @@ use storybus_protocol::time::Millis;
 use super::algorithm::{Digest, RSA, RSA_PSS};
 use super::certificate::Certificate;
 use super::identity::{self, Identity};
+use crate::decision::Signature;
 use crate::format::Malformed;
 use crate::format::ber::{self, CONTEXT, INTEGER, NULL, OCTETS, OID, SEQUENCE, SET, der, identified};
 use crate::format::cms::{self, Content, Signer};
@@ -14,13 +15,15 @@ use crate::format::cms::{self, Content, Signer};
 pub(crate) const UNKNOWN_SIGNER: Unverified =
     Unverified::Because("the signature matches none of the configured partner_certificates");
 pub(crate) const EXPIRED_SIGNER: Unverified =
-    Unverified::Because("the signer's certificate has expired, or is not valid yet");
+    Unverified::NotAccepted("the signer's certificate has expired, or is not valid yet");
 
 /// Why a signature does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unverified {
     /// The signed content has another digest.
     Altered,
+    /// It is the partner's, but the settings do not accept its algorithm or its certificate.
+    NotAccepted(&'static str),
     /// Any other reason.
     Because(&'static str),
 }
@@ -29,7 +32,16 @@ impl Unverified {
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Altered => "the content differs from what was signed",
-            Self::Because(reason) => reason,
+            Self::NotAccepted(reason) | Self::Because(reason) => reason,
+        }
+    }
+}
+
+impl From<Unverified> for Signature {
+    fn from(why: Unverified) -> Self {
+        match why {
+            Unverified::NotAccepted(reason) => Self::NotAccepted(reason),
+            _ => Self::Invalid(why.reason()),
         }
     }
 }

@@ -79,6 +79,19 @@ pub(crate) fn parse(bytes: &[u8]) -> Parsed<Content<'_>> {
     }
 }
 
+/// The certificates of a `.p7b` file, which is signed data without signers.
+pub(crate) fn certificates(bytes: &[u8]) -> Parsed<Vec<&[u8]>> {
+    let mut info = Reader(bytes).enter(SEQUENCE)?;
+    let _kind = info.take(OID)?;
+    let mut data = info.enter(CONTEXT)?.enter(SEQUENCE)?;
+    let _version_digests_and_content = (data.take(INTEGER)?, data.take(SET)?, data.take(SEQUENCE)?);
+    let (mut set, mut all) = (data.enter(CONTEXT)?, Vec::new());
+    while !set.is_empty() {
+        all.push(set.any()?.raw);
+    }
+    Ok(all)
+}
+
 fn signers(mut data: Reader<'_>) -> Parsed<Vec<Signer<'_>>> {
     let _digests = data.take(SET)?;
     let _content = data.take(SEQUENCE)?;

@@ -11,6 +11,9 @@ pub(crate) struct Report {
     pub(crate) original_id: String,
     /// In lower case and without the mode, such as `processed/error: decryption-failed`.
     pub(crate) disposition: String,
+    /// The fields `Error`, `Failure` and `Warning`, which may have the text that the disposition
+    /// lacks (RFC 4130, 7.5.3). Each is in lower case and spelt as a disposition.
+    pub(crate) remarks: Vec<String>,
     /// In base64. Partners spell the algorithm in many ways, and equal digests imply it.
     pub(crate) mic: Option<String>,
 }
@@ -19,8 +22,8 @@ pub(crate) fn parse(entity: &Entity<'_>) -> Parsed<Report> {
     if entity.media_type() != "multipart/report" {
         return Err(NOT_AN_MDN);
     }
-    for part in entity.parts()? {
-        let part = Entity::parse(part)?;
+    // The text for people may lack its header.
+    for part in entity.parts()?.into_iter().flat_map(Entity::parse) {
         if part.media_type() == "message/disposition-notification" {
             return report(&Entity::parse(part.decoded()?.trim_ascii_start())?);
         }
@@ -35,7 +38,18 @@ fn report(fields: &Entity<'_>) -> Parsed<Report> {
     let mic = fields
         .header("received-content-mic")
         .and_then(|text| text.split(',').next());
+    let remarks = fields.headers.iter().filter_map(|(name, text)| {
+        let kind = match name.to_ascii_lowercase().as_str() {
+            "error" => "processed/error",
+            "failure" => "failed/failure",
+            "warning" => "processed/warning",
+            _ => return None,
+        };
+        let text = text.trim().to_ascii_lowercase();
+        (!text.is_empty()).then(|| format!("{kind}: {text}"))
+    });
     Ok(Report {
+        remarks: remarks.collect(),
         original_id: id
             .ok_or(Malformed("the MDN has no valid Original-Message-ID"))?
             .to_owned(),

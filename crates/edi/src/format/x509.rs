@@ -1,22 +1,33 @@
 //! The fields of a certificate (RFC 5280) that pinning needs. No chain is built.
 
 use super::ber::{
-    BOOLEAN, CONTEXT, GENERALIZED_TIME, INTEGER, OCTETS, OID, Reader, SEQUENCE, UTC_TIME, Value,
+    BITS, BOOLEAN, CONTEXT, GENERALIZED_TIME, INTEGER, OCTETS, OID, Reader, SEQUENCE, SET, UTC_TIME, Value,
 };
 use super::{Malformed, Parsed};
 
 /// 2.5.29.14
 pub(crate) const SUBJECT_KEY_ID: &[u8] = b"\x55\x1d\x0e";
 
-/// `serial`, `issuer` and `public_key` are encoded values. Times are in RFC 3339.
+/// 2.5.29.15
+pub(crate) const KEY_USAGE: &[u8] = b"\x55\x1d\x0f";
+/// 2.5.29.19
+const BASIC_CONSTRAINTS: &[u8] = b"\x55\x1d\x13";
+const BMP_STRING: u8 = 0x1e;
+
+/// `serial`, `issuer`, `subject` and `public_key` are encoded values. Times are in RFC 3339.
 #[derive(Debug, Clone)]
 pub(crate) struct Fields {
     pub(crate) serial: Vec<u8>,
     pub(crate) issuer: Vec<u8>,
+    pub(crate) subject: Vec<u8>,
     pub(crate) not_before: String,
     pub(crate) not_after: String,
     pub(crate) public_key: Vec<u8>,
     pub(crate) key_id: Option<Vec<u8>>,
+    /// It may issue certificates. OpenSSL says so in every self-signed one.
+    pub(crate) is_authority: bool,
+    /// Its key usage allows neither signatures of data nor encryption.
+    pub(crate) only_issues: bool,
 }
 
 pub(crate) fn parse(der: &[u8]) -> Parsed<Fields> {
@@ -26,30 +37,79 @@ pub(crate) fn parse(der: &[u8]) -> Parsed<Fields> {
     let _signature = body.algorithm()?;
     let issuer = body.take(SEQUENCE)?.raw.to_vec();
     let mut validity = body.enter(SEQUENCE)?;
-    let _subject = body.take(SEQUENCE)?;
-    Ok(Fields {
+    let mut fields = Fields {
         serial,
         issuer,
+        subject: body.take(SEQUENCE)?.raw.to_vec(),
         not_before: time(validity.any()?)?,
         not_after: time(validity.any()?)?,
         public_key: body.take(SEQUENCE)?.raw.to_vec(),
-        key_id: key_id(body)?,
-    })
+        key_id: None,
+        is_authority: false,
+        only_issues: false,
+    };
+    if let Some(extensions) = body.optional(CONTEXT + 3)? {
+        fields.extend(Reader(extensions.content).enter(SEQUENCE)?)?;
+    }
+    Ok(fields)
 }
 
-fn key_id(mut rest: Reader<'_>) -> Parsed<Option<Vec<u8>>> {
-    let Some(extensions) = rest.optional(CONTEXT + 3)? else {
-        return Ok(None);
-    };
-    let mut extensions = Reader(extensions.content).enter(SEQUENCE)?;
-    while !extensions.is_empty() {
-        let mut extension = extensions.enter(SEQUENCE)?;
-        if extension.take(OID)?.content == SUBJECT_KEY_ID {
-            let _critical = extension.optional(BOOLEAN)?;
-            return Ok(Some(extension.enter(OCTETS)?.take(OCTETS)?.content.to_vec()));
+impl Fields {
+    fn extend(&mut self, mut extensions: Reader<'_>) -> Parsed<()> {
+        while !extensions.is_empty() {
+            let mut extension = extensions.enter(SEQUENCE)?;
+            let (oid, _critical) = (extension.take(OID)?.content, extension.optional(BOOLEAN)?);
+            let mut value = extension.enter(OCTETS)?;
+            match oid {
+                SUBJECT_KEY_ID => self.key_id = Some(value.take(OCTETS)?.content.to_vec()),
+                BASIC_CONSTRAINTS => {
+                    let flag = value.enter(SEQUENCE).and_then(|mut all| all.take(BOOLEAN));
+                    self.is_authority = flag.is_ok_and(|flag| flag.content != [0]);
+                }
+                // keyCertSign, and none of the five bits before it.
+                KEY_USAGE => {
+                    let bits = value.take(BITS).map_or(&[][..], |bits| bits.content);
+                    self.only_issues = bits.get(1).is_some_and(|bits| bits & 0xfc == 0x04);
+                }
+                _ => {}
+            }
         }
+        Ok(())
     }
-    Ok(None)
+
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+}
+
+/// The usual parts of an encoded name, such as `CN=ACME, O=Acme Ltd`.
+pub(crate) fn name(encoded: &[u8]) -> Parsed<String> {
+    let (mut names, mut parts) = (Reader(encoded).enter(SEQUENCE)?, Vec::new());
+    while !names.is_empty() {
+        let mut attribute = names.enter(SET)?.enter(SEQUENCE)?;
+        let label = match attribute.take(OID)?.content {
+            [0x55, 4, 3] => "CN",
+            [0x55, 4, 6] => "C",
+            [0x55, 4, 10] => "O",
+            [0x55, 4, 11] => "OU",
+            _ => continue,
+        };
+        let value = attribute.any()?;
+        let text = if value.tag == BMP_STRING {
+            let units = value
+                .content
+                .as_chunks()
+                .0
+                .iter()
+                .copied()
+                .map(u16::from_be_bytes);
+            String::from_utf16_lossy(&units.collect::<Vec<_>>())
+        } else {
+            String::from_utf8_lossy(value.content).into_owned()
+        };
+        parts.push(format!("{label}={text:.64}"));
+    }
+    Ok(parts.join(", "))
 }
 
 fn time(value: Value<'_>) -> Parsed<String> {

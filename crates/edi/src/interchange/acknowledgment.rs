@@ -1,10 +1,10 @@
-//! Reads CONTRL, APERAK, 997, 999 and TA1.
+//! What an acknowledgment says. Reads CONTRL, 997, 999 and TA1.
 
 use super::Reference;
 use super::segment::Segment;
 
 /// The most error codes, and the most references, that are kept of one acknowledgment.
-const MOST: usize = 20;
+pub(super) const MOST: usize = 20;
 
 /// What an acknowledgment says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Status {
 pub struct Acknowledgment {
     /// `CONTRL`, `APERAK`, `997`, `999` or `TA1`.
     pub kind: String,
-    /// The references that may identify its subject. An empty series matches every series.
+    /// The references that may identify its subject, the best first. An empty series matches every series.
     pub subjects: Vec<Reference>,
     /// What it says.
     pub status: Status,
@@ -54,7 +54,16 @@ pub struct Acknowledgment {
 }
 
 impl Acknowledgment {
-    fn subject(&mut self, name: &str, value: String, series: String) {
+    pub(super) fn new(kind: &str, status: Status) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            subjects: Vec::new(),
+            status,
+            errors: Vec::new(),
+        }
+    }
+
+    pub(super) fn subject(&mut self, name: &str, value: String, series: String) {
         if !value.is_empty() && self.subjects.len() < MOST {
             self.subjects.push(Reference {
                 name: name.to_owned(),
@@ -64,7 +73,7 @@ impl Acknowledgment {
         }
     }
 
-    fn error(&mut self, tag: &str, code: &str) {
+    pub(super) fn error(&mut self, tag: &str, code: &str) {
         if !matches!(code, "" | "000") && self.errors.len() < MOST {
             self.errors.push(format!("{tag} {code:.8}"));
         }
@@ -86,42 +95,16 @@ impl Acknowledgment {
         }
         self.status = match (tag, action.as_str()) {
             ("UCI", "4") if code == "26" => Status::Duplicate,
-            ("UCI", "4") => Status::Rejected,
-            ("UCI", "7") => Status::Accepted,
-            ("UCF" | "UCM", "4") if self.status == Status::Accepted => Status::MessagesRejected,
+            // 1, 2, 3 and 6 are from the first versions of CONTRL.
+            ("UCI", "4" | "6") => Status::Rejected,
+            ("UCI", "1" | "7") => Status::Accepted,
+            ("UCI", "2") => Status::AcceptedWithErrors,
+            ("UCI", "3") => Status::MessagesRejected,
+            ("UCF" | "UCM", "3" | "4") if !matches!(self.status, Status::Rejected | Status::Duplicate) => {
+                Status::MessagesRejected
+            }
             _ => self.status,
         };
-    }
-
-    fn aperak(&mut self, tag: &str, segment: &Segment<'_>) {
-        match tag {
-            // The message function (1225) decides, or else the document name (1001).
-            "BGM" => {
-                self.status = match (segment.element(3).as_str(), segment.element(1).as_str()) {
-                    ("27", _) => Status::Rejected,
-                    ("30" | "34", _) => Status::AcceptedWithErrors,
-                    ("6" | "29", _) | (_, "312") => Status::Accepted,
-                    (_, "313") => Status::Rejected,
-                    _ => Status::Received,
-                };
-            }
-            "DOC" => self.subject("BGM.1004", segment.element(2), String::new()),
-            "RFF" => {
-                // Some industries put the interchange reference under this qualifier.
-                if segment.element(1) == "ACE" {
-                    self.subject("UNB.0020", segment.component(1, 1), String::new());
-                }
-                self.subject("BGM.1004", segment.component(1, 1), String::new());
-            }
-            "ERC" => {
-                self.error(tag, &segment.element(1));
-                self.status = match self.status {
-                    Status::Accepted | Status::AcceptedWithErrors => Status::AcceptedWithErrors,
-                    _ => Status::Rejected,
-                };
-            }
-            _ => {}
-        }
     }
 
     fn x12(&mut self, tag: &str, segment: &Segment<'_>) {
@@ -143,9 +126,17 @@ impl Acknowledgment {
                 self.error(tag, &code);
             }
             "AK1" => self.subject("GS06", segment.element(2), segment.element(1)),
-            "AK5" | "IK5" => self.error(tag, &segment.element(2)),
+            "AK5" | "IK5" => {
+                self.error(tag, &segment.element(2));
+                if status(1) == Status::Rejected {
+                    self.status = Status::MessagesRejected;
+                }
+            }
             "AK9" => {
-                self.status = status(1);
+                // Some partners accept the group although they have rejected a set in it.
+                if self.status != Status::MessagesRejected || status(1) == Status::Rejected {
+                    self.status = status(1);
+                }
                 self.error(tag, &segment.element(5));
             }
             _ => {}
@@ -158,19 +149,13 @@ pub(super) fn read(message: &str, tag: &str, segment: &Segment<'_>, found: &mut 
     let kind = if tag == "TA1" { tag } else { message };
     if matches!(
         (kind, tag),
-        ("CONTRL", "UCI") | ("APERAK", "BGM") | ("997" | "999", "AK1") | (_, "TA1")
+        ("CONTRL", "UCI") | ("997" | "999", "AK1") | (_, "TA1")
     ) {
-        found.push(Acknowledgment {
-            kind: kind.to_owned(),
-            subjects: Vec::new(),
-            status: Status::Received,
-            errors: Vec::new(),
-        });
+        found.push(Acknowledgment::new(kind, Status::Received));
     }
-    match (kind, found.last_mut().filter(|last| last.kind == kind)) {
-        ("CONTRL", Some(last)) => last.contrl(tag, segment),
-        ("APERAK", Some(last)) => last.aperak(tag, segment),
-        (_, Some(last)) => last.x12(tag, segment),
-        (_, None) => {}
+    match found.last_mut().filter(|last| last.kind == kind) {
+        Some(last) if kind == "CONTRL" => last.contrl(tag, segment),
+        Some(last) => last.x12(tag, segment),
+        None => {}
     }
 }

@@ -1,9 +1,12 @@
 //! Verifies the three envelopes that both standards have: interchange, group and message.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::acknowledgment;
-use super::segment::{Segment, Segments};
+use super::aperak::Aperak;
+use super::element::Element;
+use super::segment::{Segment, Segments, skip_padding};
 use super::{Interchange, Reference, Standard, SyntaxError};
 
 const INTERCHANGE: usize = 0;
@@ -45,19 +48,54 @@ struct Open {
     count: u64,
 }
 
-struct Walk {
+struct Walk<'a> {
     levels: &'static [Level; 3],
     open: Vec<Open>,
     found: Interchange,
+    /// The open message, if it is one.
+    aperak: Option<Aperak>,
+    /// The elements that the caller asks for, and the document number of the open message.
+    wanted: &'a [Element<'a>],
+    number: Option<Element<'a>>,
+    /// What the open message has had of those. A value counts once in a message.
+    seen: BTreeSet<(&'a str, String)>,
 }
 
-pub(super) fn read(standard: Standard, bytes: &[u8]) -> Result<Interchange, SyntaxError> {
+/// What follows the first interchange. Without a trailer, it ends where the next one begins.
+pub(super) fn skip(standard: Standard, bytes: &[u8]) -> &[u8] {
+    let Ok(mut segments) = Segments::new(standard, bytes) else {
+        return &[];
+    };
+    let trailer = standard.levels()[INTERCHANGE].trailer;
+    while let Some(segment) = segments.next() {
+        if segment.element(0) == trailer || Standard::of(segments.rest).is_some() {
+            return skip_padding(segments.rest);
+        }
+    }
+    &[]
+}
+
+impl Standard {
+    fn levels(self) -> &'static [Level; 3] {
+        match self {
+            Self::Edifact => &EDIFACT,
+            Self::X12 => &X12,
+        }
+    }
+}
+
+pub(super) fn read(
+    standard: Standard,
+    bytes: &[u8],
+    wanted: &[Element<'_>],
+) -> Result<Interchange, SyntaxError> {
     let mut segments = Segments::new(standard, bytes)?;
     let mut walk = Walk {
-        levels: match standard {
-            Standard::Edifact => &EDIFACT,
-            Standard::X12 => &X12,
-        },
+        levels: standard.levels(),
+        aperak: None,
+        wanted,
+        number: None,
+        seen: BTreeSet::new(),
         open: Vec::new(),
         found: Interchange {
             standard,
@@ -82,7 +120,7 @@ pub(super) fn read(standard: Standard, bytes: &[u8]) -> Result<Interchange, Synt
             break;
         }
     }
-    if !segments.is_finished() {
+    if !skip_padding(segments.rest).is_empty() {
         return Err(SyntaxError(format!(
             "data follows the trailer {trailer}; use one file for each interchange"
         )));
@@ -90,24 +128,39 @@ pub(super) fn read(standard: Standard, bytes: &[u8]) -> Result<Interchange, Synt
     Ok(walk.found)
 }
 
-impl Walk {
+impl Walk<'_> {
     fn segment(&mut self, segment: &Segment<'_>) -> Result<(), String> {
         let tag = segment.element(0);
         if let Some(level) = self.levels.iter().position(|level| level.header == tag) {
-            return self.header(level, segment);
+            self.header(level, segment)?;
+            let kind = self.open.last().map(|open| open.kind.clone()).unwrap_or_default();
+            if level == MESSAGE {
+                self.number = Element::document_number(&kind);
+                self.aperak = (kind == "APERAK").then(Aperak::new);
+                self.seen.clear();
+            }
+            self.note_elements(&tag, segment, &kind);
+            return Ok(());
         }
         if let Some(level) = self.levels.iter().position(|level| level.trailer == tag) {
+            self.found
+                .acknowledgments
+                .extend(self.aperak.take().into_iter().flat_map(Aperak::finish));
             return self.trailer(level, segment);
         }
         let kind = match self.open.last_mut() {
             Some(open) if open.level == MESSAGE => {
                 open.count += 1;
-                &open.kind
+                open.kind.clone()
             }
-            Some(open) if open.level == INTERCHANGE && tag == "TA1" => &open.kind,
+            Some(open) if open.level == INTERCHANGE && tag == "TA1" => open.kind.clone(),
             _ => return Err(format!("{tag:.3} is outside of a message")),
         };
-        acknowledgment::read(kind, &tag, segment, &mut self.found.acknowledgments);
+        match &mut self.aperak {
+            Some(aperak) => aperak.read(&tag, segment),
+            None => acknowledgment::read(&kind, &tag, segment, &mut self.found.acknowledgments),
+        }
+        self.note_elements(&tag, segment, &kind);
         let (name, value, series) = match tag.as_str() {
             "BGM" => (
                 "BGM.1004".to_owned(),
@@ -117,13 +170,23 @@ impl Walk {
             "RFF" => (
                 format!("RFF.{:.3}", segment.element(1)),
                 segment.component(1, 1),
-                kind.clone(),
+                kind,
             ),
-            "BIG" => ("BIG02".to_owned(), segment.element(2), kind.clone()),
+            "REF" => (format!("REF.{:.3}", segment.element(1)), segment.element(2), kind),
             _ => return Ok(()),
         };
         self.note(&name, &value, &series);
         Ok(())
+    }
+
+    fn note_elements(&mut self, tag: &str, segment: &Segment<'_>, kind: &str) {
+        for element in self.number.into_iter().chain(self.wanted.iter().copied()) {
+            if let Some(value) = element.value(tag, segment)
+                && self.seen.insert((element.name, value.clone()))
+            {
+                self.note(element.name, &value, kind);
+            }
+        }
     }
 
     fn note(&mut self, name: &str, value: &str, series: &str) {

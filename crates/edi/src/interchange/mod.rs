@@ -3,12 +3,15 @@
 //! Nothing here rewrites or transcodes an interchange, or checks its business content.
 
 mod acknowledgment;
+mod aperak;
+pub(crate) mod element;
 mod envelope;
 mod segment;
 
 use std::fmt;
 
 pub use acknowledgment::{Acknowledgment, Status};
+use element::Element;
 
 /// The standard of an interchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,10 +26,23 @@ impl Standard {
     /// Recognises an interchange by its first segment.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        match start(bytes).get(..3)? {
+        match &segment::unwrapped(start(bytes))?.0 {
             b"UNA" | b"UNB" => Some(Self::Edifact),
             b"ISA" => Some(Self::X12),
             _ => None,
+        }
+    }
+
+    /// The media type of any document, as far as its beginning shows it.
+    pub(crate) fn media_type_of(document: &[u8]) -> &'static str {
+        match Self::of(document) {
+            Some(standard) => standard.media_type(),
+            None if start(document).starts_with(b"<") => "application/xml",
+            // In UTF-16, as PowerShell saves it.
+            None if matches!(document, [0xFF, 0xFE, b'<', 0, ..] | [0xFE, 0xFF, 0, b'<', ..]) => {
+                "application/xml"
+            }
+            None => "application/octet-stream",
         }
     }
 
@@ -48,17 +64,42 @@ fn start(bytes: &[u8]) -> &[u8] {
         .trim_ascii_start()
 }
 
-/// The names of references. In addition there is `RFF.` with a qualifier, such as `RFF.ON`.
-pub const NAMES: [&str; 12] = [
+/// Divides a file into its interchanges, without verifying them. The parts make up the whole file.
+/// What is no interchange comes last, in one part.
+pub fn split(mut file: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let rest = Standard::of(file).map_or(&[][..], |standard| envelope::skip(standard, start(file)));
+        let part;
+        (part, file) = file.split_at(file.len() - rest.len());
+        (!part.is_empty()).then_some(part)
+    })
+}
+
+/// An interchange without its line breaks and the padding around it: equal for all ways to wrap it.
+pub(crate) fn content(interchange: &[u8]) -> Vec<u8> {
+    let kept = start(interchange)
+        .iter()
+        .filter(|byte| !segment::is_line_break(byte));
+    let mut content: Vec<u8> = kept.copied().collect();
+    while content
+        .pop_if(|byte| segment::skip_padding(&[*byte]).is_empty())
+        .is_some()
+    {}
+    content
+}
+
+/// The references of envelopes, and the document number of EDIFACT. In addition there are `RFF.` and
+/// `REF.` with a qualifier, such as `RFF.ON`, and elements by their position, such as `BIG02`.
+pub const NAMES: [&str; 11] = [
     "UNB.0004", "UNB.0010", "UNB.0020", "UNG.0048", "UNH.0062", "BGM.1004", "ISA06", "ISA08", "ISA13",
-    "GS06", "ST02", "BIG02",
+    "GS06", "ST02",
 ];
 
 /// A control number, document number or party of an interchange.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Reference {
-    /// One of [`NAMES`], or such as `RFF.ON`.
+    /// One of [`NAMES`], or such as `RFF.ON` or `BIG02`.
     pub name: String,
     /// Without release characters and padding.
     pub value: String,
@@ -87,8 +128,13 @@ pub struct Interchange {
 impl Interchange {
     /// Reads and verifies exactly one interchange.
     pub fn parse(bytes: &[u8]) -> Result<Self, SyntaxError> {
+        Self::parse_with(bytes, &[])
+    }
+
+    /// The same, with these elements as further references.
+    pub(crate) fn parse_with(bytes: &[u8], wanted: &[Element<'_>]) -> Result<Self, SyntaxError> {
         match (Standard::of(bytes), bytes) {
-            (Some(standard), _) => envelope::read(standard, start(bytes)),
+            (Some(standard), _) => envelope::read(standard, start(bytes), wanted),
             (None, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, ..]) => Err(SyntaxError::new(
                 "it looks like UTF-16; save it in the character set that the partner expects",
             )),

@@ -1,5 +1,7 @@
 //! Splits an interchange into segments, elements and components.
 
+use std::borrow::Cow;
+
 use super::{Standard, SyntaxError};
 
 /// The most bytes of a value that are read. The longest reference has 70 characters.
@@ -9,8 +11,8 @@ const ISA_SEPARATORS: [usize; 16] = [3, 6, 17, 20, 31, 34, 50, 53, 69, 76, 81, 8
 
 #[derive(Debug, Clone, Copy)]
 struct Separators {
-    /// None in X12, where no reference is a composite.
-    component: Option<u8>,
+    standard: Standard,
+    component: u8,
     element: u8,
     release: Option<u8>,
     terminator: u8,
@@ -37,28 +39,37 @@ impl Separators {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+/// A segment without its terminator, and without line breaks.
+#[derive(Debug)]
 pub(super) struct Segment<'a> {
-    bytes: &'a [u8],
+    bytes: Cow<'a, [u8]>,
     separators: Separators,
 }
 
 impl Segment<'_> {
-    /// The first component of an element. Element 0 is the tag.
+    /// Element 0 is the tag. In EDIFACT this is the first component. In X12 it is the whole element,
+    /// since a simple element may contain the component separator.
     pub(super) fn element(&self, place: usize) -> String {
-        self.component(place, 0)
+        match self.separators.standard {
+            Standard::Edifact => self.component(place, 0),
+            Standard::X12 => self.text(self.whole(place)),
+        }
     }
 
-    /// Empty if it is absent. Line breaks are left out, since some systems wrap at 80 columns.
+    /// Empty if it is absent.
     pub(super) fn component(&self, element: usize, component: usize) -> String {
         let separators = self.separators;
-        let mut bytes = separators.nth(self.bytes, separators.element, element);
-        if let Some(separator) = separators.component {
-            bytes = separators.nth(bytes, separator, component);
-        }
+        self.text(separators.nth(self.whole(element), separators.component, component))
+    }
+
+    fn whole(&self, element: usize) -> &[u8] {
+        self.separators.nth(&self.bytes, self.separators.element, element)
+    }
+
+    fn text(&self, bytes: &[u8]) -> String {
         let mut releases = false;
         let data = bytes.iter().copied().filter(|byte| {
-            releases = !releases && Some(*byte) == separators.release;
+            releases = !releases && Some(*byte) == self.separators.release;
             !releases && !byte.is_ascii_control()
         });
         let text = String::from_utf8(data.take(MAX_VALUE).collect())
@@ -67,49 +78,71 @@ impl Segment<'_> {
     }
 }
 
+/// Mainframes and VANs wrap lines at a fixed column, so a line break is data nowhere. It only counts
+/// where the interchange has chosen it as the segment terminator.
+pub(super) fn is_line_break(byte: &u8) -> bool {
+    matches!(byte, b'\r' | b'\n')
+}
+
+/// The first `N` bytes that are no line breaks, and what follows them.
+pub(super) fn unwrapped<const N: usize>(bytes: &[u8]) -> Option<([u8; N], &[u8])> {
+    let (mut head, mut rest) = ([0; N], bytes);
+    for byte in &mut head {
+        let at = rest.iter().position(|byte| !is_line_break(byte))?;
+        (*byte, rest) = (rest[at], &rest[at + 1..]);
+    }
+    Some((head, rest))
+}
+
+/// Skips what may follow an interchange: white space, NUL, and the 0x1A that ends files on DOS.
+pub(super) fn skip_padding(bytes: &[u8]) -> &[u8] {
+    let is_padding = |byte: &&u8| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x1a);
+    &bytes[bytes.iter().take_while(is_padding).count()..]
+}
+
+/// The terminator that `ISA` or `UNA` declares with these bytes, and what follows it. A line break
+/// is the terminator only if a segment follows it.
+fn terminator(bytes: &[u8]) -> Option<(u8, &[u8])> {
+    match (unwrapped(bytes), bytes.split_first()?) {
+        (Some(([next], rest)), _) if !next.is_ascii_alphanumeric() && !next.is_ascii_whitespace() => {
+            Some((next, rest))
+        }
+        (_, (first, rest)) => Some((*first, rest)),
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Segments<'a> {
-    rest: &'a [u8],
+    pub(super) rest: &'a [u8],
     separators: Separators,
+    /// The `ISA` segment, until it is read.
+    header: Option<Vec<u8>>,
 }
 
 impl<'a> Segments<'a> {
     pub(super) fn new(standard: Standard, bytes: &'a [u8]) -> Result<Self, SyntaxError> {
-        let (component, element, release, terminator, rest) = match (standard, bytes) {
+        let mut header = None;
+        let (component, element, release, (terminator, rest)) = match (standard, unwrapped(bytes)) {
             (Standard::X12, _) => {
-                if bytes.len() < 106 || ISA_SEPARATORS.iter().any(|at| bytes[*at] != bytes[3]) {
-                    return Err(SyntaxError::new(
+                let (isa, end) = unwrapped::<105>(bytes)
+                    .filter(|(isa, _)| ISA_SEPARATORS.iter().all(|at| isa[*at] == isa[3]))
+                    .and_then(|(isa, rest)| Some((isa, terminator(rest)?)))
+                    .ok_or(SyntaxError::new(
                         "the ISA segment must have 106 bytes, with every element padded to its width",
-                    ));
-                }
-                (None, bytes[3], None, bytes[105], bytes)
+                    ))?;
+                header = Some(isa.to_vec());
+                (isa[104], isa[3], None, end)
             }
-            (
-                _,
-                &[
-                    b'U',
-                    b'N',
-                    b'A',
-                    component,
-                    element,
-                    _,
-                    release,
-                    _,
-                    terminator,
-                    ref rest @ ..,
-                ],
-            ) => (
-                Some(component),
-                element,
-                (release != b' ').then_some(release),
-                terminator,
-                rest,
-            ),
+            (_, Some(([b'U', b'N', b'A', component, element, _, release, _], rest))) => {
+                let end = terminator(rest).ok_or(SyntaxError::new("it is truncated after UNA"))?;
+                (component, element, (release != b' ').then_some(release), end)
+            }
             // The default separators of the character set UNOB.
-            (_, [b'U', b'N', b'B', 0x1d, ..]) => (Some(0x1f), 0x1d, None, 0x1c, bytes),
-            _ => (Some(b':'), b'+', Some(b'?'), b'\'', bytes),
+            (_, Some(([b'U', b'N', b'B', 0x1d, ..], _))) => (0x1f, 0x1d, None, (0x1c, bytes)),
+            _ => (b':', b'+', Some(b'?'), (b'\'', bytes)),
         };
-        let all: Vec<u8> = [component, Some(element), release, Some(terminator)]
+        let splitting = (standard == Standard::Edifact).then_some(component);
+        let all: Vec<u8> = [splitting, Some(element), release, Some(terminator)]
             .into_iter()
             .flatten()
             .collect();
@@ -124,7 +157,9 @@ impl<'a> Segments<'a> {
         }
         Ok(Self {
             rest,
+            header,
             separators: Separators {
+                standard,
                 component,
                 element,
                 release,
@@ -136,35 +171,65 @@ impl<'a> Segments<'a> {
     /// The next segment that has its terminator.
     pub(super) fn next(&mut self) -> Option<Segment<'a>> {
         let separators = self.separators;
-        let rest = self.rest.trim_ascii_start();
-        let binary = self.binary_end(rest).unwrap_or(0);
-        let (text, after) = match separators.split(rest.get(binary..)?, separators.terminator) {
-            Some(found) => found,
-            // Editors drop the last line break of a file.
-            None if separators.terminator.is_ascii_whitespace() && !rest.is_empty() => {
-                (&rest[binary..], &[][..])
+        let bytes = match self.header.take() {
+            Some(isa) => Cow::Owned(isa),
+            None => {
+                let rest = self.rest.trim_ascii_start();
+                let end = self.end(rest, self.binary_end(rest).unwrap_or(0))?;
+                self.rest = rest.get(end + 1..).unwrap_or_default();
+                match &rest[..end] {
+                    text if memchr::memchr2(b'\r', b'\n', text).is_none() => Cow::Borrowed(text),
+                    text => text.iter().copied().filter(|byte| !is_line_break(byte)).collect(),
+                }
             }
-            None => return None,
         };
-        self.rest = after;
-        Some(Segment {
-            bytes: &rest[..binary + text.len()],
-            separators,
-        })
+        Some(Segment { bytes, separators })
     }
 
-    /// Where the data of an X12 `BIN` segment ends. It may contain terminators.
+    /// Where the first terminator is that is not released, from `at` on.
+    fn end(&self, bytes: &[u8], mut at: usize) -> Option<usize> {
+        let Separators {
+            release, terminator, ..
+        } = self.separators;
+        while let Some(found) = memchr::memchr2(terminator, release.unwrap_or(terminator), bytes.get(at..)?) {
+            at += found;
+            if bytes[at] == terminator {
+                return Some(at);
+            }
+            // A line may end between a release character and the character that it releases.
+            let is_wrap = |byte: &&u8| is_line_break(byte) && !is_line_break(&terminator);
+            at += 2 + bytes[at + 1..].iter().take_while(is_wrap).count();
+        }
+        // Editors drop the last line break of a file.
+        (terminator.is_ascii_whitespace() && !bytes.is_empty()).then_some(bytes.len())
+    }
+
+    /// Where the data of an X12 `BIN` segment ends. It may contain terminators and line breaks.
     fn binary_end(&self, segment: &[u8]) -> Option<usize> {
-        let rest = segment.strip_prefix(&[b'B', b'I', b'N', self.separators.element])?;
-        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        let length: usize = str::from_utf8(&rest[..digits]).ok()?.parse().ok()?;
-        length.checked_add("BIN**".len() + digits)
-    }
-
-    /// Whether only padding is left. 0x1A ends files on DOS.
-    pub(super) fn is_finished(&self) -> bool {
-        self.rest
-            .iter()
-            .all(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x1a))
+        let Separators {
+            element, terminator, ..
+        } = self.separators;
+        let (_, mut data) = unwrapped(segment).filter(|(tag, _)| *tag == [b'B', b'I', b'N', element])?;
+        let mut length = 0_usize;
+        loop {
+            let byte;
+            ([byte], data) = unwrapped(data)?;
+            match char::from(byte).to_digit(10) {
+                Some(digit) => length = length.checked_mul(10)?.checked_add(digit as usize)?,
+                None => break,
+            }
+        }
+        if data.get(length).is_some_and(|next| *next != terminator) && !is_line_break(&terminator) {
+            // The lines were wrapped after the length was written.
+            let mut kept = data
+                .iter()
+                .take(length.saturating_mul(3) + 3)
+                .enumerate()
+                .filter(|(_, byte)| !is_line_break(byte));
+            if let Some((at, _)) = kept.nth(length).filter(|(_, next)| **next == terminator) {
+                length = at;
+            }
+        }
+        length.checked_add(segment.len() - data.len())
     }
 }

@@ -17,11 +17,35 @@ use crate::partner::Partner;
 use crate::store::sql;
 use crate::store::writer::Writer;
 
+/// What the location of an [`Arrival::Held`] begins with.
+pub const HELD: &str = ".held/";
+
+/// A message that an inbox remembers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Recorded {
+    /// When it came.
+    pub received_at: Millis,
+    /// The partner's AS2 name or AS4 party id.
+    pub from: String,
+    /// Ours.
+    pub to: String,
+    /// Its `Message-ID` or `eb:MessageId`.
+    pub wire_id: String,
+    /// Where its payload was put.
+    pub location: String,
+    /// Whether an earlier message had the same interchanges. The location is that one's.
+    pub is_repetition: bool,
+}
+
 /// Remembers the messages that were received. Concurrent calls share commits.
 #[derive(Debug, Clone)]
 pub struct Inbox(Writer);
 
 impl Inbox {
+    /// Where `storybus receive` keeps the file in its directory.
+    pub const FILE: &str = ".storybus/inbox.db";
+
     /// Opens the file, or creates it.
     pub async fn open(file: &Path) -> Result<Self, Error> {
         let database = Outbox::open(&file.to_string_lossy())?;
@@ -34,20 +58,60 @@ impl Inbox {
     }
 
     /// [`Incoming::record`], and the commit. An asynchronous MDN is not due before [`Self::processed`].
+    /// A held message is recorded with [`HELD`] before its location.
     pub async fn record(&self, message: &Incoming, location: &str) -> Result<(Arrival, Reply), Error> {
         let mut turn = self.0.turn().await?;
-        let recorded = message.record(turn.conn(), location).await?;
-        if recorded.0 == Arrival::New {
-            set_due(&mut turn.conn(), &recorded.1, false).await?;
+        let (now, conn) = (message.origin.partner.now().0, &mut turn.conn());
+        let (arrival, reply, has_new_id) = message.record_at(conn, location, now).await?;
+        if has_new_id {
+            set_due(conn, &reply, false).await?;
+        }
+        if matches!(arrival, Arrival::Held { .. }) {
+            for update in [
+                sql!(
+                    "UPDATE edi_inbox SET location = $3 || location WHERE location = $1 AND received_at = $2"
+                ),
+                sql!(
+                    "UPDATE edi_inbox_interchanges SET location = $3 || location WHERE location = $1 AND received_at = $2"
+                ),
+            ] {
+                conn.run(update, &[Arg::Text(location), Arg::Int(now), Arg::Text(HELD)])
+                    .await?;
+            }
         }
         turn.commit().await?;
-        Ok(recorded)
+        Ok((arrival, reply))
     }
 
     /// Notes that a recorded message is completely processed, so that its asynchronous MDN is due.
     /// Call it before answering the request.
     pub async fn processed(&self, reply: &Reply) -> Result<(), Error> {
         self.commit_due(reply, true).await
+    }
+
+    /// The latest messages in an inbox's file, the newest first. A receiver may be running.
+    pub async fn list(file: &Path, limit: u32) -> Result<Vec<Recorded>, Error> {
+        let select = sql!(
+            "SELECT received_at, sender, recipient, wire_id, location,
+                 (SELECT count(*) FROM edi_inbox AS first WHERE first.location = i.location AND first.rowid < i.rowid)
+             FROM edi_inbox AS i ORDER BY received_at DESC, rowid DESC LIMIT $1"
+        );
+        let mut session = Session::open(&Outbox::open(&file.to_string_lossy())?).await?;
+        let rows = session.conn().rows(select, &[Arg::Int(limit.into())]).await;
+        session.close().await;
+        // An AS4 party id is stored after its type.
+        let bare = |name: String| name.rsplit('\t').next().unwrap_or_default().to_owned();
+        let read = |row: &Row| {
+            Ok(Recorded {
+                received_at: Millis(row.int(0)?),
+                from: bare(row.text(1)?),
+                to: bare(row.text(2)?),
+                wire_id: row.text(3)?,
+                location: row.text(4)?,
+                is_repetition: row.int(5)? > 0,
+            })
+        };
+        rows?.iter().map(read).collect()
     }
 
     /// Whether a message was recorded with this location.
@@ -104,11 +168,17 @@ impl Inbox {
 
     /// Forgets the messages that came before this time. A repetition of one is then a new message.
     pub async fn forget(&self, before: Millis) -> Result<(), Error> {
-        let delete = sql!(
+        let messages = sql!(
             "DELETE FROM edi_inbox
              WHERE rowid IN (SELECT rowid FROM edi_inbox WHERE received_at < $1 LIMIT 500) RETURNING 1"
         );
-        while !self.query(delete, &[Arg::Int(before.0)]).await?.is_empty() {}
+        let interchanges = sql!(
+            "DELETE FROM edi_inbox_interchanges
+             WHERE rowid IN (SELECT rowid FROM edi_inbox_interchanges WHERE received_at < $1 LIMIT 500) RETURNING 1"
+        );
+        for delete in [messages, interchanges] {
+            while !self.query(delete, &[Arg::Int(before.0)]).await?.is_empty() {}
+        }
         Ok(())
     }
 

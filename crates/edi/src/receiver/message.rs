@@ -9,6 +9,7 @@ use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::Arg;
 use url::Url;
 
+use super::interchanges::{Identity, Known};
 use super::origin::Origin;
 use super::reply::Reply;
 use crate::error::Error;
@@ -28,6 +29,9 @@ pub struct Incoming {
     pub has_unknown_receipt_url: bool,
     /// What an AS4 message is for.
     pub collaboration: Option<Collaboration>,
+    /// The request as it came, with the header fields of MIME and AS2. Its signature proves the origin.
+    pub request: Bytes,
+    pub(super) interchanges: Vec<Identity>,
     pub(super) hash: PayloadHash,
     pub(super) receipt: Bytes,
     pub(super) origin: Origin,
@@ -38,10 +42,16 @@ pub struct Incoming {
 pub enum Arrival {
     /// No: process it in this transaction.
     New,
-    /// Yes, with the same payload.
+    /// Yes: its id with the same payload, or all its interchanges under another id.
     Repeated {
         /// What was recorded with it the first time.
         location: String,
+    },
+    /// In part: a control number has come with other content, or only some of its interchanges are
+    /// new. The reply is a receipt, so keep the payload in this transaction, for a person to decide.
+    Held {
+        /// Why, for people.
+        reason: String,
     },
     /// Its id has come with another payload. The reply is an error.
     Conflict,
@@ -54,13 +64,25 @@ impl Incoming {
         &self.origin.partner.target
     }
 
+    /// `as2` or `as4`.
+    #[must_use]
+    pub fn protocol(&self) -> &'static str {
+        self.origin.partner.protocol()
+    }
+
+    /// The AS2 names or AS4 party ids: the partner's, and ours.
+    #[must_use]
+    pub fn names(&self) -> (&str, &str) {
+        self.origin.partner.agreement.names()
+    }
+
     /// The `Message-ID` without angle brackets, or the `eb:MessageId`.
     #[must_use]
     pub fn wire_id(&self) -> &str {
         &self.origin.wire_id
     }
 
-    /// Records both names, the id, the payload's hash and the receipt in the caller's transaction.
+    /// Records both names, the id, the interchanges and the receipt in the caller's transaction.
     /// Send the reply only after the commit. A concurrent copy waits here until then.
     ///
     /// `location` notes where the application keeps the payload.
@@ -69,6 +91,18 @@ impl Incoming {
         transaction: impl Into<Conn<'c>>,
         location: &str,
     ) -> Result<(Arrival, Reply), Error> {
+        let (mut conn, now) = (transaction.into().in_transaction(), self.origin.partner.now().0);
+        let (arrival, reply, _) = self.record_at(&mut conn, location, now).await?;
+        Ok((arrival, reply))
+    }
+
+    /// Also says whether its id is new.
+    pub(super) async fn record_at(
+        &self,
+        conn: &mut Conn<'_>,
+        location: &str,
+        now: i64,
+    ) -> Result<(Arrival, Reply, bool), Error> {
         let insert = sql!(
             "INSERT INTO edi_inbox (sender, recipient, wire_id, payload_hash, received_at, location, receipt_url, receipt)
              VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING"
@@ -77,27 +111,34 @@ impl Incoming {
             "SELECT payload_hash, location, receipt FROM edi_inbox
              WHERE sender = $1 AND recipient = $2 AND wire_id = $3"
         );
-        let (origin, mut conn) = (&self.origin, transaction.into().in_transaction());
+        let relocate =
+            sql!("UPDATE edi_inbox SET location = $4 WHERE sender = $1 AND recipient = $2 AND wire_id = $3");
+        let origin = &self.origin;
         let (sender, recipient) = origin.partner.agreement.inbox_names();
         let args = [
             Arg::Text(&sender),
             Arg::Text(&recipient),
             Arg::Text(&origin.wire_id),
             Arg::Bytes(&self.hash.0),
-            Arg::Int(origin.partner.now().0),
+            Arg::Int(now),
             Arg::Text(location),
             Arg::TextOrNull(origin.receipt_url.as_ref().map(Url::as_str)),
             Arg::Bytes(&self.receipt),
         ];
         if conn.run(insert, &args).await? == 1 {
-            return Ok((Arrival::New, origin.reply(self.receipt.clone())));
+            let arrival = self.record_interchanges(conn, &args[..4], location, now).await?;
+            if let Arrival::Repeated { location } = &arrival {
+                conn.run(relocate, &[args[0], args[1], args[2], Arg::Text(location)])
+                    .await?;
+            }
+            return Ok((arrival, origin.reply(self.receipt.clone()), true));
         }
         let first = conn
             .row(select, &args[..3])
             .await?
             .ok_or(sqlx::Error::RowNotFound)?;
         if first.bytes(0)? != self.hash.0 {
-            return Ok((Arrival::Conflict, origin.conflict()));
+            return Ok((Arrival::Conflict, origin.conflict(), false));
         }
         let stored = Bytes::from(first.bytes(2)?);
         let receipt = if stored.is_empty() {
@@ -110,7 +151,53 @@ impl Incoming {
                 location: first.text(1)?,
             },
             origin.reply(receipt),
+            false,
         ))
+    }
+
+    /// `message` has both names, the id and the payload's hash.
+    async fn record_interchanges(
+        &self,
+        conn: &mut Conn<'_>,
+        message: &[Arg<'_>],
+        location: &str,
+        now: i64,
+    ) -> Result<Arrival, Error> {
+        let same_payload = sql!(
+            "SELECT location FROM edi_inbox
+             WHERE payload_hash = $4 AND sender = $1 AND recipient = $2 AND wire_id <> $3 LIMIT 1"
+        );
+        if self.interchanges.is_empty() {
+            return Ok(Arrival::New);
+        }
+        // This also finds what was received before interchanges were recorded.
+        if let Some(first) = conn.row(same_payload, message).await? {
+            return Ok(Arrival::Repeated {
+                location: first.text(0)?,
+            });
+        }
+        let (mut repeated, mut reused, mut has_new) = (None, None, false);
+        for interchange in &self.interchanges {
+            let known = interchange.record(conn, self.names().0, location, now).await?;
+            has_new |= !matches!(known, Known::Content(_));
+            match known {
+                Known::Content(location) => repeated = Some((&interchange.control, location)),
+                Known::Number if !self.origin.partner.reuses_control_numbers => {
+                    reused = Some(&interchange.control)
+                }
+                Known::Number | Known::Nothing => {}
+            }
+        }
+        Ok(match (reused, repeated) {
+            (Some(control), _) => Arrival::Held {
+                reason: format!("the control number {control} has come before, with other content"),
+            },
+            (None, Some((control, _))) if has_new => Arrival::Held {
+                reason: format!("it has new interchanges, and repeats the interchange {control:.14}"),
+            },
+            (None, Some((_, location))) => Arrival::Repeated { location },
+            (None, None) => Arrival::New,
+        })
     }
 }
 

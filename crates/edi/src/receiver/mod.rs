@@ -1,13 +1,14 @@
 //! The idempotent receiver: each message is processed once, and each repetition gets the same receipt.
 //!
 //! An application records a message in the transaction that processes it, and answers after the
-//! commit. A rollback leaves the message's id unused. [`SCHEMA`] creates the table.
+//! commit. A rollback leaves the message's id unused. [`SCHEMA`] creates the tables.
 //!
 //! ```no_run
 //! use sqlx::{Connection, PgConnection};
 //! use storybus_edi::receiver::{Arrival, Receiver, Reply};
 //!
 //! # async fn book(_: &mut PgConnection, _: &[u8]) {}
+//! # async fn hold(_: &mut PgConnection, _: &[u8], _: &str) {}
 //! async fn handle(
 //!     receiver: &Receiver,
 //!     database: &mut PgConnection,
@@ -19,8 +20,10 @@
 //!     };
 //!     let mut transaction = database.begin().await?;
 //!     let (arrival, reply) = message.record(&mut *transaction, "orders").await?;
-//!     if arrival == Arrival::New {
-//!         book(&mut transaction, &message.payload).await;
+//!     match arrival {
+//!         Arrival::New => book(&mut transaction, &message.payload).await,
+//!         Arrival::Held { reason } => hold(&mut transaction, &message.payload, &reason).await,
+//!         Arrival::Repeated { .. } | Arrival::Conflict => {}
 //!     }
 //!     transaction.commit().await?;
 //!     // Answer with `reply.response()`, then call `reply.post()` for an asynchronous MDN.
@@ -29,6 +32,7 @@
 //! ```
 
 mod inbox;
+mod interchanges;
 mod message;
 mod open;
 mod origin;
@@ -40,7 +44,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
-pub use self::inbox::Inbox;
+pub use self::inbox::{HELD, Inbox, Recorded};
 pub use self::message::{Arrival, Incoming};
 pub use self::reply::{Rejected, Reply};
 pub use crate::as2::incoming::MAX_REQUEST;
@@ -52,8 +56,11 @@ use crate::format::soap::package::{RELATED, SOAP_XML};
 use crate::http_entity::entity;
 use crate::partner::Partner;
 
-/// The SQL that creates the receiver's table, on SQLite and on PostgreSQL.
-pub const SCHEMA: &str = include_str!("../../migrations/0001_receiver.sql");
+/// The SQL that creates the receiver's tables or brings them up to date, on SQLite and on PostgreSQL.
+pub const SCHEMA: &str = concat!(
+    include_str!("../../migrations/0001_receiver.sql"),
+    include_str!("../../migrations/0002_receiver.sql"),
+);
 
 /// Verifies and decrypts the messages of known partners.
 #[derive(Debug)]

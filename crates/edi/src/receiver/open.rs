@@ -6,6 +6,7 @@ use http::StatusCode;
 use storybus_protocol::time::Millis;
 use storybus_sender::message::PayloadHash;
 
+use super::interchanges::Identity;
 use super::message::Incoming;
 use super::origin::Origin;
 use super::reply::{Rejected, allowed_url};
@@ -39,6 +40,8 @@ pub(super) fn as2(partner: &Arc<Partner>, request: &Entity<'_>) -> Result<Incomi
     let mdn = wanted.map(|wanted| wanted.build(profile, id_header, Ok(&opened.mic), now));
     Ok(Incoming {
         hash: PayloadHash::of(&opened.payload),
+        interchanges: Identity::all_in(&opened.payload),
+        request: request.to_bytes().into(),
         payload: opened.payload.into(),
         content_type: opened.content_type,
         file_name: opened.file_name,
@@ -60,7 +63,7 @@ pub(super) fn as4(partners: &[Arc<Partner>], request: &Entity<'_>) -> Result<Inc
         Rejected::signal(&reason, signal::error(None, fault, None, now))
     })?;
     let header = &received.header;
-    let partner = sender(partners, header).ok_or_else(|| unknown_sender(header, now))?;
+    let partner = sender(partners, &received, now).ok_or_else(|| unknown_sender(header, now))?;
     let keys = partner.agreement.keys();
     let origin = Origin {
         partner: partner.clone(),
@@ -84,6 +87,8 @@ pub(super) fn as4(partners: &[Arc<Partner>], request: &Entity<'_>) -> Result<Inc
     };
     Ok(Incoming {
         hash: PayloadHash::of(&payload),
+        interchanges: Identity::all_in(&payload),
+        request: request.to_bytes().into(),
         payload: payload.into(),
         content_type,
         // No signature covers the headers of an attachment.
@@ -95,18 +100,29 @@ pub(super) fn as4(partners: &[Arc<Partner>], request: &Entity<'_>) -> Result<Inc
     })
 }
 
-/// One partner may have a table for each action. The one that fits wins, and otherwise the first by name.
-fn sender<'a>(partners: &'a [Arc<Partner>], header: &UserMessage) -> Option<&'a Arc<Partner>> {
+/// One partner may have a table for each action. The one that fits wins, and otherwise the first by
+/// name. The party ids may name several partners, so one whose certificate has signed goes first.
+fn sender<'a>(
+    partners: &'a [Arc<Partner>],
+    received: &Received<'_>,
+    now: Millis,
+) -> Option<&'a Arc<Partner>> {
+    let header = &received.header;
     let (service, action) = (&header.collaboration.service, &header.collaboration.action);
-    let (partner, _) = partners
+    let mut named: Vec<_> = partners
         .iter()
         .filter_map(|partner| Some((partner, partner.agreement.as4()?)))
-        .filter(|(_, profile)| profile.to.id == header.from && profile.from.id == header.to)
-        .min_by_key(|&(partner, profile)| (!profile.purpose.is(service, action), partner.target.as_str()))?;
-    Some(partner)
+        .filter(|(_, profile)| header.from.contains(&profile.to.id) && header.to.contains(&profile.from.id))
+        .collect();
+    named.sort_by_key(|&(partner, profile)| (!profile.purpose.is(service, action), partner.target.as_str()));
+    let signer = named
+        .iter()
+        .find(|(_, profile)| named.len() == 1 || received.authenticate(&profile.keys, now).is_ok());
+    signer.or(named.first()).map(|(partner, _)| *partner)
 }
 
 fn unknown_sender(UserMessage { id, from, to, .. }: &UserMessage, now: Millis) -> Box<Rejected> {
+    let (from, to) = (&from[0], &to[0]);
     let reason = format!(
         "no partner is configured for AS4 messages from {:.80} of type \"{:.80}\" to {:.80} of type \"{:.80}\"",
         from.value, from.kind, to.value, to.kind

@@ -54,15 +54,20 @@ impl Origin {
                 .build(partner.agreement.as2()?, id, Err(fault), partner.now())
                 .ok()
         });
-        match mdn {
+        self.named(match mdn {
             Some(mdn) => Rejected::new(&reason, self.reply(mdn.into())),
             None => Rejected::http(StatusCode::BAD_REQUEST, &reason),
-        }
+        })
     }
 
     pub(super) fn reject_as4(&self, fault: signal::Fault, signer: Option<&Identity>) -> Box<Rejected> {
         let error = signal::error(Some(&self.wire_id), fault, signer, self.partner.now());
-        Rejected::signal(&self.reason(fault.1, fault.0.id), error)
+        self.named(Rejected::signal(&self.reason(fault.1, fault.0.id), error))
+    }
+
+    fn named(&self, mut rejected: Box<Rejected>) -> Box<Rejected> {
+        rejected.partner = Some(self.partner.target.clone());
+        rejected
     }
 
     fn reason(&self, why: &str, code: &str) -> String {

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Response, StatusCode};
 use storybus_client::text::clean;
+use storybus_sender::Target;
 use url::Url;
 
 use crate::config::http_url;
+use crate::connection::spelling;
 use crate::format::mime::Entity;
 use crate::http_entity::header_map;
 use crate::partner::Partner;
@@ -56,6 +58,13 @@ impl Reply {
             },
             Kind::Asynchronous { .. } => {}
         }
+        response
+    }
+
+    /// The same for a server on hyper, which then spells the header names as RFC 4130 does.
+    pub async fn spelt_response(&self) -> Response<Bytes> {
+        let mut response = self.response();
+        *response.extensions_mut() = spelling().await;
         response
     }
 
@@ -107,6 +116,8 @@ pub struct Rejected {
     pub reply: Reply,
     /// It is a valid AS4 test message, and the reply is its receipt.
     pub is_test: bool,
+    /// The configured partner that it claims to come from.
+    pub partner: Option<Target>,
 }
 
 impl Rejected {
@@ -115,6 +126,7 @@ impl Rejected {
             reason: clean(reason),
             reply,
             is_test: false,
+            partner: None,
         })
     }
 

@@ -82,7 +82,8 @@ impl Store {
     pub async fn history(&self, id: i64) -> Result<Option<History>, Error> {
         let select = sql!(
             "SELECT kind, recorded_at, result, detail, revision, fingerprint FROM edi_evidence
-             WHERE message_id = $1 AND kind <> 'signed' ORDER BY recorded_at, revision, kind <> 'request', kind"
+             WHERE message_id = $1 AND kind NOT IN ('signed', 'release')
+             ORDER BY recorded_at, revision, kind <> 'request', kind"
         );
         let mut session = Session::open(&self.outbox).await?;
         let latest = Request::latest(&mut session.conn(), id).await?;

@@ -13,6 +13,7 @@ pub(crate) use sql;
 pub(crate) mod history;
 pub(crate) mod numbers;
 pub(crate) mod references;
+pub(crate) mod rejections;
 pub(crate) mod requests;
 pub(crate) mod writer;
 
@@ -23,7 +24,10 @@ use crate::error::Error;
 use writer::Writer;
 
 /// The SQL that creates the sender's EDI tables, on SQLite and on PostgreSQL.
-pub const SCHEMA: &str = include_str!("../../migrations/0001_sender.sql");
+pub const SCHEMA: &str = concat!(
+    include_str!("../../migrations/0001_sender.sql"),
+    include_str!("../../migrations/0002_sender.sql"),
+);
 
 /// Stored requests, receipts, references and control numbers. Clones share one connection.
 #[derive(Debug, Clone)]
@@ -42,16 +46,34 @@ impl Store {
         }
     }
 
-    /// Creates the tables unless they exist, and says whether it did. The outbox's table must exist.
+    /// Creates the tables or brings them up to date, and says whether it did. The outbox's table must exist.
     pub async fn migrate(&self) -> Result<bool, Error> {
-        match self.probe().await {
-            Err(Error::NoTables) => {}
-            probed => return probed.map(|()| false),
+        let has_tables = match self.probe().await {
+            Err(Error::NoTables) => false,
+            probed => probed.map(|()| true)?,
+        };
+        if has_tables && self.has_latest_index().await? {
+            return Ok(false);
         }
         let mut turn = self.writer.turn().await?;
-        turn.conn().script(SCHEMA, SCHEMA).await?;
+        match turn.conn().script(SCHEMA, SCHEMA).await.map_err(Error::from) {
+            // Only the tables' owner may add an index, and they work without it.
+            Err(Error::NoTables) if has_tables => return Ok(false),
+            created => created?,
+        }
         turn.commit().await?;
         Ok(true)
+    }
+
+    async fn has_latest_index(&self) -> Result<bool, Error> {
+        let select = match self.outbox.file() {
+            Some(_) => sql!("SELECT 1 FROM sqlite_master WHERE name = 'edi_evidence_rejected'"),
+            None => sql!("SELECT 1 WHERE to_regclass('edi_evidence_rejected') IS NOT NULL"),
+        };
+        let mut session = Session::open(&self.outbox).await?;
+        let found = session.conn().row(select, &[]).await;
+        session.close().await;
+        Ok(found?.is_some())
     }
 
     /// Checks that the tables of a relay exist and can be read.

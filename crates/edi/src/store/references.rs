@@ -7,8 +7,8 @@ use storybus_sender::outbox::extension::{Arg, Session};
 use storybus_sender::outbox::{Conn, Enqueued};
 use storybus_sender::{Key, Message, Target};
 
-use super::Store;
-use crate::checks::{Checks, IDENTIFYING};
+use super::{Store, rejections};
+use crate::checks::{Checks, is_identifying};
 use crate::error::Error;
 use crate::interchange::{Interchange, Reference};
 use crate::rule;
@@ -50,7 +50,7 @@ impl Reservation {
         });
         // Sorted, so that concurrent transactions lock them in the same order.
         let rows: BTreeSet<_> = stored
-            .filter(|row| row.shared == 0 || IDENTIFYING.contains(&row.name))
+            .filter(|row| row.shared == 0 || is_identifying(row.name))
             .collect();
         Self {
             sender: interchange.sender.clone(),
@@ -158,7 +158,7 @@ pub(crate) struct Holder {
     pub(crate) key: String,
 }
 
-/// Up to two sent messages that an acknowledgment in `reply` may mean by this reference. One that
+/// The sent messages that an acknowledgment in `reply` may mean by this reference. One that
 /// has reserved the reference goes before those that have released it.
 pub(crate) async fn holders(
     conn: &mut Conn<'_>,
@@ -167,11 +167,11 @@ pub(crate) async fn holders(
     subject: &Reference,
 ) -> Result<Vec<Holder>, Error> {
     let select = sql!(
-        "SELECT DISTINCT r.message_id, r.target, r.message_key, r.released FROM edi_references AS r
+        "SELECT DISTINCT r.message_id, r.target, r.message_key, r.released, r.series FROM edi_references AS r
          WHERE r.reference = $1 AND r.name = $2 AND r.sender = $3 AND r.recipient = $4
-           AND $5 IN ('', r.target) AND $6 IN ('', r.series)
+           AND $5 IN ('', r.target)
            AND EXISTS (SELECT 1 FROM edi_requests AS q WHERE q.message_id = r.message_id)
-         ORDER BY r.released LIMIT 2"
+         ORDER BY r.released LIMIT 1000"
     );
     let args = [
         comparable(subject),
@@ -179,11 +179,13 @@ pub(crate) async fn holders(
         &reply.recipient,
         &reply.sender,
         target.map_or("", Target::as_str),
-        &subject.series,
     ];
     let (mut holders, mut is_reserved) = (Vec::new(), false);
     for row in conn.rows(select, &args.map(Arg::Text)).await? {
         let reserves = row.int(3)? == 0;
+        if !subject.can_mean(&row.text(4)?) {
+            continue;
+        }
         if reserves || !is_reserved {
             holders.push(Holder {
                 id: row.int(0)?,
@@ -222,7 +224,8 @@ impl Store {
     }
 
     /// Lets other messages use the references of a delivered, refused or purged message, as the
-    /// correction of a rejected invoice must. Returns how many references it had reserved.
+    /// correction of a rejected invoice must. That also settles its rejection. Returns how many
+    /// references it had reserved.
     pub async fn release(&self, target: &Target, key: &Key) -> Result<u64, Error> {
         let release = sql!(
             "UPDATE edi_references SET released = message_id
@@ -234,6 +237,8 @@ impl Store {
             .conn()
             .run(release, &[Arg::Text(target.as_str()), Arg::Text(key.as_str())])
             .await?;
+        let now = turn.now;
+        rejections::settle(&mut turn.conn(), target, key, now).await?;
         turn.commit().await?;
         Ok(released)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::{Arg, Row};
 
-use crate::decision::{Decision, Expected, Progress, Receipt};
+use crate::decision::{Decision, Disposition, Expected, Progress, Receipt, Rules};
 use crate::error::Error;
 use crate::millis;
 use crate::protocol::Protocol;
@@ -16,6 +16,9 @@ pub(super) const SIGNED: &str = "signed";
 
 /// The result of evidence that is a [`Signed::Head`].
 pub(super) const HEAD: &str = "head";
+
+/// A value of `unconfirmed` above every limit on resends.
+const NO_RESENDS: i64 = 1 << 32;
 
 const SELECT: &str =
     "SELECT message_id, revision, target, key, rounds_since, wire_id, mics, is_signed, is_async,
@@ -212,11 +215,16 @@ impl Request {
     pub(crate) async fn receive(
         &mut self,
         conn: &mut Conn<'_>,
-        receipt: &Receipt,
-        requires_mic: bool,
+        receipt: &mut Receipt,
+        rules: Rules,
         now: i64,
     ) -> Result<Decision, Error> {
-        let decision = self.progress.decide(&self.expected, receipt, requires_mic);
+        if receipt.disposition == Disposition::SenderRejected
+            && self.has_paused_enough(receipt.protocol, rules)
+        {
+            receipt.disposition = Disposition::Failed;
+        }
+        let decision = self.progress.decide(&self.expected, receipt, rules.requires_mic);
         let verdict = decision.verdict;
         if verdict.counts() {
             (self.decided_in, self.receipt_due_at, self.unconfirmed) = (self.round, None, 0);
@@ -237,6 +245,25 @@ impl Request {
         };
         record.insert(conn, (self.message_id, self.revision), now).await?;
         Ok(decision)
+    }
+
+    /// An error about the sender may be about this message after all. Its pauses hold back every other
+    /// message, so they must end.
+    fn has_paused_enough(&self, protocol: Protocol, rules: Rules) -> bool {
+        match protocol {
+            Protocol::As2 => self.revision > rules.resends,
+            // It repeats the same request, which only a partner that deduplicates may get.
+            Protocol::As4 => self.unconfirmed >= rules.resends || !rules.dedupes,
+        }
+    }
+
+    /// The partner has the message, but no valid receipt says so. When that is overdue, the message is parked.
+    pub(crate) fn stop_resends(&mut self) {
+        self.unconfirmed = NO_RESENDS;
+    }
+
+    pub(crate) fn has_stopped_resends(&self) -> bool {
+        self.unconfirmed >= NO_RESENDS
     }
 
     /// A decision that a relay stored, but did not live to write into the outbox.

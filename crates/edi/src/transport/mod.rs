@@ -1,7 +1,9 @@
 //! One attempt for a relay: store the request, post what is stored, record the answer.
 
+mod outage;
 mod prepare;
 mod reply;
+pub(crate) mod test;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +13,10 @@ use storybus_client::http::LONGEST_WAIT;
 use storybus_sender::answer::{About, Answer, Left, Retry};
 use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
 
+use self::outage::Outage;
 use self::prepare::Prepared;
 use self::reply::Heard;
-use crate::decision::{Disposition, Progress, Verdict, rejection};
+use crate::decision::{Disposition, Verdict, rejection};
 use crate::error::Error;
 use crate::partner::Partner;
 use crate::protocol::Protocol;
@@ -26,33 +29,17 @@ use crate::{millis, rule};
 pub struct EdiTransport {
     partner: Arc<Partner>,
     store: Store,
+    outage: Outage,
 }
 
 impl EdiTransport {
     /// Nothing is sent or read before the first attempt.
     #[must_use]
     pub fn new(partner: Arc<Partner>, store: Store) -> Self {
-        Self { partner, store }
-    }
-
-    /// Sends a test message once, without an outbox, and verifies its synchronous receipt. For AS2 it
-    /// is a short text. For AS4 it goes to the test service, which delivers nothing.
-    pub async fn send_test(partner: &Partner) -> Answer {
-        let (content, expected) = match partner.agreement.test_request(partner.now()) {
-            Ok(request) => (request.content, request.expected),
-            Err(error) => return failure(&error, Left::Nothing),
-        };
-        let reply = partner.post(&partner.url, content.into()).await;
-        match reply::read(partner, &expected, reply) {
-            Heard::Receipt(_, receipt) => {
-                let mut decision =
-                    Progress::default().decide(&expected, &receipt, partner.agreement.requires_mic());
-                if !receipt.explanation.is_empty() {
-                    decision.detail += &format!("; the partner says: {}", receipt.explanation);
-                }
-                decision.answer()
-            }
-            Heard::NoReceipt(_, answer) | Heard::Failure(answer) => answer,
+        Self {
+            partner,
+            store,
+            outage: Outage::default(),
         }
     }
 
@@ -82,29 +69,35 @@ impl EdiTransport {
                 }
                 Delivery::AwaitingReceipt { status, within }
             }
+            Heard::NoReceipt(_, answer) if answer.about == About::Message => Delivery::Answered(answer),
             Heard::NoReceipt(_, answer) => Delivery::Answered(self.unconfirmed(&mut request, answer)),
             Heard::Receipt(status, mut receipt) => {
-                // An AS4 request is never rebuilt without an operator, so its pauses must end.
-                if (receipt.protocol, receipt.disposition) == (Protocol::As4, Disposition::SenderRejected)
-                    && request.unconfirmed >= partner.resends
-                {
-                    receipt.disposition = Disposition::Failed;
-                }
-                let decision = request
-                    .receive(conn, &receipt, partner.agreement.requires_mic(), now)
-                    .await?;
+                let is_about_sender = receipt.disposition == Disposition::SenderRejected;
+                let decision = request.receive(conn, &mut receipt, partner.rules(), now).await?;
                 let answer = match (decision.verdict, receipt.disposition) {
                     // A partner that does not know our name cannot sign. That pauses, but proves nothing.
-                    (Verdict::Unverified, Disposition::SenderRejected) => rejection(
-                        rule::SENDER_REJECTED,
-                        &decision.detail,
-                        About::Sender,
-                        Left::Maybe,
-                    ),
-                    (Verdict::Unverified | Verdict::Paused, _) => {
-                        self.unconfirmed(&mut request, decision.answer())
+                    (Verdict::Unverified, Disposition::SenderRejected) => {
+                        let pause = rejection(
+                            rule::SENDER_REJECTED,
+                            &decision.detail,
+                            About::Sender,
+                            Left::Maybe,
+                        );
+                        self.unconfirmed(&mut request, pause)
                     }
-                    (Verdict::Deferred, _) => decision.answer(),
+                    // The relay parks it after the pause. Without one, it would park every other message, too.
+                    (Verdict::Error, _)
+                        if is_about_sender && !partner.dedupes() && receipt.protocol == Protocol::As4 =>
+                    {
+                        rejection(
+                            rule::AS4_SENDER_REJECTED,
+                            &decision.detail,
+                            About::Sender,
+                            Left::Maybe,
+                        )
+                    }
+                    (Verdict::Paused, _) => self.unconfirmed(&mut request, decision.answer()),
+                    (Verdict::Unverified | Verdict::Deferred, _) => decision.answer(),
                     _ => request.progress.decision.as_ref().unwrap_or(&decision).answer(),
                 };
                 Delivery::Answered(Answer {
@@ -134,9 +127,11 @@ impl EdiTransport {
 
     /// Parks a message instead of sending a copy to a partner that would process it again.
     fn unless_it_may_double(&self, answer: Answer) -> Answer {
-        if !self.partner.memory.is_zero() || answer.left == Left::Nothing || answer.about != About::Moment {
+        if self.partner.dedupes() || answer.left == Left::Nothing || answer.about != About::Moment {
             return answer;
         }
+        self.outage
+            .doubtful(&self.partner.schedule, self.partner.clock().elapsed());
         let (target, cause) = (&self.partner.target, answer.detail.unwrap_or_default());
         let detail = format!("{cause}; {target} does not deduplicate, so ask whether the message arrived");
         Answer {
@@ -160,13 +155,28 @@ impl Transport for EdiTransport {
 
     async fn deliver(&self, claimed: Claimed<'_>, _: Attempt) -> Delivery {
         let partner = &self.partner;
+        if !self.outage.admits(&partner.schedule, partner.clock().elapsed()) {
+            let detail = format!(
+                "not sent, since {} has left the last messages in doubt",
+                partner.target
+            );
+            return Delivery::Answered(Answer {
+                rule: None,
+                ..rejection("", &detail, About::Moment, Left::Nothing)
+            });
+        }
         let (content, expected) = match prepare::prepare(partner, &self.store, claimed).await {
             Ok(Prepared::Send(content, expected)) => (content, expected),
             Ok(Prepared::Skip(answer)) => return Delivery::Answered(answer),
             Err(error) => return Delivery::Answered(failure(&error, Left::Nothing)),
         };
         let reply = partner.post(&partner.url, content.into()).await;
-        let answer = match reply::read(partner, &expected, reply) {
+        let heard = reply::read(partner, &expected, reply);
+        if matches!(heard, Heard::Receipt(..)) || (expected.is_async && matches!(heard, Heard::NoReceipt(..)))
+        {
+            self.outage.answered();
+        }
+        let answer = match heard {
             Heard::Failure(answer) if answer.left == Left::Maybe && !may_be_remembered_as_failed(&answer) => {
                 answer
             }

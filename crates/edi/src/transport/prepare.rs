@@ -135,17 +135,19 @@ async fn repeat(conn: &mut Conn<'_>, partner: &Partner, mut request: Request) ->
         return Ok(Prepared::Skip(decision.answer()));
     }
     let prepared = if request.expected.is_async && request.unconfirmed > partner.resends {
-        let detail = format!(
-            "{} took the request, but sent no valid MDN in time",
-            partner.target
-        );
+        let (rule, what) = match request.has_stopped_resends() {
+            true => (
+                rule::MDN_UNVERIFIED,
+                "has the message, but its MDN does not count",
+            ),
+            false => (
+                rule::RECEIPT_OVERDUE,
+                "took the request, but sent no valid MDN in time",
+            ),
+        };
         request.unconfirmed = 0;
-        Prepared::Skip(rejection(
-            rule::RECEIPT_OVERDUE,
-            &detail,
-            About::Message,
-            Left::Maybe,
-        ))
+        let detail = format!("{} {what}", partner.target);
+        Prepared::Skip(rejection(rule, &detail, About::Message, Left::Maybe))
     } else {
         request.progress.arrivals += 1;
         Prepared::Send(request.content(conn).await?, request.expected.clone())

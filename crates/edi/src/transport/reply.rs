@@ -36,10 +36,12 @@ pub(super) fn read(partner: &Partner, expected: &Expected, reply: Result<Reply, 
     };
     let (about, left, advice) = match status {
         200..=299 => {
+            // A receipt that we cannot read still names the message, and a copy would get the same.
+            let is_receipt = memchr::memmem::find(&reply.body, expected.wire_id.as_bytes()).is_some();
             let answer = rejection(
                 terms.invalid,
                 &format!("{target} sent no valid {}: {fault}", terms.answer),
-                About::Moment,
+                if is_receipt { About::Message } else { About::Moment },
                 Left::Maybe,
             );
             return Heard::NoReceipt(

@@ -31,13 +31,18 @@ impl Fixture {
 
     /// `table` is the name of the protocol's table and its further settings.
     pub(crate) async fn with(database: Database, table: (&str, &str)) -> Self {
+        Self::without_checks(database, table, "edi.ack.within = '24h'").await
+    }
+
+    /// The partners have a table `edi` only if their `general` settings have one.
+    pub(crate) async fn without_checks(database: Database, table: (&str, &str), general: &str) -> Self {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (url, directory) = (
             format!("http://{}/", socket.local_addr().unwrap()),
             database.directory.path(),
         );
         let [acme, hub] =
-            [("hub", "acme"), ("acme", "hub")].map(|names| partner(directory, names, &url, table));
+            [("hub", "acme"), ("acme", "hub")].map(|names| partner(directory, names, &url, general, table));
         let transport = EdiTransport::new(acme.clone(), database.store.clone());
         let relay = Relay::new(
             database.outbox.clone(),

@@ -1,7 +1,9 @@
 //! Reading EDIFACT and X12.
 
+use proptest::prelude::*;
+use proptest::test_runner::TestRunner;
 use storybus_edi::Checks;
-use storybus_edi::interchange::{Interchange, Status};
+use storybus_edi::interchange::{Interchange, Status, split};
 use storybus_sender::Key;
 
 use crate::support::{APERAK, CONTRL, INVOICE, X12_997, X12_INVOICE, acme, damaged};
@@ -181,9 +183,14 @@ fn acknowledgments_have_their_subjects_and_statuses() {
         ),
         (X12_997.to_owned(), 1, ("997", "31", Status::Rejected)),
         (
-            X12_997.replace("997", "999").replace("AK9*R", "AK9*E"),
+            X12_997.replace("997", "999").replace("*R*", "*E*"),
             1,
             ("999", "31", Status::AcceptedWithErrors),
+        ),
+        (
+            X12_997.replace("AK9*R", "AK9*E"),
+            1,
+            ("997", "31", Status::MessagesRejected),
         ),
     ] {
         let found = &parse(&text).acknowledgments[place];
@@ -211,4 +218,116 @@ fn no_truncated_interchange_is_valid_and_no_damage_panics() {
             assert_eq!(found.control, parse(text).control);
         }
     }
+}
+
+/// The same interchange with other separators. `style` chooses them, and `end` follows each segment.
+fn delimited(text: &str, style: usize, end: &str) -> String {
+    let (usual, other) = match text.starts_with("ISA") {
+        true => ("*>~", ["*>~", "|^!", "\x1d\x1f\x1c", "+:'"][style]),
+        false => (":+?'", [":+?'", ">*\\~", "^|#!", "\x1f\x1d?\x1c"][style]),
+    };
+    let replace = |char: char| match usual.find(char) {
+        Some(at) => other[at..=at].to_owned(),
+        None if char == '\n' => end.to_owned(),
+        None => char.to_string(),
+    };
+    text.chars().map(replace).collect()
+}
+
+#[test]
+fn references_do_not_depend_on_wrapping_separators_or_concatenation() {
+    let released = INVOICE.replace("you'", "you???'UNZ+1+9??'");
+    let binary = X12_INVOICE.replace("TDS*11900", "BIN*14*x~IEA*1*1~ISA*");
+    let documents = vec![INVOICE, &released, APERAK, X12_INVOICE, &binary, X12_997];
+    let document = (
+        prop::sample::select(documents.into_iter().map(str::to_owned).collect::<Vec<_>>()),
+        0..4_usize,
+    );
+    let line_end = || prop::sample::select(&["\n", "\r\n", "\r"][..]);
+    let layout = (
+        prop::option::of((1..130_usize, line_end())),
+        prop::option::of(line_end()),
+    );
+    let files = (prop::collection::vec(document, 1..4), layout);
+    let outcome = TestRunner::deterministic().run(&files, |(documents, (wrap, end))| {
+        let mut file: String = documents
+            .iter()
+            .map(|(text, style)| delimited(text, *style, end.unwrap_or("")))
+            .collect();
+        if let Some((width, end)) = wrap {
+            let one_line = file.replace(['\r', '\n'], "");
+            file = one_line
+                .as_bytes()
+                .chunks(width)
+                .map(|line| String::from_utf8_lossy(line) + end)
+                .collect();
+        }
+        let found: Vec<_> = split(file.as_bytes()).map(Interchange::parse).collect();
+        let expected: Vec<_> = documents.iter().map(|(text, _)| Ok(parse(text))).collect();
+        prop_assert_eq!(found, expected, "{:?}", file);
+        Ok(())
+    });
+    outcome.unwrap();
+}
+
+#[test]
+fn a_line_may_end_at_every_column() {
+    for text in [&INVOICE.replace("you'", "you?'UNZ'"), &INVOICE[10..], X12_997] {
+        let line = text.replace('\n', "");
+        for at in 1..line.len() {
+            let broken = format!("{}\r\n{}", &line[..at], &line[at..]);
+            assert_eq!(parse(&broken), parse(text), "{broken}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_interchange_does_not_hide_the_next() {
+    for damaged in [
+        X12_997.replace("GE*1", "GE*2"),
+        X12_997.replace("IEA*1*000000012~", ""),
+    ] {
+        let file = [X12_997, &damaged, X12_997, "junk"].concat();
+        let valid: Vec<_> = split(file.as_bytes())
+            .map(|part| Interchange::parse(part).is_ok())
+            .collect();
+        assert_eq!(valid, [true, false, true, false]);
+    }
+}
+
+#[test]
+fn invoices_payments_and_named_elements_have_unique_numbers() {
+    for (set, segment, unique, name) in [
+        ("880", "G01*20261005*N-7", "", "G0102"),
+        ("210", "B3**N-7*SHIP", "", "B302"),
+        ("410", "B3B*N-7", "", "B3B01"),
+        ("812", "BCD*20261005*N-7", "", "BCD02"),
+        ("820", "TRN*1*N-7", "", "TRN02"),
+        ("850", "BEG*00*SA*N-7", "unique = ['BEG03']", "BEG03"),
+        ("837", "CLM*1*2*A>N-7", "unique = ['CLM03-2']", "CLM03-2"),
+    ] {
+        let one = X12_INVOICE
+            .replace("ST*810", &format!("ST*{set}"))
+            .replace("BIG*20261005*INV-2042", segment);
+        let checks = toml::from_str::<Checks>(unique)
+            .unwrap()
+            .with_key(&format!("{{{name}}}"))
+            .unwrap();
+        assert_eq!(
+            checks
+                .message(acme(), None, one.clone().into())
+                .unwrap()
+                .key
+                .as_str(),
+            "N-7"
+        );
+        let two = one.replace("GE*1", &format!("ST*{set}*0002~{segment}~SE*3*0002~GE*2"));
+        let error = checks.message(acme(), None, two.into()).unwrap_err().to_string();
+        assert!(error.contains(&format!("{name} N-7 twice")), "{error}");
+    }
+    let checks = Checks::default().with_key("{MOA01-2}").unwrap();
+    assert_eq!(
+        checks.message(acme(), None, INVOICE.into()).unwrap().key.as_str(),
+        "119.00"
+    );
 }

@@ -2,10 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod acknowledgments;
 mod as4;
 mod exchange;
 mod fixture;
 mod interchange;
 mod references;
+mod repetitions;
 mod rules;
 mod support;

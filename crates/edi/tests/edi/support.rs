@@ -80,11 +80,21 @@ pub(crate) fn acme() -> Target {
     Target::new("acme").unwrap()
 }
 
+/// An interchange with one message. `segments` lacks the last terminator.
+pub(crate) fn edifact((from, to): (&str, &str), control: u32, kind: &str, segments: &str) -> String {
+    let count = segments.split('\'').count() + 2;
+    format!(
+        "UNB+UNOC:3+{from}+{to}+261005:0930+{control}'UNH+1+{kind}:D:96A:UN'{segments}'UNT+{count}+1'UNZ+1+{control}'"
+    )
+}
+
 /// The partner `to`, as `from` configures it. `table` is `as2` or `as4`, and has further settings.
+/// `general` are those outside of it.
 pub(crate) fn partner(
     directory: &Path,
     (from, to): (&str, &str),
     url: &str,
+    general: &str,
     (table, settings): (&str, &str),
 ) -> Arc<Partner> {
     static KEYS: LazyLock<[(&str, SelfSigned); 2]> = LazyLock::new(|| {
@@ -100,7 +110,7 @@ pub(crate) fn partner(
         std::fs::write(directory.join(format!("{name}.crt")), &pair.certificate).unwrap();
     }
     let text = format!(
-        "url = '{url}'\nedi.ack.within = '24h'\n\
+        "url = '{url}'\n{general}\n\
          retry = {{ resends = 1, first_delay = '1h', max_delay = '1h', pause = '1ms' }}\n[{table}]\nfrom = '{from}'\nto = '{to}'\n\
          key.file = '{from}.key'\ncertificate = '{from}.crt'\npartner_certificates = ['{to}.crt']\n{settings}"
     );

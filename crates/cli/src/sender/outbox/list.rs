@@ -3,12 +3,15 @@
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use storybus_core::domain::time::Millis;
+use storybus_edi::Rejection;
+use storybus_sender::Key;
 use storybus_sender::outbox::{Entry, Filter, Outbox, State};
 
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell, Table, Tone};
-use crate::sender::settings::{BUS, failed};
+use crate::sender::edi;
+use crate::sender::settings::{self, BUS, failed, not_done};
 
 /// The most rows of one question to the outbox.
 const PAGE: usize = 1_000;
@@ -32,12 +35,13 @@ pub(crate) struct ListArgs {
     limit: u64,
 }
 
-/// A state. In the table, a message that awaits its receipt is pending.
+/// A state. In the table, a message that awaits its receipt is pending, and a rejected one delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum StateName {
     Pending,
     AwaitingReceipt,
     Delivered,
+    Rejected,
     Refused,
     Parked,
 }
@@ -46,14 +50,15 @@ impl From<StateName> for State {
     fn from(name: StateName) -> Self {
         match name {
             StateName::Pending | StateName::AwaitingReceipt => Self::Pending,
-            StateName::Delivered => Self::Delivered,
+            StateName::Delivered | StateName::Rejected => Self::Delivered,
             StateName::Refused => Self::Refused,
             StateName::Parked => Self::Parked,
         }
     }
 }
 
-pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
+/// The messages to list, and whether there are more.
+async fn select(args: &ListArgs, outbox: &Outbox) -> Result<(Vec<Entry>, bool), Failure> {
     let mut filter = Filter {
         state: args.state.map(State::from),
         target: args.target.clone(),
@@ -96,8 +101,60 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
             break;
         }
     }
+    Ok((entries, more))
+}
+
+/// The same for rejected messages, which are few among the delivered ones.
+async fn select_rejected(
+    args: &ListArgs,
+    outbox: &Outbox,
+    all: &[Rejection],
+) -> Result<(Vec<Entry>, bool), Failure> {
+    let fits = |it: &&Rejection| {
+        args.group.is_none() && args.target.as_ref().is_none_or(|target| *target == it.target)
+    };
+    let mut chosen: Vec<_> = all.iter().filter(fits).collect();
+    if args.newest {
+        chosen.reverse();
+    }
+    let mut entries = Vec::new();
+    for it in chosen
+        .iter()
+        .take(usize::try_from(args.limit).unwrap_or(usize::MAX))
+    {
+        let (target, key) = (
+            settings::target(&it.target)?,
+            Key::new(it.key.as_str()).map_err(Failure::unusable)?,
+        );
+        entries.push(
+            outbox
+                .show(&target, &key)
+                .await
+                .map_err(|error| not_done(outbox, &error))?,
+        );
+    }
+    let more = chosen.len() > entries.len();
+    Ok((entries, more))
+}
+
+pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
+    // First, since its errors say best what is wrong with an outbox.
+    let selected = select(args, outbox).await?;
+    let rejections = edi::rejections(outbox).await?;
+    let is_rejected = |entry: &Entry| rejections.binary_search_by_key(&entry.id, |it| it.id).is_ok();
+    let (entries, more) = match args.state {
+        Some(StateName::Rejected) => select_rejected(args, outbox, &rejections).await?,
+        _ => selected,
+    };
     if json {
-        let messages: Vec<Value> = entries.iter().map(document).collect();
+        let marked = |entry| {
+            let mut document = document(entry);
+            if is_rejected(entry) {
+                document["rejected"] = true.into();
+            }
+            document
+        };
+        let messages: Vec<Value> = entries.iter().map(marked).collect();
         output::value(&json!({"messages": messages, "more": more}))?;
         return Ok(exit::DONE);
     }
@@ -114,7 +171,10 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
         table.row(vec![
             Cell::new(&entry.key),
             Cell::new(&entry.target),
-            state(entry, false),
+            match is_rejected(entry) {
+                true => Cell::new(format!("{}, rejected", entry.state)).toned(Tone::Bad),
+                false => state(entry, false),
+            },
             Cell::new(entry.order_group.as_deref().unwrap_or("-")),
             Cell::new(entry.attempts.to_string()),
             Cell::new(time(entry.enqueued_at)),

@@ -18,14 +18,14 @@ use crate::sender::{edi, partners, settings};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file is an MDN with its header, or an interchange with CONTRL, APERAK, 997, 999 or TA1. An MDN
+The file is an MDN with its header, or interchanges with CONTRL, APERAK, 997, 999 or TA1. An MDN
 decides its message's state. An acknowledgment is only shown with its message. It is safe to give the
 same file again.
 
 Exit codes:
   0  everything is stored, whatever it says
   2  the file cannot be read
-  3  something matches no message, or the MDN's signature is invalid
+  3  something matches no message, one of several interchanges is invalid, or the MDN's signature is invalid
 
 Example:
   storybus outbox receipt contrl.edi")]
@@ -74,7 +74,7 @@ pub(super) async fn run(args: &ReceiptArgs, outbox: &Outbox, json: bool) -> Resu
                 done.push(json!({"key": it.key, "target": it.target, "kind": it.kind, "result": it.result, "detail": it.detail, "state": it.state}));
             }
             Err(Error::Refused {
-                rule: rule @ (rule::UNMATCHED | rule::MDN_UNVERIFIED),
+                rule: rule @ (rule::UNMATCHED | rule::MALFORMED | rule::MDN_UNVERIFIED),
                 detail,
             }) => {
                 output::note(&plain(&format!("{name}: {detail} ({rule})")));

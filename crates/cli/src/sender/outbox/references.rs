@@ -32,7 +32,8 @@ pub(crate) struct NumberArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Use it when the partner has rejected an invoice, and the correction must have the same number.
+Use it when the partner has rejected an invoice, and the correction must have the same number. The
+message then no longer counts as rejected.
 
 Example:
   storybus outbox release 4711 --target acme")]
@@ -73,12 +74,18 @@ pub(super) async fn release(args: &ReleaseArgs, outbox: &Outbox, json: bool) -> 
         &format!("release the references of {key}: {target} can then get the same document again"),
         args.yes.yes,
     )?;
+    let rejections = edi::rejections(outbox).await?;
+    let is_rejected = rejections
+        .iter()
+        .any(|it| it.target == args.target && it.key == args.key);
     let released = Store::new(outbox.clone())
         .release(&target, &key)
         .await
         .map_err(|error| edi::failed(&outbox.address(), &error))?;
-    if released == 0 {
-        let why = match outbox.show(&target, &key).await {
+    let entry = outbox.show(&target, &key).await;
+    let is_settled = is_rejected && entry.as_ref().is_ok_and(|entry| entry.state.is_final());
+    if released == 0 && !is_settled {
+        let why = match entry {
             Ok(entry) if !entry.state.is_final() => {
                 anyhow!("{key} is {} and may still be sent: drop it first", entry.state)
             }

@@ -100,8 +100,19 @@ pub(super) async fn stats(outbox: &Outbox, json: bool) -> Result<u8, Failure> {
         Err(storybus_edi::Error::NoTables) => Vec::new(),
         waits => waits.map_err(|error| edi::failed(&outbox.address(), &error))?,
     };
+    // For each target, the count and the key of the first.
+    let mut rejected: BTreeMap<String, (u64, String)> = BTreeMap::new();
+    for it in edi::rejections(outbox).await? {
+        rejected.entry(it.target).or_insert((0, it.key)).0 += 1;
+    }
     if json {
         let mut document = json!(stats);
+        if !rejected.is_empty() {
+            let counts = rejected
+                .iter()
+                .map(|(target, (count, _))| json!({"target": target, "count": count}));
+            document["rejected"] = counts.collect();
+        }
         if !waits.is_empty() {
             let wait = |it: &Overdue| json!({"target": it.target, "for": awaited(it), "count": it.waiting, "overdue": it.overdue});
             document["awaiting"] = waits.iter().map(wait).collect();
@@ -147,6 +158,11 @@ pub(super) async fn stats(outbox: &Outbox, json: bool) -> Result<u8, Failure> {
             it.waiting,
             awaited(it),
             it.overdue
+        ))?;
+    }
+    for (target, (count, key)) in &rejected {
+        output::text(&format!(
+            "{target}: {count} rejected by an acknowledgment, such as {key}\n"
         ))?;
     }
     if stats.held_groups > 0 {

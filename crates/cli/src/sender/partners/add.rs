@@ -12,6 +12,7 @@ use storybus_sender::ports::SystemClock;
 
 use super::file::{self, DEFAULT_FILE};
 use crate::exit::{self, Failure};
+use crate::output::times::Span;
 use crate::output::{self, quoted};
 use crate::private_file;
 use crate::text_file::{self, Recoded, TextError};
@@ -45,6 +46,9 @@ pub(super) struct AddArgs {
     /// Ask for asynchronous MDNs at this URL, which leads to `storybus relay --receipts-listen`
     #[arg(long, value_name = "URL")]
     receipt_url: Option<String>,
+    /// Resend a message that may have arrived for this long, since the partner recognises its id [default: park it]
+    #[arg(long, value_name = "SPAN")]
+    memory: Option<Span>,
     /// Choose the protocol
     #[arg(long, value_enum, default_value = "as2")]
     protocol: Protocol,
@@ -203,13 +207,24 @@ fn section(args: &AddArgs, ours: &str, theirs: &Path) -> String {
             ("as2", "Message-ID", as2_settings(&name, &receipt))
         }
     };
+    let memory = match args.memory.map(|span| span.duration().as_secs()) {
+        None | Some(0) => "dedupes = false".to_owned(),
+        Some(seconds) => {
+            let units = [(86_400, "d"), (3600, "h"), (60, "m")];
+            let (size, unit) = units
+                .into_iter()
+                .find(|(size, _)| seconds % size == 0)
+                .unwrap_or((1, "s"));
+            format!("dedupes = true\nmemory = \"{}{unit}\"", seconds / size)
+        }
+    };
     format!(
         r#"[partners.{name}]
 url = {url}
 timeout = "5m"
-# Ask the partner whether it recognises a repeated {id}, and for how long.
-dedupes = true
-memory = "5d"
+# Whether the partner recognises a repeated {id}. If it does, also set `memory` to how
+# long. If not, a message that may have arrived is parked.
+{memory}
 
 [partners.{name}.{table}]
 from = {from}
@@ -224,6 +239,8 @@ partner_certificates = [{theirs}]
 fn as2_settings(name: &str, receipt: &str) -> String {
     format!(
         r#"receipt = {receipt}
+# If the partner sends with an old algorithm, as OpenAS2 does by default:
+# accept = ["3des"]
 
 # Verifies EDIFACT and X12. Remove this table to send other formats.
 [partners.{name}.edi]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use storybus_edi::{EdiTransport, Partner};
+use storybus_edi::{EdiTransport, Partner, Repetition};
 use storybus_sender::answer::About;
 use storybus_sender::ports::SystemClock;
 
@@ -26,7 +26,7 @@ pub(super) struct CheckArgs {
     /// Check this file
     #[arg(default_value = DEFAULT_FILE)]
     file: PathBuf,
-    /// Send a test message to this AS2 or AS4 partner, and verify its receipt
+    /// Send a test message to this AS2 or AS4 partner, verify its receipt, and send it again
     #[arg(long, value_name = "PARTNER")]
     send_test: Option<String>,
 }
@@ -62,7 +62,8 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
             args.file.display()
         ))
     })?;
-    let answer = EdiTransport::send_test(partner).await;
+    let test = EdiTransport::test(partner).await;
+    let answer = test.answer;
     let (word, code) = match (answer.outcome.is_yes(), answer.about) {
         (true, _) => ("ok", exit::DONE),
         (false, About::Moment) => ("error", exit::GAVE_UP),
@@ -72,7 +73,37 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
         word,
         &format!("{name}: test message: {}", answer.detail.unwrap_or_default()),
     )?;
+    if let Some(repetition) = &test.repetition {
+        let (word, text) = judge(partner, repetition);
+        line(word, &format!("{name}: repetition: {text}"))?;
+    }
     Ok(code)
+}
+
+/// What the partner did with the same request a second time, and whether the settings fit that.
+fn judge(partner: &Partner, repetition: &Repetition) -> (&'static str, String) {
+    let (is_known, what) = match repetition {
+        Repetition::SameReceipt => (true, "recognised, and answered with the first receipt".to_owned()),
+        Repetition::Duplicate => (true, "recognised, and answered as a duplicate".to_owned()),
+        Repetition::NewReceipt => (false, "answered like a new message".to_owned()),
+        Repetition::Failed(why) => (false, format!("failed: {why}")),
+    };
+    let (word, advice) = match (is_known, partner.dedupes()) {
+        (true, true) => ("ok", ""),
+        (true, false) => (
+            "ok",
+            "; ask how long it remembers an id, and set dedupes and memory",
+        ),
+        (false, true) => (
+            "warning",
+            "; set dedupes = false, unless the partner confirms that it drops copies",
+        ),
+        (false, false) => (
+            "ok",
+            "; keep dedupes = false, unless the partner confirms that it drops copies",
+        ),
+    };
+    (word, what + advice)
 }
 
 /// Returns whether the certificates in use are valid.
@@ -93,8 +124,15 @@ fn describe(partner: &Partner) -> Result<bool, Failure> {
         );
         line(
             "",
-            &format!("{path}: until {until:.10}, SHA-256 {}", certificate.fingerprint()),
+            &format!(
+                "{path}: {}, until {until:.10}, SHA-256 {}",
+                certificate.owner(),
+                certificate.fingerprint()
+            ),
         )?;
+        if let Some(doubt) = certificate.doubt() {
+            line("warning", &format!("{target}: {doubt}"))?;
+        }
         let warning = certificate.warning(storybus_edi::now(&SystemClock));
         if let Some(warning) = warning.filter(|warning| Some(warning) != fault.as_ref()) {
             line("warning", &format!("{target}: {warning}"))?;

@@ -12,6 +12,8 @@ use storybus_edi::{Partner, PartnerConfig};
 use storybus_sender::message::Target;
 use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::{RestConfig, RestTransport};
+use storybus_server::signals::Reload;
+use tokio::sync::mpsc;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -45,6 +47,33 @@ pub(crate) fn read(path: &Path) -> Result<Partners, Failure> {
         .into_iter()
         .next()
         .map_or(Ok(partners), |fault| Err(unusable(path, fault)))
+}
+
+/// Reads the file again at each SIGHUP, and passes on what `make` makes of it. A fault is only logged.
+pub(crate) fn reloads<T: Send + 'static>(
+    path: Option<&Path>,
+    make: impl Fn(Partners) -> Result<T, Failure> + Send + 'static,
+) -> Result<mpsc::Receiver<T>, Failure> {
+    let (sender, reloads) = mpsc::channel(1);
+    let Some(path) = path.map(Path::to_owned) else {
+        return Ok(reloads);
+    };
+    let mut reload = Reload::listen().context("cannot listen for signals")?;
+    tokio::spawn(async move {
+        loop {
+            reload.requested().await;
+            let path = path.clone();
+            let Ok(partners) = tokio::task::spawn_blocking(move || read(&path)).await else {
+                continue;
+            };
+            let made = partners.and_then(&make);
+            match made {
+                Ok(made) => drop(sender.send(made).await),
+                Err(error) => tracing::error!(%error, "cannot reload the partners, so the earlier ones stay"),
+            }
+        }
+    });
+    Ok(reloads)
 }
 
 /// The valid partners, and what is wrong with each of the others.

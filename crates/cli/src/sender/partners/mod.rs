@@ -1,12 +1,13 @@
 //! `storybus partners`, and the file that names REST, AS2 and AS4 partners.
 
 mod add;
+mod arrivals;
 mod check;
 mod file;
 
 use clap::{Args, Subcommand};
 
-pub(super) use self::file::{DEFAULT_FILE, read};
+pub(super) use self::file::{DEFAULT_FILE, Partners, read, reloads};
 use crate::exit::Failure;
 use crate::runtime::block_on;
 
@@ -28,12 +29,15 @@ enum Verb {
     Add(add::AddArgs),
     /// Validate the file with its keys and certificates, and send a test message if asked
     Check(check::CheckArgs),
+    /// List the messages that a receiver has accepted, newest first
+    Arrivals(arrivals::ArrivalsArgs),
 }
 
 /// Runs it.
 pub fn run(noun: &PartnersNoun) -> Result<u8, Failure> {
     match &noun.verb {
         Verb::Add(args) => add::run(args),
+        Verb::Arrivals(args) => block_on(arrivals::run(args)),
         Verb::Check(args) => block_on(check::run(args)),
     }
 }

@@ -23,7 +23,10 @@ fn partner(statuses: &'static [u16]) -> (String, Requests) {
         for (client, status) in listener.incoming().flatten().zip(statuses) {
             let request = read(&mut BufReader::new(&client)).unwrap();
             heard.lock().unwrap().push(request);
-            let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+            // With a folded header, as old servers write them.
+            let answer = format!(
+                "HTTP/1.1 {status} X\r\nserver: old\r\n\tand folded\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+            );
             { &client }.write_all(answer.as_bytes()).unwrap();
         }
     });

@@ -24,13 +24,16 @@ pub struct Collaboration {
     pub conversation_id: String,
     /// The names and values of `eb:MessageProperties`, such as `finalRecipient`.
     pub properties: Vec<(String, String)>,
+    /// The `type` of each of those, in the same order. Empty for one that has none.
+    pub property_types: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(crate) struct UserMessage {
     pub(crate) id: String,
-    pub(crate) from: Typed,
-    pub(crate) to: Typed,
+    /// Each is a name of the same party (ebMS 3.0, 5.2.2.3). Never empty.
+    pub(crate) from: Vec<Typed>,
+    pub(crate) to: Vec<Typed>,
     pub(crate) collaboration: Collaboration,
     pub(crate) parts: Vec<PartInfo>,
 }
@@ -66,6 +69,8 @@ impl UserMessage {
         let conversation = info.optional(name!(EB "ConversationId"))?;
         let payloads = message.optional(name!(EB "PayloadInfo"))?;
         let parts = payloads.iter().flat_map(|list| list.all(name!(EB "PartInfo")));
+        let list = message.optional(name!(EB "MessageProperties"))?;
+        let each = list.iter().flat_map(|list| list.all(name!(EB "Property")));
         Ok(Self {
             id,
             from: party(parties.one(name!(EB "From"))?)?,
@@ -74,7 +79,8 @@ impl UserMessage {
                 service: info.one(name!(EB "Service"))?.text()?,
                 action: info.one(name!(EB "Action"))?.text()?,
                 conversation_id: text(conversation)?.unwrap_or_default(),
-                properties: properties(message.optional(name!(EB "MessageProperties"))?)?,
+                properties: properties(list)?,
+                property_types: each.map(kind).collect(),
             },
             parts: parts.map(PartInfo::read).collect::<Parsed<_>>()?,
         })
@@ -172,12 +178,20 @@ fn digests(receipt: &Element<'_>) -> Parsed<Vec<Vec<u8>>> {
     references.map(signature::digest).collect()
 }
 
-fn party(element: &Element<'_>) -> Parsed<Typed> {
-    let id = element.one(name!(EB "PartyId"))?;
-    Ok(Typed {
-        value: id.text()?,
-        kind: id.attribute("type").unwrap_or_default().to_owned(),
-    })
+fn party(element: &Element<'_>) -> Parsed<Vec<Typed>> {
+    let ids = element.all(name!(EB "PartyId")).map(|id| {
+        Ok(Typed {
+            value: id.text()?,
+            kind: kind(id),
+        })
+    });
+    Some(ids.take(17).collect::<Parsed<Vec<_>>>()?)
+        .filter(|ids| (1..=16).contains(&ids.len()))
+        .ok_or(Malformed("From and To must each have 1 to 16 PartyId elements"))
+}
+
+fn kind(element: &Element<'_>) -> String {
+    element.attribute("type").unwrap_or_default().to_owned()
 }
 
 fn properties(list: Option<&Element<'_>>) -> Parsed<Vec<(String, String)>> {

@@ -1,0 +1,172 @@
+//! Reads an APERAK: which documents it is about, and what it says of each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Reference;
+use super::acknowledgment::{Acknowledgment, MOST, Status};
+use super::segment::Segment;
+
+const INVOICE: &str = "invoice";
+const CREDIT_NOTE: &str = "credit note";
+const DEBIT_NOTE: &str = "debit note";
+
+/// How surely a reference names the subject. An APERAK about an invoice also quotes the numbers of
+/// its order and its delivery, so only the references of the best rank are subjects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The segment `DOC`.
+    Document,
+    Number,
+    /// `ACE`: a document number, or in some industries the interchange reference.
+    Related,
+    /// `ACW`: a document number, or in some industries the message reference.
+    Previous,
+    Delivery,
+    Order,
+}
+
+/// The rank of a qualifier (1153), and the series of the documents that it can mean.
+fn qualifier(code: &str) -> Option<(Rank, &'static str)> {
+    Some(match code {
+        "IV" => (Rank::Number, INVOICE),
+        "CD" => (Rank::Number, CREDIT_NOTE),
+        "DL" => (Rank::Number, DEBIT_NOTE),
+        "AGO" | "DM" => (Rank::Number, ""),
+        "ACE" => (Rank::Related, ""),
+        "ACW" => (Rank::Previous, ""),
+        "AAK" | "DQ" => (Rank::Delivery, "DESADV"),
+        "ON" => (Rank::Order, "ORDERS"),
+        _ => return None,
+    })
+}
+
+impl Reference {
+    /// Whether this subject of an acknowledgment can mean a reference of that series, such as `INVOIC 380`.
+    pub(crate) fn can_mean(&self, series: &str) -> bool {
+        let (message, code) = series.split_once(' ').unwrap_or((series, ""));
+        // The document names (1001) that INVOIC has besides those of invoices.
+        let class = match (message, code) {
+            ("INVOIC", "81" | "83" | "261" | "262" | "296" | "308" | "381" | "396" | "532") => CREDIT_NOTE,
+            ("INVOIC", "80" | "84" | "383") => DEBIT_NOTE,
+            ("INVOIC", _) => INVOICE,
+            _ => message,
+        };
+        ["", series, class, code].contains(&self.series.as_str())
+    }
+}
+
+#[derive(Debug)]
+struct Mention {
+    rank: Rank,
+    number: String,
+    series: String,
+    /// The error that it follows. `None`: it is in the header.
+    error: Option<usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct Aperak {
+    status: Status,
+    errors: Vec<String>,
+    mentions: Vec<Mention>,
+}
+
+impl Aperak {
+    pub(super) fn new() -> Self {
+        Self {
+            status: Status::Received,
+            errors: Vec::new(),
+            mentions: Vec::new(),
+        }
+    }
+
+    pub(super) fn read(&mut self, tag: &str, segment: &Segment<'_>) {
+        match tag {
+            // The message function (1225) decides, or else the document name (1001).
+            "BGM" => {
+                self.status = match (segment.element(3).as_str(), segment.element(1).as_str()) {
+                    ("27", _) => Status::Rejected,
+                    ("30" | "34", _) => Status::AcceptedWithErrors,
+                    ("6" | "29", _) | (_, "312") => Status::Accepted,
+                    (_, "313") => Status::Rejected,
+                    _ => Status::Received,
+                };
+            }
+            "DOC" => self.mention(Rank::Document, segment.element(2), segment.element(1)),
+            "RFF" => {
+                if let Some((rank, series)) = qualifier(&segment.element(1)) {
+                    self.mention(rank, segment.component(1, 1), series.to_owned());
+                }
+            }
+            "ERC" => self.errors.push(segment.element(1)),
+            _ => {}
+        }
+    }
+
+    fn mention(&mut self, rank: Rank, number: String, series: String) {
+        if !number.is_empty() {
+            self.mentions.push(Mention {
+                rank,
+                number,
+                series,
+                error: self.errors.len().checked_sub(1),
+            });
+        }
+    }
+
+    /// An acknowledgment for each document. An error is about the documents that follow it, and
+    /// without any about all.
+    pub(super) fn finish(mut self) -> Vec<Acknowledgment> {
+        self.mentions.sort_by_key(|mention| mention.rank);
+        let best = self.mentions.first().map(|mention| mention.rank);
+        let (subjects, others) = self.mentions.split_at(
+            self.mentions
+                .partition_point(|mention| Some(mention.rank) == best),
+        );
+        let assigned: BTreeSet<usize> = subjects.iter().filter_map(|mention| mention.error).collect();
+        let general = (0..self.errors.len()).filter(|error| !assigned.contains(error));
+        let mut blank = Acknowledgment::new("APERAK", self.status);
+        general
+            .take(MOST)
+            .for_each(|error| blank.aperak_error(&self.errors[error]));
+
+        let (mut found, mut places) = (Vec::new(), BTreeMap::new());
+        for mention in subjects {
+            let place = *places
+                .entry((&mention.number, &mention.series))
+                .or_insert_with(|| {
+                    let mut acknowledgment = blank.clone();
+                    acknowledgment.aperak_subject(mention);
+                    found.push(acknowledgment);
+                    found.len() - 1
+                });
+            if let Some(error) = mention.error {
+                found[place].aperak_error(&self.errors[error]);
+            }
+        }
+        match &mut found[..] {
+            [] => found.push(blank),
+            // Its reference may be no number of ours at all, so the others get their turn.
+            [only] if best > Some(Rank::Number) => others.iter().for_each(|other| only.aperak_subject(other)),
+            _ => {}
+        }
+        found
+    }
+}
+
+impl Acknowledgment {
+    fn aperak_subject(&mut self, mention: &Mention) {
+        if mention.rank == Rank::Related {
+            self.subject("UNB.0020", mention.number.clone(), String::new());
+        }
+        self.subject("BGM.1004", mention.number.clone(), mention.series.clone());
+    }
+
+    fn aperak_error(&mut self, code: &str) {
+        self.error("ERC", code);
+        self.status = match self.status {
+            Status::Accepted | Status::AcceptedWithErrors => Status::AcceptedWithErrors,
+            _ => Status::Rejected,
+        };
+    }
+}
