@@ -105,6 +105,7 @@ class Hub:
         self.folder, self.partner_url, self.processes = folder, partner_url, []
         self.outbox = "hub.db"
         self.receipts, self.monitor, self.inbound = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        self.receiver_monitor = f"127.0.0.1:{free_port()}"
         self.configure()
 
     def configure(self, as2=(), retry=(), within=None, **settings):
@@ -170,12 +171,13 @@ class Hub:
         words = f"relay --partners partners.toml --no-bus {listen if listens else '--no-listen'}"
         return Process(self, words, "relaying")
 
-    def metrics(self):
-        return request(f"http://{self.monitor}/metrics", method="GET")[2].decode()
+    def metrics(self, address=None):
+        return request(f"http://{address or self.monitor}/metrics", method="GET")[2].decode()
 
     def receiver(self):
         self.run("outbox migrate")
-        return Process(self, f"receive --into inbox --listen {self.inbound}", "receiving")
+        listen = f"--listen {self.inbound} --metrics-listen {self.receiver_monitor}"
+        return Process(self, f"receive --into inbox {listen}", "receiving")
 
     def received(self):
         return sorted(file.read_bytes() for file in (self.folder / "inbox").glob("acme.*"))

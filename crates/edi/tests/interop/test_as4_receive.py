@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import gzip
+import json
 import random
 import re
 
@@ -51,6 +52,18 @@ def test_a_repetition_gets_the_first_receipt_also_after_a_kill(hub, engine):
     sent, error = engine.send("m1@acme", ORDER, post_often)
     assert error is None and hub.received() == [sent]
     assert [file.suffix for file in hub.folder.glob("inbox/acme.*")] == [".xml"]
+
+
+def test_several_party_ids_and_the_origin(hub, engine):
+    message = draft(engine)
+    for party in message.all("PartyId"):
+        message.repeat(party)
+        party.text = "4000001000005"
+    assert accepts(hub, engine, message.sign())
+    [file] = hub.folder.glob("inbox/acme.*")
+    about = json.loads((hub.folder / f"inbox/.origin/{file.name}.json").read_text())
+    assert (about["from"], about["to"], about["id"]) == ("ACME", "HUB", "m1@acme")
+    assert "finalRecipient" in [it["name"] for it in about["as4"]["properties"]]
 
 
 @each_engine

@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import os
 import random
+import re
 
 import pytest
 from crashes import INVOICES, SETTLE, kill_before
@@ -71,7 +72,7 @@ def test_a_large_document(as4_hub, gateway):
 
 @each_engine
 def test_settings_and_keys_stay_text(as4_hub, gateway):
-    odd = "</eb:Action>&amp; ]]> \"ü\" '"
+    odd = '</eb:Action>&amp; ]]> "ü" \''
     as4_hub.configure({"action": odd, "conversation_id": odd, "from_role": f"urn:{odd}"})
     as4_hub.send(ONE, key="'<a&b>'")
     [request] = gateway.requests
@@ -179,6 +180,28 @@ def test_answers_that_wait_for_an_operator(as4_hub, gateway, script, rule, needs
     assert gateway.ids() == ["1"] * len(script)
 
 
+def test_a_duplicate_that_only_the_text_names_keeps_its_id(as4_hub, gateway):
+    def as_phase4(request):
+        signal = request.error("EBMS:0004")
+        signal["ErrorDetail"].text = "This message was already handled (this is a duplicate)"
+        request.answer(*signal.unsigned().http(), 500)
+
+    gateway.script = [Request.process, as_phase4]
+    assert relay_until(as4_hub, "parked") == "as4.id_taken"
+    assert not as4_hub.show(1)["edi"]["needs_new_id"]
+
+
+def test_an_unsigned_error_in_the_default_namespace(as4_hub, gateway):
+    def plain(xml):
+        prefix = re.search(rb"<(\w+):Envelope", xml)[1]
+        return re.sub(rb"(</?)%b:" % prefix, rb"\1", xml).replace(
+            b"<Envelope ", b'<Envelope xmlns="http://www.w3.org/2003/05/soap-envelope" '
+        )
+
+    gateway.script = [lambda r: r.answer(*r.error("EBMS:0004").unsigned().http(plain))]
+    assert relay_until(as4_hub, "parked") == "as4.error_signal"
+
+
 def test_a_warning_does_not_take_back_a_receipt(as4_hub, gateway):
     gateway.script = [add_error("warning")]
     as4_hub.send(ONE)
@@ -215,13 +238,13 @@ def wrap(receipt):
     ],
 )
 def test_a_receipt_without_proof_delivers_nothing(as4_hub, gateway, change, rule, words):
-    as4_hub.configure(retry={"resends": 1})
-    gateway.script = [changed_receipt(change)] * 2
+    gateway.script = [changed_receipt(change)]
     assert relay_until(as4_hub, "parked") == rule
     assert words in str(as4_hub.show(1))
-    as4_hub.run("outbox resend 1 --target acme")
+    assert gateway.ids() == ["1"]
+    as4_hub.run("outbox resend 1 --target acme --yes")
     as4_hub.reaches(1, "delivered")
-    assert gateway.ids() == ["1"] * 3 and gateway.booked == [ONE]
+    assert gateway.ids() == ["1"] * 2 and gateway.booked == [ONE]
 
 
 @pytest.mark.parametrize("first", [Request.process, error("EBMS:0102"), error("EBMS:0004", 500)])
@@ -287,4 +310,4 @@ def test_the_test_message_is_not_delivered(as4_hub, gateway):
     has_service = isinstance(gateway.engine, AsxEngine)
     output = as4_hub.run("partners check --send-test acme", 0 if has_service else 3)
     assert ("digests equal" if has_service else "the partner says: ") in output
-    assert len(gateway.requests) == 1 and not gateway.booked
+    assert len(gateway.requests) == 1 + has_service and not gateway.booked

@@ -66,9 +66,13 @@ def test_one_receiver_serves_both_protocols_and_keeps_their_ids_apart(as4_hub):
             hub.run(f"partners add {name} {url} {names} {protocol} --partners {file}.toml")
     hub.write("partners.toml", (hub.folder / "us.toml").read_bytes())
     hub.receiver()
-    for target, payload in [("two", invoice(1)), ("four", invoice(1)), ("also", document(1))]:
+    for target, payload in [("two", invoice(1)), ("four", invoice(2)), ("also", document(1))]:
         hub.write("message", payload)
         hub.run(f"send --target {target} message --key 1 --partners them.toml")
     files = hub.folder.glob("inbox/[a-z]*")
     names = sorted(file.name.split(".")[0] + file.suffix for file in files)
     assert names == ["also.xml", "four.edi", "two.edi"]
+    # The same interchange over the other protocol is a repetition.
+    hub.write("message", invoice(1))
+    hub.run("send --target four message --key 2 --partners them.toml")
+    assert len(list(hub.folder.glob("inbox/[a-z]*"))) == 3

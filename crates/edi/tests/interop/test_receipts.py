@@ -1,5 +1,7 @@
 """Asynchronous MDNs and acknowledgments."""
 
+import json
+
 import pytest
 from hub import DATA, invoice, request, until
 from peer import Request
@@ -119,3 +121,40 @@ def test_a_missing_acknowledgment_warns_and_resends_nothing(hub, peer):
     shown = hub.run("outbox show INV-1042 --target acme")
     assert "accepted UNB.0020 4711" in shown and "ERC Z10" in shown and "overdue" not in shown
     assert peer.ids() == ["INV-1042"]
+
+
+def test_an_mdn_that_does_not_count_but_has_our_digest_ends_the_resends(hub, peer, sent):
+    hub.relay()
+    assert sent.post(*sent.mdn(digest="sha1")) == 403
+    hub.skip_waits()
+    hub.reaches(1, "as2.mdn_unverified")
+    assert peer.ids() == ["1"]
+
+
+def test_a_rejection_is_counted_listed_and_reported_until_it_is_released(hub):
+    hub.send((DATA / "invoice.x12").read_bytes(), flags="--key bad")
+    hub.send(ONE)
+    hub.run(f"outbox receipt '{DATA}/997.x12'")
+    assert "acme: 1 rejected by an acknowledgment, such as bad" in hub.run("outbox stats")
+    [listed] = json.loads(hub.run("outbox list --state rejected --json"))["messages"]
+    assert (listed["key"], listed["state"], listed["rejected"]) == ("bad", "delivered", True)
+    hub.relay().logs("acknowledgments have rejected messages")
+    assert 'rejected_messages{target="acme"} 1' in hub.metrics()
+    hub.run("outbox release bad --target acme --yes")
+    assert "rejected" not in hub.run("outbox stats") + hub.run("outbox list")
+
+
+def test_a_posted_mdn_and_a_message_may_have_folded_headers(hub, peer, sent):
+    def folded(headers):
+        return {name: value.replace("; ", ";\r\n\t") for name, value in headers.items()}
+
+    hub.relay()
+    headers, body = sent.process()
+    assert sent.post(folded(headers), body) == 200
+    hub.reaches(1, "delivered")
+    peer.configure(encrypt=False)
+    hub.configure({"encrypt": "none"})
+    hub.receiver()
+    message = peer.build(b"one\r\n\tline")
+    request(f"http://{hub.inbound}/", folded(message.headers), message.content)
+    assert hub.received() == [b"one\r\n\tline"]

@@ -4,16 +4,20 @@ import base64
 import hashlib
 import http.client
 import itertools
+import json
+import os
 import quopri
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from hub import invoice, request, until
+from guide import DOCS, blocks
+from hub import DATA, invoice, request, until
 from pyas2lib import Mdn
 from pyas2lib.cms import compress_message
 from server import join
 
-PAYLOAD = invoice(1) + b"\r\n\xfc\x00\r"
+PAYLOAD = b"Thank you\r\n\xfc\x00\r"
 CMS = {"Content-Type": "application/pkcs7-mime"}
 PROCESSED = ("processed", None)
 
@@ -72,7 +76,7 @@ def test_a_repetition_gets_the_same_mdn_and_no_second_file(hub, peer):
     receiver, message = hub.receiver(), peer.build(PAYLOAD)
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda _: post(hub, message), range(8)))
-    [file] = (hub.folder / "inbox").glob("acme.order.*.edi")
+    [file] = (hub.folder / "inbox").glob("acme.order.*.dat")
     file.unlink()
     receiver.kill()
     hub.receiver()
@@ -158,3 +162,76 @@ def test_a_receiver_that_is_killed_writes_each_file_once(hub, peer):
                 receiver.kill()
                 receiver = hub.receiver()
     assert hub.received() == sorted(payloads)
+
+
+def test_what_is_accepted_differs_from_what_is_sent(hub, peer):
+    hub.configure({"accept": ["3des", "sha-1"], "sign": "none"})
+    hub.receiver()
+    peer.configure(digest_alg="sha1", enc_alg="tripledes_192_cbc")
+    assert outcome(hub, peer.build(PAYLOAD)) == PROCESSED
+    peer.configure(sign=False)
+    assert b"as2.accept" in post(hub, peer.build(PAYLOAD, "m2"))[2]
+    assert "not signed, aes-256-cbc" in hub.run("partners check")
+
+
+def test_base64_3des_and_compression_together(hub, peer):
+    hub.configure({"accept": ["3des"]})
+    hub.receiver()
+    encoded = {"Content-Transfer-Encoding": "base64"}
+    part = join({"Content-Type": "application/EDI-Consent"} | encoded, base64.encodebytes(PAYLOAD))
+    signed = join(*peer.sign(join(CMS | encoded, base64.encodebytes(compress_message(part)))))
+    body = base64.encodebytes(peer.cms("-encrypt -des3 -recip HUB.crt", signed))
+    _, headers, _ = request(f"http://{hub.inbound}/", peer.build(b"").headers | encoded, body)
+    assert hub.received() == [PAYLOAD]
+    assert {"AS2-From", "Message-ID", "MIME-Version"} <= set(headers)
+    assert "boundary=" in headers["Content-Type"] and "\n" not in headers["Content-Type"]
+
+
+def test_a_document_without_a_header_inside_its_layers(hub, peer):
+    hub.configure({"accept": ["unsigned"]})
+    hub.receiver()
+    documents = [invoice(1), (DATA / "invoice.x12").read_bytes(), b"<a:b/>", invoice(2), invoice(3)]
+    layers = [
+        *documents[:3],
+        join(CMS, compress_message(documents[3])),
+        join(*peer.sign(documents[4])),
+    ]
+    for number, content in enumerate(layers):
+        body = peer.cms("-encrypt -aes128 -recip HUB.crt", content)
+        request(f"http://{hub.inbound}/", peer.build(b"", f"m{number}").headers, body)
+    assert hub.received() == sorted(documents)
+
+
+def test_repetitions_held_files_and_their_origin(hub, peer):
+    receiver, changed = hub.receiver(), invoice(1).replace(b"119", b"991")
+    for name, payload in [("m1", invoice(1)), ("m2", invoice(1)), ("m3", changed), ("m4", changed)]:
+        assert outcome(hub, peer.build(payload, name)) == PROCESSED
+    [file], [held] = hub.folder.glob("inbox/acme.*"), hub.folder.glob("inbox/.held/*")
+    assert (file.read_bytes(), held.read_bytes()) == (invoice(1), changed)
+    receiver.logs("the control number 1 has come before")
+    for line in ["held_files 1", 'messages_total{target="acme",outcome="repetition"} 2']:
+        assert line in hub.metrics(hub.receiver_monitor)
+    arrivals = json.loads(hub.run("partners arrivals inbox --json"))["arrivals"]
+    assert [it["outcome"] for it in arrivals] == ["repetition", "held", "repetition", "new"]
+    assert f".held/{held.name}" in hub.run("partners arrivals inbox --limit 1")
+
+    origin = hub.folder / "inbox/.origin"
+    about = json.loads((origin / f"{file.name}.json").read_text())
+    assert (about["from"], about["id"], about["original_name"]) == (
+        "ACME",
+        "m1@acme.example",
+        "order.edi",
+    )
+    [proof] = [it for it in blocks("sh", (DOCS / "edi.md").read_text()) if ".request.mime" in it]
+    command = ["bash", "-ec", proof.replace("FILE", file.name)]
+    assert invoice(1) in subprocess.check_output(command, cwd=hub.folder)
+
+    # A start moves a recorded file to its place, and deletes old origins of files that are gone.
+    receiver.kill()
+    held.rename(hub.folder / "inbox/.storybus/staging" / held.name)
+    file.unlink()
+    for it in origin.iterdir():
+        os.utime(it, (0, 0))
+    hub.receiver()
+    until(lambda: len(list(origin.iterdir())) == 2)
+    assert held.exists() and (origin / f"{held.name}.json").exists()

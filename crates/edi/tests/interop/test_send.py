@@ -8,6 +8,7 @@ import subprocess
 import pytest
 from hub import DATA, invoice, until
 from peer import Request
+from server import join
 
 ONE = invoice(1)
 DUPLICATE = "processed/warning: duplicate-document"
@@ -104,22 +105,82 @@ def gigabyte(request):
 @pytest.mark.parametrize(
     "handler, words",
     [
-        (answering(signer=None), "a signed one was requested"),
-        (answering(signer="NEW"), "none of the configured partner_certificates"),
-        (answering(digest="sha1"), "SHA-1"),
         (answering(Original_Message_ID="<2@hub.example>"), "another message"),
         (Request.answer, "acme sent no valid MDN: the answer is empty"),
         (lambda r: r.answer({"Content-Type": 'multipart/signed; boundary="s'}, b"x"), "quotation"),
-        (lambda r: r.answer(r.mdn()[0], r.mdn()[1].replace(b"\x30\x80", b"\x30\xff")), "ASN.1"),
-        (lambda r: r.answer(r.mdn()[0], r.mdn()[1][:-20]), "truncated"),
         (gigabyte, "larger than 1 MiB"),
     ],
 )
-def test_an_mdn_that_proves_nothing_is_retried_a_few_times(hub, peer, handler, words):
+def test_an_answer_that_shows_nothing_is_retried_a_few_times(hub, peer, handler, words):
     hub.configure(retry={"resends": 1})
     peer.handler = handler
     assert words in hub.send(ONE, 4, "--patience 1h")
     assert peer.ids() == ["1", "1"] and hub.show(1)["state"] == "parked"
+
+
+@pytest.mark.parametrize(
+    "handler, words",
+    [
+        (answering(signer=None), "a signed one was requested"),
+        (answering(signer="NEW"), "none of the configured partner_certificates"),
+        (answering(digest="sha1"), "as2.accept"),
+        (lambda r: r.answer(r.mdn()[0], r.mdn()[1].replace(b"\x30\x80", b"\x30\xff")), "ASN.1"),
+        (lambda r: r.answer(r.mdn()[0], r.mdn()[1][:-20]), "truncated"),
+        (answering("processed/error: unsupported document type"), "as2.error_mdn"),
+        (answering(Error="no such order"), "as2.error_mdn"),
+        (answering("processed/warning", Warning="Duplicate-Document"), "as2.id_taken"),
+        (answering(Warning="message was already received"), "as2.id_taken"),
+        (answering("processed/error", Error="duplicate-document"), "as2.id_taken"),
+    ],
+)
+def test_an_answer_about_the_message_never_causes_a_resend(hub, peer, handler, words):
+    peer.handler = handler
+    assert words in hub.send(ONE, 4, "--patience 1h")
+    assert peer.ids() == ["1"] and hub.show(1)["state"] == "parked"
+
+
+def test_a_stored_mdn_delivers_once_its_algorithm_is_accepted(hub, peer):
+    peer.handler = answering(digest="sha1")
+    hub.send(ONE, 4)
+    hub.configure({"accept": ["sha-1"]})
+    hub.run("outbox evidence 1")
+    assert hub.run("outbox receipt evidence-1/2-mdn.mime").startswith("delivered")
+    assert peer.ids() == ["1"]
+
+
+def test_an_error_whose_text_has_no_header_parks(hub, peer):
+    def handler(request):
+        headers, body = request.mdn("processed/Error: Could not parse message", signer=None)
+        report = join(headers, b"--r\r\nThe message could not be processed\r\n\r\n" + body)
+        request.answer(*peer.sign(report))
+
+    peer.handler = handler
+    assert "as2.error_mdn" in hub.send(ONE, 4)
+
+
+def test_an_error_about_the_sender_for_one_message_does_not_hold_back_the_others(hub, peer):
+    rejecting = answering("processed/error: authentication-failed")
+    peer.handler = lambda r: rejecting(r) if r.id.startswith("<1") else r.serve()
+    hub.configure(retry={"resends": 1})
+    hub.insert({1: ONE})
+    hub.relay()
+    hub.reaches(1, "parked")
+    hub.insert({2: invoice(2)})
+    hub.reaches(2, "delivered")
+    assert peer.ids() == ["1", "1-r2", "2"]
+
+
+@pytest.mark.parametrize("form", ["{}: {}", "{} : {}", "{}:\r\n\t{}", "no field\r\n{}: {}"])
+def test_header_names_go_out_as_spelt_and_come_in_any_form(hub, peer, form):
+    def handler(request):
+        headers, body = request.process()
+        head = "".join(form.format(*field) + "\r\n" for field in headers.items())
+        request.wfile.write(f"HTTP/1.0 200 OK\r\n{head}\r\n".encode() + body)
+
+    peer.handler = handler
+    hub.send(ONE)
+    [request] = peer.requests
+    assert {"AS2-From", "Message-ID", "MIME-Version", "Content-Length"} <= set(request.headers)
 
 
 @pytest.mark.parametrize(
@@ -161,6 +222,7 @@ def test_an_error_mdn_parks_and_only_an_operator_resends_under_a_new_id(hub, pee
 
 
 def test_a_rejected_sender_pauses_and_probes_under_new_ids(hub, peer):
+    hub.configure(retry={"resends": 1000})
     peer.configure(trusts="NEW")
     hub.insert({1: ONE})
     hub.relay().logs("authentication-failed")
@@ -224,6 +286,16 @@ def test_a_forgetful_partner_gets_no_second_copy(hub, peer):
     hub.reaches("again", "edi.reference_reused")
     hub.reaches("cut", "edi.malformed")
     assert peer.booked == [ONE]
+
+
+def test_an_outage_of_a_forgetful_partner_parks_only_a_few_messages(hub, peer):
+    hub.configure(dedupes=False, concurrency=1, retry={"first_delay": "1h", "max_delay": "1h"})
+    peer.handler = lambda request: request.answer(status=503)
+    hub.insert({number: invoice(number) for number in range(1, 9)})
+    hub.relay()
+    until(lambda: hub.sql("SELECT count(last_detail) FROM sender_log") == ["8"])
+    assert hub.sql("SELECT count(*) FROM sender_log WHERE state = 'parked'") == ["3"]
+    assert len(peer.requests) == 3
 
 
 def test_a_released_invoice_number_can_be_corrected(hub, peer):

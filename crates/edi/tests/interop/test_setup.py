@@ -106,3 +106,18 @@ def test_rest_goes_on_without_the_tables_and_the_guides_grants_suffice(hub, peer
     hub.reaches(1, "delivered")
     hub.outbox = postgres.replace("owner@", "application@")
     assert hub.run("outbox number acme --digits 9") == "000000001\n"
+
+
+def test_a_new_partner_gets_no_second_copy_unless_the_operator_says_so(hub, peer):
+    for name, flags, requests in [("safe", "", 1), ("known", "--memory 10m", 2)]:
+        add = f"partners add acme --url {peer.url} --from HUB --to ACME --partners {name}.toml"
+        hub.run(f"{add} {flags}")
+        hub.outbox, peer.requests, peer.script = f"{name}.db", [], [lambda request: None]
+        hub.send(invoice(requests), 0 if flags else 4, f"--partners {name}.toml")
+        assert len(peer.requests) == requests
+
+
+def test_check_says_what_the_partner_does_with_a_repetition(hub, peer):
+    peer.dedupes = False
+    output = hub.run("partners check --send-test acme")
+    assert "warning  acme: repetition: answered like a new message; set dedupes = false" in output
