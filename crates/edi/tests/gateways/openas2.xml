@@ -9,8 +9,8 @@
   <loggers>
     <logger classname="org.openas2.logging.ConsoleLogger"/>
   </loggers>
-  <processor classname="org.openas2.processor.DefaultProcessor" pendingMDN="%home%/../data/pendingMDN"
-    pendingMDNinfo="%home%/../data/pendingMDNinfo">
+  <processor classname="org.openas2.processor.DefaultProcessor" pendingMDN="%home%/../data/pendingMDN3"
+    pendingMDNinfo="%home%/../data/pendinginfoMDN3">
     <module classname="org.openas2.processor.sender.AS2SenderModule" retries="5"/>
     <module classname="org.openas2.processor.sender.MDNSenderModule" retries="3"/>
     <module classname="org.openas2.processor.receiver.AS2DirectoryPollingModule" interval="5"

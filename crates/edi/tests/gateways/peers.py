@@ -147,7 +147,7 @@ class OpenAs2(Peer):
     def has_sent_all(self) -> bool:
         """Nothing waits for an attempt or an MDN."""
         data = self.folder / "data"
-        waiting = [*self.outbox.glob("*"), *data.glob("resend/*"), *data.glob("pending*/*")]
+        waiting = [*self.outbox.glob("*"), *data.glob("resend/*"), *data.glob("pendingMDN3/*")]
         return not any(file.is_file() for file in waiting)
 
 
