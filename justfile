@@ -116,6 +116,11 @@ as4-interop INVOICES="300":
     cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
     STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
 
+# Invoices to and from OpenAS2 and phase4, with cuts and kills; needs Java 17 and Maven. OPENAS2 adds an installed one
+edi-gateways OPENAS2="" INVOICES="300":
+    cargo build --no-default-features
+    STORYBUS_OPENAS2={{ quote(OPENAS2) }} STORYBUS_INVOICES={{ INVOICES }} .ci/edi-gateways target/debug/storybus
+
 # The parsers of MIME, ASN.1, XML, SOAP, gzip, EDIFACT and X12 under libFuzzer; needs a C++ compiler
 fuzz-edi SECONDS="3600":
     crates/edi/fuzz/run {{ SECONDS }}

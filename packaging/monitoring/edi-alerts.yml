@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus, for relays with AS2 or AS4 partners.
+# Alerting rules for Prometheus, for relays with AS2 or AS4 partners, and for receivers.
 groups:
   - name: storybus-edi
     rules:
@@ -17,7 +17,9 @@ groups:
           runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#match-acknowledgments
 
       - alert: StorybusCertificateExpires
-        expr: storybus_sender_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        expr: >-
+          storybus_sender_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+          or storybus_receiver_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "A certificate for {{ $labels.target }} has expired or expires within 30 days"
@@ -29,3 +31,24 @@ groups:
         annotations:
           summary: "A partner reports an error for a delivered message; the log of {{ $labels.instance }} names it"
           runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi-reference.md#rules
+
+      - alert: StorybusDocumentRejected
+        expr: storybus_sender_rejected_messages > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has rejected {{ $value }} delivered messages"
+          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#match-acknowledgments
+
+      - alert: StorybusFileHeld
+        expr: storybus_receiver_held_files > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} files of the receiver {{ $labels.instance }} wait for a decision"
+          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#decide-on-a-held-file
+
+      - alert: StorybusReceiverFails
+        expr: increase(storybus_receiver_messages_total{outcome="failed"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The receiver {{ $labels.instance }} cannot store messages of {{ $labels.target }}; its log says why"
+          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi-reference.md#the-receiver

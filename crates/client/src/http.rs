@@ -3,6 +3,8 @@
 //! For programs with transports of their own. [`Producer`](crate::Producer),
 //! [`Consumer`](crate::Consumer) and [`Operator`](crate::Operator) do the rest for a bus.
 
+mod tls;
+
 use std::error::Error;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -18,6 +20,7 @@ use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::ports::Clock;
 use crate::{retry_after, text};
 
+pub use self::tls::Tls;
 pub use crate::retry_after::LONGEST as LONGEST_WAIT;
 pub use reqwest::{Request, RequestBuilder, dns};
 
@@ -87,6 +90,19 @@ pub struct NoReply {
     pub left: Left,
     /// The reason, for people.
     pub detail: String,
+}
+
+impl Reply {
+    /// An answer that was read at this clock's present time.
+    #[must_use]
+    pub fn new(status: u16, headers: HeaderMap, body: Vec<u8>, clock: &dyn Clock) -> Self {
+        Self {
+            status,
+            retry_after: retry_after::wait(&headers, clock.since_epoch()),
+            headers,
+            body,
+        }
+    }
 }
 
 impl NoReply {
@@ -165,6 +181,9 @@ impl Http {
     ) -> Result<Self, String> {
         let builder = builder
             .http1_only()
+            // RFC 9112, 5.2. An answer that is refused for its form causes a needless retry.
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_allow_spaces_after_header_name_in_responses(true)
             .redirect(reqwest::redirect::Policy::none())
             .retry(reqwest::retry::never())
             .referer(false)
@@ -204,12 +223,7 @@ impl Http {
             }
         }
         // Dropping the rest of the answer closes the connection.
-        Ok(Reply {
-            status,
-            retry_after: retry_after::wait(response.headers(), self.clock.since_epoch()),
-            headers: response.headers().clone(),
-            body,
-        })
+        Ok(Reply::new(status, response.headers().clone(), body, self.clock()))
     }
 
     /// Starts a request.
@@ -240,7 +254,7 @@ fn tls(clock: &dyn Clock) -> Result<rustls::ClientConfig, rustls::Error> {
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_custom_certificate_verifier(tls::with_self_signed(Arc::new(verifier), Vec::new()))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     *read = Some((now, config.clone()));
@@ -258,7 +272,8 @@ fn tls_without_certificates() -> Result<rustls::ClientConfig, rustls::Error> {
 }
 
 /// Whether this URL is of this machine.
-fn is_loopback(url: &Url) -> bool {
+#[must_use]
+pub fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_start_matches('[').trim_end_matches(']');
     address

@@ -5,6 +5,7 @@
 
 mod client;
 mod connection;
+mod unfold;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,6 +44,8 @@ pub struct Limits {
     pub linger: Duration,
     /// How long running requests may take to end when the listener stops: 10 s.
     pub stop_time: Duration,
+    /// Whether header lines may be folded: no. If so, a connection serves one request.
+    pub folded_headers: bool,
 }
 
 impl Default for Limits {
@@ -56,6 +59,7 @@ impl Default for Limits {
             write_time: Duration::from_secs(120),
             linger: Duration::from_secs(2),
             stop_time: Duration::from_secs(10),
+            folded_headers: false,
         }
     }
 }
@@ -187,6 +191,7 @@ async fn accept(
         let serve = connection::serve(
             stream,
             http1.clone(),
+            connections.limits.folded_headers,
             client.clone(),
             router.clone(),
             stopped.clone(),

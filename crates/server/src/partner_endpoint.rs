@@ -11,6 +11,9 @@ use http::StatusCode;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 use storybus_edi::Partner;
 use storybus_sender::ports::SystemClock;
 use tokio::net::TcpListener;
@@ -30,6 +33,7 @@ const LARGEST_AT_ONCE: usize = 8;
 pub(crate) fn serve(socket: TcpListener, router: Router) -> Listener {
     let limits = Limits {
         connections: CONNECTIONS,
+        folded_headers: true,
         ..Limits::default()
     };
     Listener::start(
@@ -116,6 +120,38 @@ pub(crate) fn warn_of_certificates(partners: &[Arc<Partner>]) {
             .filter_map(|certificate| certificate.warning(now))
         {
             tracing::warn!(target_name = partner.target().as_str(), "{warning}");
+        }
+    }
+}
+
+/// When the certificates of partners expire. Clones share their values.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CertificateMetrics(Family<[(&'static str, String); 2], Gauge>);
+
+impl CertificateMetrics {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let all = Self::default();
+        registry.register(
+            "certificate_expiry_timestamp_seconds",
+            "When a certificate expires",
+            all.0.clone(),
+        );
+        all
+    }
+
+    /// Forgets the certificates of earlier calls.
+    pub(crate) fn set(&self, partners: &[Arc<Partner>]) {
+        self.0.clear();
+        for partner in partners {
+            for certificate in partner.certificates() {
+                let labels = [
+                    ("target", partner.target().to_string()),
+                    ("fingerprint", format!("{:.16}", certificate.fingerprint())),
+                ];
+                self.0
+                    .get_or_create(&labels)
+                    .set(certificate.expires_at().0 / 1000);
+            }
         }
     }
 }

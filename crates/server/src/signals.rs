@@ -1,9 +1,10 @@
-//! SIGTERM and SIGINT: the first one stops a process in good order, the second one at once.
+//! SIGTERM and SIGINT: the first one stops a process in good order, the second one at once. SIGHUP
+//! asks it to read its files again.
 
 use std::io;
 use std::sync::Arc;
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 /// Whether the process has to stop. Clones see the same.
@@ -67,5 +68,27 @@ impl Stop {
     #[must_use]
     pub fn is_requested(&self) -> bool {
         *self.requests.borrow() > 0
+    }
+}
+
+/// Requests to read files again. Without it, SIGHUP ends the process.
+#[derive(Debug)]
+pub struct Reload(Signal);
+
+impl Reload {
+    /// Listens for SIGHUP from now on.
+    ///
+    /// # Errors
+    ///
+    /// The system does not let it.
+    pub fn listen() -> io::Result<Self> {
+        signal(SignalKind::hangup()).map(Self)
+    }
+
+    /// Returns at the next signal, or at once if one has come since the last call.
+    pub async fn requested(&mut self) {
+        if self.0.recv().await.is_none() {
+            std::future::pending().await
+        }
     }
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use storybus_edi::Store;
 use storybus_server::receive::{self, Options};
 
+use super::partners::Partners;
 use super::relay::parse_addr;
 use super::settings::{OUTBOX, OutboxArgs};
 use super::{edi, partners, stop};
@@ -22,6 +23,8 @@ use crate::runtime::block_on;
 The receiver decrypts and verifies a message, stores it, and then sends the receipt. A repetition gets
 the same receipt and no second file. Files appear complete, as DIR/PARTNER.NAME.RANDOM.EXTENSION; move or
 delete them when you have read them. Keep DIR/.storybus, which remembers the message ids.
+DIR/.origin says who has sent each file. DIR/.held has those whose control number has come before with
+other content. SIGHUP reads the partners and their certificates again.
 
 It speaks plain HTTP at every path. Put a proxy with TLS in front of it.
 
@@ -41,7 +44,10 @@ pub struct ReceiveArgs {
     /// Listen at this address; port 0 lets the system choose one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:4080", value_parser = parse_addr)]
     listen: SocketAddr,
-    /// Recognise a repeated message id for this long, at least 1d
+    /// Serve /metrics at this address, without a log-in
+    #[arg(long, value_name = "ADDR", value_parser = parse_addr)]
+    metrics_listen: Option<SocketAddr>,
+    /// Recognise a repeated message for this long, at least 1d
     #[arg(long, value_name = "SPAN", default_value = "90d")]
     memory: Span,
     /// Match incoming CONTRL, APERAK, 997, 999 and TA1 to the messages of this outbox
@@ -64,12 +70,19 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
             "--memory must be at least 1d: partners retry for that long",
         ));
     }
-    let partners = partners::read(&args.partners)?.edi;
-    if partners.is_empty() {
-        return Err(Failure::unusable(format_args!(
+    let path = args.partners.clone();
+    let of_edi = move |partners: Partners| match partners.edi.is_empty() {
+        true => Err(Failure::unusable(format_args!(
             "{} has no AS2 or AS4 partner: `storybus partners add` writes one",
-            args.partners.display()
-        )));
+            path.display()
+        ))),
+        false => Ok(partners.edi),
+    };
+    let reloads = partners::reloads(Some(&args.partners), of_edi.clone())?;
+    let partners = of_edi(partners::read(&args.partners)?)?;
+    let mut metrics_listener = None;
+    if let Some(address) = args.metrics_listen {
+        metrics_listener = Some(edi::listen("--metrics-listen", address).await?);
     }
     let mut store = None;
     if let Some(outbox) = args.outbox.clone() {
@@ -79,6 +92,8 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
     }
     let options = Options {
         partners,
+        reloads,
+        metrics_listener,
         directory: args.into.clone(),
         listener: edi::listen("--listen", args.listen).await?,
         memory: args.memory.duration(),

@@ -9,13 +9,17 @@ use anyhow::anyhow;
 use clap::{Args, ValueEnum};
 use storybus_edi::{EdiTransport, Partner, Receipts, Store};
 use storybus_protocol::rule;
+use storybus_sender::Target;
+use storybus_sender::call::Limits;
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{SystemClock, SystemRandom};
 use storybus_sender::relay::{OnNo, Policy, Relay, Rounds};
+use storybus_sender::transport::Transport;
 use tokio::net::TcpListener;
 
-use storybus_server::relay::{self, Edi, Options, RelayError};
+use storybus_server::relay::{self, Options, RelayError, Setup};
 
+use super::partners::Partners;
 use super::settings::{self, BUS, CallArgs, Missing, OutboxArgs};
 use super::{edi, partners, stop};
 use crate::exit::{self, Failure};
@@ -97,7 +101,7 @@ const HELP: &str = "\
 Several relays may work on one outbox: on PostgreSQL from any machine, on SQLite from the machine
 that has the file. SIGTERM and SIGINT stop a relay after the attempts under way. When it is killed,
 another relay sends its messages again once their lease is over (twice --timeout-ms and 10 s), with
-the same bytes and keys.
+the same bytes and keys. SIGHUP reads the file of --partners and its certificates again.
 
 Outages: the relay waits for a database that fails, restarts or takes no writes, and GET /healthz
 answers 503 meanwhile. It also answers 503 while the bus rejects the credentials: then no message is
@@ -128,31 +132,30 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     let stop = stop()?;
     let clock = SystemClock;
     let outbox = args.outbox.place(|warning| tracing::warn!("{warning}"))?;
-    let mut relay = Relay::new(outbox.clone(), Arc::new(clock), Arc::new(SystemRandom))
-        .limits(args.call.limits())
-        .policy(policy(args))
-        .concurrency(usize::from(args.concurrency));
-    let mut targets = Vec::new();
-    if !args.no_bus {
-        relay = relay.transport(settings::target(BUS)?, Arc::new(settings::bus(&args.bus, clock)?));
-        targets.push(BUS.to_owned());
-    }
-    let partners = args
-        .partners
-        .as_deref()
-        .map(partners::read)
-        .transpose()?
-        .unwrap_or_default();
-    for (target, transport) in partners.rest {
-        targets.push(target.as_str().to_owned());
-        relay = relay.transport(target, Arc::new(transport));
-    }
     let store = Store::new(outbox.clone());
-    for partner in &partners.edi {
-        targets.push(partner.target().to_string());
-        let transport = EdiTransport::new(partner.clone(), store.clone());
-        relay = relay.transport(partner.target().clone(), Arc::new(transport));
-    }
+    let factory = Factory {
+        outbox: outbox.clone(),
+        store: store.clone(),
+        limits: args.call.limits(),
+        policy: policy(args),
+        concurrency: usize::from(args.concurrency),
+        bus: match args.no_bus {
+            true => None,
+            false => Some((settings::target(BUS)?, Arc::new(settings::bus(&args.bus, clock)?))),
+        },
+    };
+    let again = factory.clone();
+    let reloads = partners::reloads(
+        args.partners.as_deref(),
+        move |partners| Ok(again.setup(partners)),
+    )?;
+    let setup = factory.setup(
+        args.partners
+            .as_deref()
+            .map(partners::read)
+            .transpose()?
+            .unwrap_or_default(),
+    );
     for rule in args.park.iter().filter(|rule| rule::about(rule).is_none()) {
         // A partner has rules of its own, and a newer bus may have others.
         tracing::warn!(
@@ -171,15 +174,16 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
-    let edi = edi_duties(args, &outbox, store, partners.edi).await?;
+    let receipts_listener = prepare_edi(args, &outbox, &store, &setup.partners).await?;
 
     let options = Options {
-        relay,
+        setup,
+        reloads,
         outbox: outbox.clone(),
-        targets,
         listener,
         spool: args.spool.clone(),
-        edi,
+        store,
+        receipts_listener,
         attempts: match args.json {
             true => Some(json_lines()?),
             false => None,
@@ -202,13 +206,53 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     }
 }
 
-/// What the relay does for EDI partners apart from sending.
-async fn edi_duties(
+/// What stays when the partners are read again.
+#[derive(Clone)]
+struct Factory {
+    outbox: Outbox,
+    store: Store,
+    limits: Limits,
+    policy: Policy,
+    concurrency: usize,
+    bus: Option<(Target, Arc<dyn Transport>)>,
+}
+
+impl Factory {
+    fn setup(&self, partners: Partners) -> Setup {
+        let mut transports: Vec<(Target, Arc<dyn Transport>)> = self.bus.iter().cloned().collect();
+        for (target, transport) in partners.rest {
+            transports.push((target, Arc::new(transport)));
+        }
+        for partner in &partners.edi {
+            let transport = EdiTransport::new(partner.clone(), self.store.clone());
+            transports.push((partner.target().clone(), Arc::new(transport)));
+        }
+        let relay = Relay::new(self.outbox.clone(), Arc::new(SystemClock), Arc::new(SystemRandom))
+            .limits(self.limits)
+            .policy(self.policy.clone())
+            .concurrency(self.concurrency);
+        Setup {
+            targets: transports.iter().map(|(target, _)| target.to_string()).collect(),
+            relay: transports.into_iter().fold(relay, |relay, (target, transport)| {
+                relay.transport(target, transport)
+            }),
+            receipts: Arc::new(Receipts::new(
+                self.store.clone(),
+                &partners.edi,
+                self.policy.clone(),
+            )),
+            partners: partners.edi,
+        }
+    }
+}
+
+/// Prepares the EDI tables, and returns the listener for asynchronous MDNs.
+async fn prepare_edi(
     args: &RelayArgs,
     outbox: &Outbox,
-    store: Store,
-    partners: Vec<Arc<Partner>>,
-) -> Result<Option<Edi>, Failure> {
+    store: &Store,
+    partners: &[Arc<Partner>],
+) -> Result<Option<TcpListener>, Failure> {
     if args.receipts_listen.is_some() && !partners.iter().any(|partner| partner.protocol() == "as2") {
         return Err(Failure::unusable(
             "--receipts-listen needs an AS2 partner in the file of --partners",
@@ -217,22 +261,18 @@ async fn edi_duties(
     if partners.is_empty() {
         return Ok(None);
     }
-    if let Err(failure) = edi::prepare(outbox, &store).await {
+    if let Err(failure) = edi::prepare(outbox, store).await {
         tracing::error!(error = %failure, "messages to AS2 and AS4 partners wait; other targets go on");
     }
     let mut receipts = None;
     if let Some(address) = args.receipts_listen {
         let socket = edi::listen("--receipts-listen", address).await?;
         tracing::info!(address = %socket.local_addr().unwrap_or(address), "listening for receipts");
-        receipts = Some((socket, Receipts::new(store.clone(), &partners, policy(args))));
+        receipts = Some(socket);
     } else if partners.iter().any(|partner| partner.sends_receipts_later()) {
         tracing::warn!("a partner sends asynchronous MDNs: give --receipts-listen to this relay or another");
     }
-    Ok(Some(Edi {
-        store,
-        partners,
-        receipts,
-    }))
+    Ok(receipts)
 }
 
 /// Where the lines of `--json` go. A reader that is slow, or does not read, holds up no message and no stop.

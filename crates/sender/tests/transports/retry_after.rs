@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storybus_sender::answer::{About, Outcome, Retry};
+use storybus_sender::answer::{About, Retry};
 
 use super::support::{Reaction, answer_with, attempt, bus, refusal, transport};
 
@@ -43,10 +43,10 @@ async fn nonsense_and_the_past_are_nothing() {
 }
 
 #[tokio::test]
-async fn a_folded_header_is_no_answer() {
+async fn a_folded_header_is_one_value() {
     let head = "HTTP/1.1 503 X\r\nretry-after: 2\r\n x-injected: yes\r\ncontent-length: 0\r\n\r\n";
     let server = bus(vec![Reaction::Raw(head.as_bytes().to_vec())]).await;
     let answer = attempt(&transport(&server)).await;
-    assert_eq!(answer.outcome, Outcome::NetworkError);
+    assert_eq!(answer.status, Some(503));
     assert_eq!(answer.retry_after, None);
 }

@@ -24,6 +24,7 @@ use tower::ServiceExt as _;
 
 use super::Limits;
 use super::client::Client;
+use super::unfold::Unfolding;
 use crate::refusals::{self, Refused};
 
 /// How long a connection lasts for the few bytes of an answer that hyper does not write.
@@ -43,6 +44,7 @@ pub(super) fn protocol(limits: &Limits) -> http1::Builder {
     http1.max_buf_size(32 * 1024);
     // A client may stop sending and wait for its answer.
     http1.half_close(true);
+    http1.keep_alive(!limits.folded_headers);
     http1
 }
 
@@ -50,13 +52,14 @@ pub(super) fn protocol(limits: &Limits) -> http1::Builder {
 pub(super) async fn serve(
     stream: TcpStream,
     http1: http1::Builder,
+    unfolds: bool,
     client: Arc<Client>,
     router: Router,
     mut stopping: watch::Receiver<bool>,
 ) {
     let service = service_fn(|request| answer(&client, &router, request));
     let stream = Stream::new(stream, client.clone());
-    let mut connection = http1.serve_connection(TokioIo::new(stream), service);
+    let mut connection = http1.serve_connection(TokioIo::new(Unfolding::new(stream, unfolds)), service);
     let is_slow = {
         let mut late = pin!(is_late(&client));
         let mut stop = pin!(async {
@@ -83,7 +86,7 @@ pub(super) async fn serve(
         }
     };
     if is_slow && client.is_in_head() {
-        let stream = connection.into_parts().io.into_inner().stream;
+        let stream = connection.into_parts().io.into_inner().stream.stream;
         last_answer(stream, refusals::slow_head()).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The AS2 and AS4 receiver: writes each message of a partner into a directory, exactly once.
 
 mod directory;
+mod metrics;
 mod upkeep;
 
 use std::path::PathBuf;
@@ -15,13 +16,14 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use http::StatusCode;
 use storybus_edi::interchange::Standard;
-use storybus_edi::receiver::{Arrival, Incoming, MAX_REQUEST, Receiver, Rejected, Reply};
+use storybus_edi::receiver::{Arrival, HELD, Incoming, MAX_REQUEST, Receiver, Rejected, Reply};
 use storybus_edi::{Error, Partner, Store};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::directory::Directory;
+use self::metrics::{Metrics, Outcome};
 use crate::listener::Client;
 use crate::partner_endpoint::{self, Bodies, text, unavailable};
 use crate::signals::Stop;
@@ -33,6 +35,10 @@ const POSTS: usize = 256;
 pub struct Options {
     /// Whose messages it accepts.
     pub partners: Vec<Arc<Partner>>,
+    /// Partners that replace those while it runs.
+    pub reloads: mpsc::Receiver<Vec<Arc<Partner>>>,
+    /// Serves `/metrics`.
+    pub metrics_listener: Option<TcpListener>,
     /// Where the files appear.
     pub directory: PathBuf,
     /// Where partners connect.
@@ -44,8 +50,9 @@ pub struct Options {
 }
 
 struct Endpoint {
-    receiver: Receiver,
-    directory: Directory,
+    receiver: watch::Sender<Arc<Receiver>>,
+    directory: Arc<Directory>,
+    metrics: Arc<Metrics>,
     store: Option<Store>,
     bodies: Bodies,
     posts: Arc<Semaphore>,
@@ -56,36 +63,50 @@ struct Endpoint {
 /// # Errors
 ///
 /// It cannot start: the directory is unusable or in use, or two partners have the same AS2 names.
-pub async fn run(options: Options, stop: &Stop) -> Result<()> {
+pub async fn run(mut options: Options, stop: &Stop) -> Result<()> {
     let receiver = Receiver::new(&options.partners)?;
     let path = options.directory.display();
     let directory = Directory::open(&options.directory)
         .await
         .with_context(|| format!("cannot receive into {path}"))?;
-    let mut tasks = JoinSet::new();
-    for partner in &options.partners {
-        tasks.spawn(upkeep::repost(directory.inbox.clone(), partner.clone()));
-    }
     tracing::info!(address = %options.listener.local_addr()?, directory = %path, partners = options.partners.len(), "receiving");
-    tasks.spawn(upkeep::daily(
-        directory.inbox.clone(),
-        options.partners,
-        options.memory,
-    ));
     let endpoint = Arc::new(Endpoint {
-        receiver,
-        directory,
+        receiver: watch::Sender::new(Arc::new(receiver)),
+        directory: Arc::new(directory),
+        metrics: Arc::new(Metrics::new()),
         store: options.store,
         bodies: Bodies::new(MAX_REQUEST),
         posts: Arc::new(Semaphore::new(POSTS)),
     });
+    let mut upkeep = endpoint.look_after(options.partners, options.memory);
+    let router = endpoint.metrics.clone().router(endpoint.directory.clone());
+    let monitoring = options
+        .metrics_listener
+        .map(|socket| partner_endpoint::serve(socket, router));
     let methods = post(handle).get(async || text(StatusCode::OK, "post AS2 and AS4 messages here"));
     let listener = partner_endpoint::serve(
         options.listener,
-        Router::new().fallback_service(methods.with_state(endpoint)),
+        Router::new().fallback_service(methods.with_state(endpoint.clone())),
     );
-    stop.requested().await;
-    listener.stop().await;
+    loop {
+        let partners = tokio::select! {
+            () = stop.requested() => break,
+            Some(partners) = options.reloads.recv() => partners,
+        };
+        match Receiver::new(&partners) {
+            Ok(receiver) => {
+                let count = partners.len();
+                endpoint.receiver.send_replace(Arc::new(receiver));
+                upkeep.shutdown().await;
+                upkeep = endpoint.look_after(partners, options.memory);
+                tracing::info!(partners = count, "reloaded the partners");
+            }
+            Err(error) => tracing::error!(%error, "cannot reload the partners, so the earlier ones stay"),
+        }
+    }
+    for listener in std::iter::once(listener).chain(monitoring) {
+        listener.stop().await;
+    }
     tracing::info!("stopped");
     Ok(())
 }
@@ -101,31 +122,46 @@ async fn handle(
 }
 
 impl Endpoint {
+    /// Starts what is done for these partners between requests.
+    fn look_after(&self, partners: Vec<Arc<Partner>>, memory: Duration) -> JoinSet<()> {
+        self.metrics.expect(&partners);
+        let mut tasks = JoinSet::new();
+        for partner in &partners {
+            tasks.spawn(upkeep::repost(self.directory.inbox.clone(), partner.clone()));
+        }
+        tasks.spawn(upkeep::daily(self.directory.clone(), partners, memory));
+        tasks
+    }
+
     async fn receive(&self, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let partner = match self.receiver.admit(&head.headers) {
+        let receiver = self.receiver.borrow().clone();
+        let partner = match receiver.admit(&head.headers) {
             Ok(partner) => partner.map(|partner| partner.target().as_str()),
-            Err(rejected) => return self.reject(*rejected),
+            Err(rejected) => return self.reject(*rejected).await,
         };
         let (body, _memory) = match self.bodies.read(body).await {
             Ok(read) => read,
             Err((status, why)) => {
                 tracing::warn!(partner, "{why}");
+                self.metrics.count(partner, Outcome::Rejected);
                 return text(status, &why);
             }
         };
-        let message = match self.receiver.open(&head.headers, body).await {
+        let message = match receiver.open(&head.headers, body).await {
             Ok(message) => message,
-            Err(rejected) => return self.reject(*rejected),
+            Err(rejected) => return self.reject(*rejected).await,
         };
         match self.keep(&message).await {
-            Ok(reply) => self.answer(reply),
+            Ok(reply) => self.answer(reply).await,
             Err(error) => {
                 tracing::error!(
                     partner = message.partner().as_str(),
                     id = message.wire_id(),
                     "cannot store a message: {error:#}"
                 );
+                self.metrics
+                    .count(Some(message.partner().as_str()), Outcome::Failed);
                 unavailable()
             }
         }
@@ -142,7 +178,18 @@ impl Endpoint {
         }
         let file = directory::new_name(message);
         let (arrival, reply) = self.directory.keep(message, &file).await?;
+        let outcome = match arrival {
+            Arrival::New => Outcome::New,
+            Arrival::Repeated { .. } => Outcome::Repetition,
+            Arrival::Held { .. } => Outcome::Held,
+            Arrival::Conflict => Outcome::Rejected,
+        };
+        self.metrics.count(Some(partner), outcome);
         match arrival {
+            Arrival::Held { reason } => {
+                let file = format!("{HELD}{file}");
+                tracing::warn!(partner, id, file, "held for your decision: {reason}")
+            }
             Arrival::New => {
                 let action = message.collaboration.as_ref().map(|it| it.action.as_str());
                 tracing::info!(partner, id, action, file, "received")
@@ -169,16 +216,20 @@ impl Endpoint {
         Ok(reply)
     }
 
-    fn reject(&self, rejected: Rejected) -> Response {
+    async fn reject(&self, rejected: Rejected) -> Response {
         match rejected.is_test {
             true => tracing::info!("{rejected}"),
-            false => tracing::warn!("{rejected}"),
+            false => {
+                tracing::warn!("{rejected}");
+                self.metrics
+                    .count(rejected.partner.as_ref().map(|it| it.as_str()), Outcome::Rejected);
+            }
         }
-        self.answer(rejected.reply)
+        self.answer(rejected.reply).await
     }
 
-    fn answer(&self, reply: Reply) -> Response {
-        let response = reply.response().map(Body::from);
+    async fn answer(&self, reply: Reply) -> Response {
+        let response = reply.spelt_response().await.map(Body::from);
         if reply.is_asynchronous()
             && let Ok(permit) = self.posts.clone().try_acquire_owned()
         {

@@ -8,6 +8,7 @@ use storybus_edi::receiver::{Inbox, Reply};
 use storybus_edi::{Partner, now};
 use storybus_sender::ports::{Clock as _, SystemClock};
 
+use super::directory::Directory;
 use crate::partner_endpoint::warn_of_certificates;
 
 const DAY: Duration = Duration::from_hours(24);
@@ -45,10 +46,10 @@ pub(super) async fn repost(inbox: Inbox, partner: Arc<Partner>) {
     }
 }
 
-pub(super) async fn daily(inbox: Inbox, partners: Vec<Arc<Partner>>, memory: Duration) {
+pub(super) async fn daily(directory: Arc<Directory>, partners: Vec<Arc<Partner>>, memory: Duration) {
     loop {
         warn_of_certificates(&partners);
-        if let Err(error) = inbox.forget(now(&SystemClock).minus(memory)).await {
+        if let Err(error) = directory.forget(memory).await {
             tracing::warn!(%error, "cannot delete old records");
         }
         SystemClock.sleep(DAY).await;

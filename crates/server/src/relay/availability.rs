@@ -67,6 +67,15 @@ impl Availability {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Adds these targets, and forgets all others.
+    pub(super) fn serve(&self, targets: &[String]) {
+        let mut known = self.targets();
+        let kept = targets
+            .iter()
+            .map(|name| (name.clone(), known.remove(name).unwrap_or_default()));
+        *known = kept.collect();
+    }
+
     /// Records an answer. If it ends an outage that was reported, returns how long that lasted.
     pub(super) fn answered(&self, target: &str, answer: &Answer, now: Moment) -> Option<Duration> {
         let mut targets = self.targets();

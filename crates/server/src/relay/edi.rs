@@ -1,4 +1,5 @@
-//! Reports overdue receipts, missing acknowledgments and expiring certificates: in the log and as metrics.
+//! Reports overdue receipts, missing acknowledgments, rejections and expiring certificates: in the
+//! log and as metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,16 +9,18 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use storybus_edi::{Overdue, Partner, Store, Wait, rule};
+use storybus_edi::{Overdue, Partner, Rejection, Store, Wait, rule};
 use storybus_sender::ports::{Clock as _, SystemClock};
 
-use crate::partner_endpoint::warn_of_certificates;
+use crate::partner_endpoint::{CertificateMetrics, warn_of_certificates};
 
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// After a count that took long, so many times as long passes before the next.
 const SHARE: u32 = 50;
 /// A warning that still holds is logged again after this time.
 const REMIND: Duration = Duration::from_hours(24);
+/// How long a rejection is reported unless its message is released. An alert must end.
+const REJECTION_REPORTED: Duration = Duration::from_hours(7 * 24);
 
 type ByTarget = Family<[(&'static str, String); 1], Gauge>;
 
@@ -27,13 +30,17 @@ pub(super) struct EdiMetrics {
     awaiting: ByTarget,
     overdue_receipts: ByTarget,
     overdue_acknowledgments: ByTarget,
-    certificates: Family<[(&'static str, String); 2], Gauge>,
+    rejected: ByTarget,
+    certificates: CertificateMetrics,
     receipts: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
 impl EdiMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let all = Self::default();
+        let all = Self {
+            certificates: CertificateMetrics::register(registry),
+            ..Self::default()
+        };
         for (name, help, family) in [
             (
                 "awaiting_receipts",
@@ -50,14 +57,14 @@ impl EdiMetrics {
                 "Messages whose acknowledgment is overdue",
                 &all.overdue_acknowledgments,
             ),
+            (
+                "rejected_messages",
+                "Messages that an acknowledgment has rejected within 7 days, and that are not released",
+                &all.rejected,
+            ),
         ] {
             registry.register(name, help, family.clone());
         }
-        registry.register(
-            "certificate_expiry_timestamp_seconds",
-            "When a certificate expires",
-            all.certificates.clone(),
-        );
         registry.register("receipts", "Posted MDNs by their result", all.receipts.clone());
         all
     }
@@ -66,7 +73,11 @@ impl EdiMetrics {
         self.receipts.get_or_create(&[("result", result)]).inc();
     }
 
-    fn set(&self, partners: &[Arc<Partner>], counts: &[Overdue]) {
+    fn set(&self, partners: &[Arc<Partner>], counts: &[Overdue], rejections: &[Rejection]) {
+        let mut rejected: BTreeMap<&str, i64> = BTreeMap::new();
+        for rejection in rejections {
+            *rejected.entry(&rejection.target).or_default() += 1;
+        }
         let counts: BTreeMap<_, _> = counts
             .iter()
             .map(|count| {
@@ -79,6 +90,9 @@ impl EdiMetrics {
         for target in partners.iter().map(|partner| partner.target().as_str()) {
             let labels = [("target", target.to_owned())];
             let of = |wait| counts.get(&(target, wait)).copied().unwrap_or_default();
+            self.rejected
+                .get_or_create(&labels)
+                .set(rejected.get(target).copied().unwrap_or(0));
             self.awaiting.get_or_create(&labels).set(of(Wait::Receipt).0);
             self.overdue_receipts
                 .get_or_create(&labels)
@@ -97,34 +111,49 @@ pub(super) async fn watch(
     metrics: EdiMetrics,
     clock: SystemClock,
 ) {
+    metrics.certificates.set(&partners);
+    for family in [
+        &metrics.awaiting,
+        &metrics.overdue_receipts,
+        &metrics.overdue_acknowledgments,
+        &metrics.rejected,
+    ] {
+        family.clear();
+    }
+    if partners.is_empty() {
+        return;
+    }
     // An alert sees the first increase only if the series exists before it.
     metrics
         .receipts
         .get_or_create(&[("result", rule::CONTRADICTED)])
         .inc_by(0);
-    for partner in &partners {
-        for certificate in partner.certificates() {
-            let labels = [
-                ("target", partner.target().to_string()),
-                ("fingerprint", format!("{:.16}", certificate.fingerprint())),
-            ];
-            metrics
-                .certificates
-                .get_or_create(&labels)
-                .set(certificate.expires_at().0 / 1000);
-        }
-    }
+    let mut latest_rejection = None;
     let (mut logged, mut remind_at) = (BTreeMap::new(), Duration::ZERO);
     loop {
         let began = clock.elapsed();
         if began >= remind_at {
             remind_at = began + REMIND;
             logged.clear();
+            latest_rejection = None;
             warn_of_certificates(&partners);
         }
         // The relay itself reports a database that fails.
-        if let Ok(counts) = store.overdue(storybus_edi::now(&clock)).await {
-            metrics.set(&partners, &counts);
+        let now = storybus_edi::now(&clock);
+        if let (Ok(counts), Ok(mut rejections)) = (store.overdue(now).await, store.rejections().await) {
+            rejections.retain(|rejection| rejection.rejected_at.plus(REJECTION_REPORTED) > now);
+            metrics.set(&partners, &counts, &rejections);
+            if let Some(latest) = rejections.iter().max_by_key(|rejection| rejection.rejected_at)
+                && Some(latest.rejected_at) > latest_rejection
+            {
+                latest_rejection = Some(latest.rejected_at);
+                tracing::warn!(
+                    target_name = latest.target,
+                    messages = rejections.len(),
+                    example = latest.key,
+                    "acknowledgments have rejected messages; `storybus outbox list --state rejected` lists them"
+                );
+            }
             let before = std::mem::take(&mut logged);
             for count in counts {
                 let subject = (count.target.clone(), count.wait);

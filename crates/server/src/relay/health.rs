@@ -64,6 +64,12 @@ impl Health {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Forgets all targets but these.
+    pub(super) fn serve(&self, targets: &[String]) {
+        self.state().refused.retain(|target, _| targets.contains(target));
+        self.availability.serve(targets);
+    }
+
     /// A step went well. Whether one before it had not.
     pub(super) fn stepped(&self) -> bool {
         let now = self.clock.elapsed();

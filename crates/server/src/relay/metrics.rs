@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Error;
 use std::sync::atomic::AtomicU64;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
@@ -49,7 +50,7 @@ struct BuildLabels {
 /// What a relay counts.
 pub(crate) struct Metrics {
     pub(super) edi: EdiMetrics,
-    targets: BTreeSet<String>,
+    targets: RwLock<BTreeSet<String>>,
     attempts: Family<AttemptLabels, Counter>,
     ended: Family<StateLabels, Counter>,
     attempt_seconds: Histogram,
@@ -112,7 +113,7 @@ impl Metrics {
         );
         Self {
             edi: EdiMetrics::register(registry),
-            targets: targets.iter().cloned().collect(),
+            targets: RwLock::new(targets.iter().cloned().collect()),
             attempts,
             ended,
             attempt_seconds,
@@ -123,6 +124,15 @@ impl Metrics {
             spooled,
             registry: all,
         }
+    }
+
+    /// The relay's targets are now these.
+    pub(super) fn serve(&self, targets: &[String]) {
+        *self.targets.write().unwrap_or_else(PoisonError::into_inner) = targets.iter().cloned().collect();
+    }
+
+    fn targets(&self) -> RwLockReadGuard<'_, BTreeSet<String>> {
+        self.targets.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn attempted(&self, attempt: &Attempted<'_>) {
@@ -186,13 +196,14 @@ impl Metrics {
     fn add_outbox(&self, registry: &mut Registry, stats: &Stats) {
         // Other relays' targets are counted together, since callers choose their names.
         let mut counts: BTreeMap<(&str, State), i64> = BTreeMap::new();
-        for target in &self.targets {
+        let targets = self.targets();
+        for target in targets.iter() {
             for state in [State::Pending, State::Parked] {
                 counts.insert((target, state), 0);
             }
         }
         for count in &stats.counts {
-            let ours = self.targets.contains(&count.target);
+            let ours = targets.contains(&count.target);
             let target = if ours { count.target.as_str() } else { "others" };
             let number = i64::try_from(count.count).unwrap_or(i64::MAX);
             let sum = counts.entry((target, count.state)).or_default();

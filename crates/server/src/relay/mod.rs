@@ -23,6 +23,8 @@ use storybus_sender::outbox::{Outbox, OutboxError};
 use storybus_sender::ports::SystemClock;
 use storybus_sender::relay::Relay;
 use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 
 use self::availability::Availability;
 use self::health::Health;
@@ -39,30 +41,34 @@ pub const BUS: &str = "bus";
 
 /// How a relay runs.
 pub struct Options {
-    /// What sends, with a transport for each target.
-    pub relay: Relay,
+    /// What it begins with.
+    pub setup: Setup,
+    /// What replaces that while it runs.
+    pub reloads: mpsc::Receiver<Setup>,
     /// Its outbox.
     pub outbox: Outbox,
-    /// The names of its targets.
-    pub targets: Vec<String>,
     /// Serves `/healthz` and `/metrics`.
     pub listener: Option<TcpListener>,
     /// A directory whose files are sent.
     pub spool: Option<PathBuf>,
     /// Gets one line of JSON for each attempt.
     pub attempts: Option<NonBlockingWriter>,
-    /// For a relay with EDI partners.
-    pub edi: Option<Edi>,
+    /// The EDI tables of the outbox.
+    pub store: Store,
+    /// Where asynchronous MDNs arrive.
+    pub receipts_listener: Option<TcpListener>,
 }
 
-/// What a relay does for EDI partners apart from sending.
-pub struct Edi {
-    /// Is watched for overdue receipts and acknowledgments.
-    pub store: Store,
-    /// Their certificates are watched.
+/// What follows from the file of partners.
+pub struct Setup {
+    /// What sends, with a transport for each target.
+    pub relay: Relay,
+    /// The names of its targets.
+    pub targets: Vec<String>,
+    /// The EDI partners, whose receipts, acknowledgments and certificates are watched.
     pub partners: Vec<Arc<Partner>>,
-    /// Where asynchronous MDNs arrive, and what applies them.
-    pub receipts: Option<(TcpListener, Receipts)>,
+    /// Applies their asynchronous MDNs.
+    pub receipts: Arc<Receipts>,
 }
 
 /// Why a relay ended before it was stopped.
@@ -91,17 +97,18 @@ pub enum RelayError {
 /// See [`RelayError`].
 pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     let Options {
-        relay,
+        mut setup,
+        mut reloads,
         outbox,
-        targets,
         listener,
         spool,
         attempts,
-        edi,
+        store,
+        receipts_listener,
     } = options;
     let clock = SystemClock;
-    let metrics = Arc::new(Metrics::new(&targets));
-    let health = Arc::new(Health::new(clock, Availability::new(&targets)));
+    let metrics = Arc::new(Metrics::new(&setup.targets));
+    let health = Arc::new(Health::new(clock, Availability::new(&setup.targets)));
     let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
     let spool = match &spool {
         Some(folder) => {
@@ -115,30 +122,17 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         let (handle, stop) = (tokio::runtime::Handle::current(), stop.clone());
         tokio::task::spawn_blocking(move || spool.run(&handle, &stop, keys))
     });
-    let unroutable = tokio::spawn(unroutable::watch(outbox.clone(), targets.clone(), clock));
-    let (mut overdue, mut endpoint) = (None, None);
-    if let Some(Edi {
-        store,
-        partners,
-        receipts,
-    }) = edi
-    {
-        overdue = Some(tokio::spawn(edi::watch(
-            store,
-            partners,
-            metrics.edi.clone(),
-            clock,
-        )));
-        endpoint = receipts.map(|(socket, receipts)| receipts::serve(socket, receipts, metrics.clone()));
-    }
-    let monitoring =
-        listener.map(|socket| Monitoring::new(outbox.clone(), metrics, health, clock).serve(socket));
-    let relay = relay.observer(Arc::new(observer));
+    let receipts = watch::Sender::new(setup.receipts.clone());
+    let endpoint =
+        receipts_listener.map(|socket| receipts::serve(socket, receipts.subscribe(), metrics.clone()));
+    let monitoring = listener
+        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
+    let observer = Arc::new(observer);
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         outbox = outbox.address(),
-        targets = targets.join(","),
-        owner = relay.owner(),
+        targets = setup.targets.join(","),
+        owner = setup.relay.owner(),
         "relaying"
     );
     let file = outbox.file().and_then(OpenFile::of);
@@ -148,29 +142,59 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
             None => std::future::pending().await,
         }
     };
-    let mut lost = false;
-    let ran = relay
-        .run(async {
-            tokio::select! {
-                () = stop.requested() => {}
-                () = replaced => {
-                    lost = true;
-                    stop.request();
-                }
+    let mut replaced = std::pin::pin!(replaced);
+    // After a reload, the earlier relay ends its attempts while the new one already claims messages.
+    let (mut relays, mut lost) = (JoinSet::new(), false);
+    let ran = loop {
+        let mut watchers = JoinSet::new();
+        watchers.spawn(unroutable::watch(outbox.clone(), setup.targets, clock));
+        watchers.spawn(edi::watch(
+            store.clone(),
+            setup.partners,
+            metrics.edi.clone(),
+            clock,
+        ));
+        let relay = setup.relay.observer(observer.clone());
+        // The relay stops when `_running` is dropped.
+        let ((_running, retired), (ending, mut ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        relays.spawn(async move { ending.send(relay.run(async { drop(retired.await) }).await) });
+        setup = tokio::select! {
+            Some(setup) = reloads.recv() => setup,
+            ran = &mut ended => break Ok(ran),
+            () = stop.requested() => break Err(ended),
+            () = &mut replaced => {
+                lost = true;
+                stop.request();
+                break Err(ended);
             }
-        })
-        .await;
+        };
+        if outbox.file().is_some()
+            && !setup.partners.is_empty()
+            && let Err(error) = store.migrate().await
+        {
+            tracing::error!(%error, "messages to AS2 and AS4 partners wait; other targets go on");
+        }
+        metrics.serve(&setup.targets);
+        health.serve(&setup.targets);
+        receipts.send_replace(setup.receipts.clone());
+        tracing::info!(
+            targets = setup.targets.join(","),
+            owner = setup.relay.owner(),
+            "reloaded the partners"
+        );
+    };
+    relays.join_all().await;
+    let ran = match ran {
+        Ok(ran) => ran,
+        Err(ended) => ended.await,
+    };
     tracing::info!("stopping");
     // The spool hears of the last messages, and then of the end.
-    drop(relay);
+    drop(observer);
     if let Some(spooling) = spooling
         && spooling.await.is_err()
     {
         tracing::warn!("the spool broke off; the next start tidies up");
-    }
-    unroutable.abort();
-    if let Some(overdue) = overdue {
-        overdue.abort();
     }
     for listener in [endpoint, monitoring].into_iter().flatten() {
         listener.stop().await;
@@ -186,7 +210,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
             outbox: outbox.address().to_owned(),
         });
     }
-    ran?;
+    ran.unwrap_or(Ok(()))?;
     tracing::info!("stopped");
     Ok(())
 }

@@ -10,19 +10,24 @@ use http::StatusCode;
 use storybus_edi::{Applied, Error, MAX_MDN, Receipts, rule};
 use storybus_sender::outbox;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
 use super::metrics::Metrics;
 use crate::listener::{Client, Listener};
 use crate::partner_endpoint::{self, Bodies, text, unavailable};
 
 struct Endpoint {
-    receipts: Receipts,
+    receipts: watch::Receiver<Arc<Receipts>>,
     bodies: Bodies,
     metrics: Arc<Metrics>,
 }
 
 /// Takes them at every path, since a proxy may or may not rewrite it.
-pub(super) fn serve(socket: TcpListener, receipts: Receipts, metrics: Arc<Metrics>) -> Listener {
+pub(super) fn serve(
+    socket: TcpListener,
+    receipts: watch::Receiver<Arc<Receipts>>,
+    metrics: Arc<Metrics>,
+) -> Listener {
     let endpoint = Arc::new(Endpoint {
         receipts,
         bodies: Bodies::new(MAX_MDN),
@@ -58,7 +63,8 @@ impl Endpoint {
             Ok(read) => read,
             Err((status, why)) => return refuse(status, rule::MDN_INVALID, &why),
         };
-        match self.receipts.posted(&head.headers, &body).await {
+        let receipts = self.receipts.borrow().clone();
+        match receipts.posted(&head.headers, &body).await {
             Ok(applied) => {
                 self.report(&applied);
                 text(StatusCode::OK, "the receipt is stored")
