@@ -174,9 +174,29 @@ pub(super) fn too_many() -> String {
     "it has more than 25,000 workspaces and clients; split it into several files".to_owned()
 }
 
+/// Whether a text has more tables or lists than the most entries can have. The parser takes a
+/// kilobyte for each table, so this comes first.
+fn is_too_large(text: &str) -> bool {
+    let (mut tables, mut lists, mut end) = (0, 0, None);
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        match (end, byte) {
+            (Some(b'"'), b'\\') => drop(bytes.next()),
+            (Some(end_byte), _) if byte == end_byte || byte == b'\n' => end = None,
+            (Some(_), _) => {}
+            (None, b'"' | b'\'') => end = Some(byte),
+            (None, b'#') => end = Some(b'\n'),
+            (None, b'{' | b'.') => tables += 1,
+            (None, b'[') => lists += 1,
+            (None, _) => {}
+        }
+    }
+    // `[[workspaces.producers]]` with two lists and `[workspaces.producers.rate]` has the most.
+    tables > 3 * MAX_ENTRIES || lists > 5 * MAX_ENTRIES
+}
+
 pub(super) fn parse(text: &str) -> Result<File, String> {
-    // The parser takes a kilobyte for each table. An entry has at most two.
-    if text.matches('{').count() + text.matches("[[").count() > 2 * MAX_ENTRIES + 1 {
+    if is_too_large(text) {
         return Err(too_many());
     }
     if text.trim_start().starts_with('{') {

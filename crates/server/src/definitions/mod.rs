@@ -27,3 +27,6 @@ pub use registry::{Created, Entry, Existing, Kind, Registry, Settings, inventory
 /// The route below the base URL that applies definitions with fixed ids and secrets. It exists only
 /// on a bus that allows them.
 pub const FIXED_ROUTE: &str = "testing/definitions";
+
+#[cfg(test)]
+mod tests;

@@ -92,9 +92,32 @@ fn every_fault_is_listed() {
         .is_invalid_at(&["/name"]);
     let body = json!({"name": "\u{7f}", "disabled": false, "system_ids": []});
     let answer = world.operate("POST", "/v1/admin/operators", Some(body));
-    answer.is_invalid_at(&["/disabled", "/system_ids", "/name"]);
+    answer.is_invalid_at(&["/system_ids", "/name", "/disabled"]);
     let path = format!("/v1/admin/operators/{}", world.operator.id);
     world
         .operate("PATCH", &path, Some(json!({"disabled": null})))
         .is_invalid_at(&["/disabled"]);
+}
+
+#[test]
+fn a_role_is_limited_only_to_workspaces_that_exist() {
+    let world = World::new();
+    let workspace = world.operate("POST", "/v1/admin/tenants", Some(json!({"name": "wires"})));
+    let id = workspace.json["tenant"].as_str().unwrap();
+    let create = |tenants| {
+        world.operate(
+            "POST",
+            "/v1/admin/operators",
+            Some(json!({"name": "desk", "tenants": tenants})),
+        )
+    };
+    create(json!([id, "wires"])).is_invalid_at(&["/tenants/1"]);
+    let path = format!(
+        "/v1/admin/operators/{}",
+        create(json!([id])).json["client_id"].as_str().unwrap()
+    );
+    // The id of a deleted workspace may stay, so that a program can write back what it has read.
+    world.operate("DELETE", &format!("/v1/admin/tenants/{id}"), None);
+    let changed = world.operate("PATCH", &path, Some(json!({"tenants": [id, "wires"]})));
+    changed.is_invalid_at(&["/tenants/1"]);
 }

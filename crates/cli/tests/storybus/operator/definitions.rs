@@ -5,7 +5,7 @@ mod property;
 use serde_json::{Value, json};
 
 use super::{done, fails, json, run, text};
-use crate::bus::Home;
+use crate::bus::{Bus, Home};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus};
 
@@ -43,6 +43,16 @@ consumers = [{ name = "c", id = "c-test" }]
 fn save(home: &Home, content: impl AsRef<[u8]>) -> String {
     std::fs::write(home.path("bus.toml"), content).unwrap();
     home.path("bus.toml").display().to_string()
+}
+
+/// Starts a bus, perhaps again, and points the credentials that `home` keeps to it.
+fn serve(home: &Home, flags: &[&str]) -> Bus {
+    let bus = home.serve_with(flags);
+    let kept = std::fs::read(home.path("kept.json")).map(|kept| serde_json::from_slice(&kept).unwrap());
+    let mut kept: Value = kept.unwrap_or_else(|_| bus.credentials.clone());
+    kept["base_url"] = bus.text("/base_url").into();
+    std::fs::write(home.path("kept.json"), kept.to_string()).unwrap();
+    bus
 }
 
 fn apply(home: &Home, content: impl AsRef<[u8]>) -> Value {
@@ -223,7 +233,7 @@ fn only_operators_apply_fixed_values_and_only_clients_get_a_deleted_id_again() {
     fails(
         &home,
         &["apply", &save(&home, FIXED)],
-        3,
+        2,
         &["a deleted workspace had this id"],
     );
 }
@@ -287,7 +297,11 @@ fn what_the_bus_would_refuse_is_found_before_the_first_write() {
             fails(&home, &["apply", &file], 2, &[why]);
         }
     }
-    for many in ["{name='c'},".repeat(25_000), "{},".repeat(1_000_000)] {
+    for many in [
+        "{name='c'},".repeat(25_000),
+        "{},".repeat(1_000_000),
+        "[],".repeat(200_000),
+    ] {
         let file = save(&home, format!("[[workspaces]]\nname = 'w'\nconsumers = [{many}]"));
         fails(&home, &["apply", &file], 2, &["more than 25,000"]);
     }
@@ -331,8 +345,8 @@ fn a_deleted_workspace_never_widens_a_role() {
 #[test]
 fn a_new_bus_with_a_demo_starts_from_the_export_of_another() {
     let (old, new) = (Home::new(), Home::new());
-    let _old = old.serve_with(&["--demo"]);
+    let _old = serve(&old, &["--demo"]);
     let export = done(&old, &["export", "--ids"]);
-    let _new = new.serve_with(&["--demo", "--definitions", &save(&new, &export)]);
+    let _new = serve(&new, &["--demo", "--definitions", &save(&new, &export)]);
     assert_eq!(done(&new, &["export", "--ids"]), export);
 }

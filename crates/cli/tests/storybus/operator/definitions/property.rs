@@ -1,14 +1,14 @@
 //! For any settings and each way to apply them: the dry run predicts the result, a second run changes
 //! nothing, and an export builds an equal bus.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use storybus_core::ops::admin::{
     ConsumerMembers, Members, OperatorMembers, ProducerMembers, TenantMembers, members_of,
 };
 use storybus_core::ports::Random as _;
 use storybus_testkit::SeededRandom;
 
-use super::{done, json, save};
+use super::{done, json, save, serve};
 use crate::bus::{Bus, Home};
 
 const SEEDS: u64 = 2;
@@ -105,11 +105,10 @@ impl Subject {
             home: Home::new(),
         };
         if way != Way::Start {
-            subject.bus = Some(
-                subject
-                    .home
-                    .serve_with(&["--allow-fixed-secrets"][..usize::from(way != Way::Apply)]),
-            );
+            subject.bus = Some(serve(
+                &subject.home,
+                &["--allow-fixed-secrets"][..usize::from(way != Way::Apply)],
+            ));
         }
         subject.apply(file);
         subject
@@ -121,10 +120,10 @@ impl Subject {
             return Some(json(&self.home, &["apply", &path]));
         }
         self.bus.take().map(Bus::stop);
-        self.bus = Some(
-            self.home
-                .serve_with(&["--allow-fixed-secrets", "--definitions", &path]),
-        );
+        self.bus = Some(serve(
+            &self.home,
+            &["--allow-fixed-secrets", "--definitions", &path],
+        ));
         None
     }
 
