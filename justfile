@@ -15,8 +15,14 @@ test-aws:
 
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:
-    cargo build --no-default-features --features storybus-cli/sso
+    cargo build --no-default-features
     tests/console/run target/debug/storybus {{ FILES }}
+
+# Single sign-on against Keycloak, in Chromium; needs Maven, and Java 21 or later in JAVA_HOME
+test-keycloak VERSION="26.7.3":
+    mvn --quiet dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:{{ VERSION }}:tar.gz -DoutputDirectory=target/keycloak
+    tar -xzf target/keycloak/keycloak-quarkus-dist-{{ VERSION }}.tar.gz -C target/keycloak
+    KEYCLOAK=$PWD/target/keycloak/keycloak-{{ VERSION }} just test-console keycloak.mjs
 
 # The pictures in docs/images
 screenshots: (test-console "screenshots.mjs")

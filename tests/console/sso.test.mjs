@@ -1,4 +1,4 @@
-// Single sign-on against a real OpenID Connect provider, on another site than the console.
+// Single sign-on against oidc-provider with its default settings, on another site than the console.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -32,28 +32,16 @@ const groups = { ada: ["desk", "on-call"], eve: ["desk"], guest: ["canteen"] };
 const provider = new Provider(settings.issuer, {
   clients: [{ client_id: settings.client_id, client_secret: settings.client_secret, redirect_uris: [settings.redirect_url] }],
   claims: { openid: ["sub"], email: ["email"], profile: ["realm_access"] },
-  conformIdTokenClaims: false,
-  features: { devInteractions: { enabled: false } },
-  pkce: { required: () => true },
   findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@news.example`, realm_access: { roles: groups[sub] } }) }),
 });
 let alterToken = (token) => token;
 provider.use(async (context, next) => {
   await next();
+  // Its pages import a font from the internet.
+  if (typeof context.body === "string") context.body = context.body.replace(/@import url\(.*?\);/, "");
   if (context.body?.id_token) context.body.id_token = alterToken(context.body.id_token);
 });
-server.on("request", async (request, response) => {
-  if (!request.url.startsWith("/interaction/")) return provider.callback()(request, response);
-  const accountId = request.url.split("?")[1];
-  if (!accountId) {
-    const links = [...Object.keys(groups), "cancel"].map((name) => `<a href="?${name}">${name}</a>`);
-    return response.setHeader("content-type", "text/html").end(links.join(" "));
-  }
-  const grant = new provider.Grant({ accountId, clientId: settings.client_id });
-  grant.addOIDCScope("openid email profile");
-  const result = { login: { accountId }, consent: { grantId: await grant.save() } };
-  await provider.interactionFinished(request, response, accountId === "cancel" ? { error: "access_denied" } : result);
-});
+server.on("request", provider.callback());
 
 if (onAws) {
   // The emulator reads the region and the service from the header, and checks no signature.
@@ -72,12 +60,24 @@ if (onAws) {
   await bus.start("--sso", file);
 }
 
-async function signIn(t, name, meanwhile = () => {}) {
+async function begin(t) {
   const person = await Person.at(browser, t);
   await person.page.goto(room.page("consumer", { id: room.web.client_id }));
   await person.use("Use single sign-on");
+  return person;
+}
+
+async function logIn(page, name) {
+  await page.locator("[name=login]").fill(name);
+  await page.locator("[name=password]").fill("any");
+  await page.getByRole("button", { name: "Sign-in" }).click();
+  await page.getByRole("button", { name: "Continue" }).click();
+}
+
+async function signIn(t, name, meanwhile = () => {}) {
+  const person = await begin(t);
   await meanwhile(person);
-  await person.use(name);
+  await logIn(person.page, name);
   return person;
 }
 
@@ -103,9 +103,29 @@ test("the claim decides the role and the workspaces", async (t) => {
   await isRefused(await signIn(t, "guest"), "guest@news.example has no role");
 });
 
+test("after a sign-out, the next person at the desk is asked who they are", async (t) => {
+  const desk = await signIn(t, "eve");
+  await desk.page.locator("summary", { hasText: "Signed in as" }).click();
+  await desk.use("Sign out");
+  await desk.sees("still signed in at your identity provider");
+  await desk.use("Sign in again");
+  await desk.use("Use single sign-on");
+  await desk.page.locator("[name=login]").waitFor();
+});
+
+test("an admin signs everyone out", async (t) => {
+  const eve = await signIn(t, "eve");
+  await eve.sees("Last receive");
+  await bus.manage("sessions", undefined, "DELETE");
+  await eve.page.reload();
+  await eve.sees("Use single sign-on");
+});
+
 test("a sign-in that was cancelled, or began in another browser, gives no session", async (t) => {
-  await isRefused(await signIn(t, "cancel"), "access_denied");
-  await isRefused(await signIn(t, "ada", (ada) => ada.context.clearCookies({ name: "__Host-storybus-sso" })), "another browser");
+  const undecided = await begin(t);
+  await undecided.page.getByRole("link", { name: "Cancel" }).click();
+  await isRefused(undecided, "access_denied");
+  await isRefused(await signIn(t, "ada", (ada) => ada.context.clearCookies({ name: /storybus-sso/ })), "another browser");
 });
 
 test("an altered ID token, and one of an earlier sign-in, give no session", async (t) => {
@@ -113,7 +133,7 @@ test("an altered ID token, and one of an earlier sign-in, give no session", asyn
   alterToken = (token) => {
     earlier = token;
     const [header, claims, signature] = token.split(".");
-    const promoted = Buffer.from(claims, "base64url").toString().replace('"desk"', '"on-call"');
+    const promoted = Buffer.from(claims, "base64url").toString().replace('"eve"', '"ada"');
     return [header, Buffer.from(promoted).toString("base64url"), signature].join(".");
   };
   await isRefused(await signIn(t, "eve"), "Single sign-on failed");

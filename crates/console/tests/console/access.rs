@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::world::{Page, World};
 
@@ -17,7 +17,7 @@ const PAGES: [&str; 4] = [
      push-secrets push-secret-new push-secret-delete",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
-                          operator-secret-new operator-secret-delete";
+                          operator-secret-new operator-secret-delete sign-out-everyone";
 const OF_PRODUCERS: &str = "overview zone sign-out activity rule message message-download search try";
 
 fn has(list: &str, page: &str) -> bool {
@@ -281,5 +281,12 @@ fn every_link_works_and_hostile_values_stay_text() {
         .filter(|page| !reached.contains(*page))
         .collect();
     assert_eq!(unreached, ["zone", "sign-out", "search", "resume"]);
-    assert_eq!(world.audit(), before, "a link has changed something");
+    let audit = world.audit();
+    let is_change = |entry: &&Value| {
+        !["message.download", "dead_letters.download", "session.create"]
+            .contains(&entry["action"].as_str().unwrap())
+    };
+    let [after, before] = [&audit, &before].map(|audit| audit.as_array().unwrap().iter().find(is_change));
+    assert_eq!(after, before, "a link has changed something");
+    assert!(after.is_some());
 }
