@@ -3,7 +3,7 @@
 //! - [`Producer`] publishes messages. It retries for you: a message is never lost and never published
 //!   twice.
 //! - [`Consumer`] receives messages and acknowledges them.
-//! - [`Operator`] administrates workspaces, producers and consumers.
+//! - [`Operator`] administrates workspaces, clients and queues. It has a method for each operation.
 //!
 //! ```no_run
 //! use storybus_client::{BusConfig, Producer};
@@ -68,7 +68,7 @@ pub use self::{
     connection::Retrying,
     consumer::{Consumer, Message},
     error::{Error, Rejection},
-    operator::Operator,
+    operator::{ClientRef, Document, List, Lookup, Named, Operator, Pager},
     producer::{Producer, Published, message_id_of},
     signer::Signer,
 };

@@ -1,4 +1,11 @@
-//! The operator API.
+//! The operator API. This file sends requests; the others have a method for each operation.
+
+mod clients;
+mod document;
+mod history;
+mod lookup;
+mod pager;
+mod queues;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +21,12 @@ use crate::http::Reply;
 use crate::ports::{SystemClock, SystemRandom};
 use crate::secret::Secret;
 use crate::signer::Signer;
+use crate::text::percent_encoded;
+
+pub use clients::ClientRef;
+pub use document::Document;
+pub use lookup::{Lookup, Named};
+pub use pager::{List, Pager};
 
 /// How long the bus may take to create or change something: an API gateway on AWS answers within 30 s,
 /// and a shorter limit would leave the result unknown.
@@ -26,20 +39,31 @@ const DELETION: Duration = Duration::from_secs(600);
 ///
 /// ```no_run
 /// # async fn run(config: storybus_client::BusConfig) -> Result<(), Box<dyn std::error::Error>> {
-/// use serde_json::json;
 /// use storybus_client::Operator;
-/// use storybus_client::protocol::admin::{Consumer, Issued};
+/// use storybus_client::protocol::admin::ConsumerMembers;
 ///
 /// let operator = Operator::new(config)?;
-/// let route = "admin/tenants/w1a2b3c4/consumers";
-/// let created: Issued<Consumer> = operator.post(route, &json!({"name": "web site"})).await?;
+/// let found = operator.workspaces().find("Harbour News").await?;
+/// let workspace = found.only().ok_or("no workspace has this name, or several have")?;
+/// let settings = ConsumerMembers {
+///     name: Some("web site".to_owned()),
+///     ..Default::default()
+/// };
+/// let created = operator.create_consumer(workspace.tenant.as_str(), &settings).await?;
 /// println!("{} {}", created.client.client_id, created.client_secret.0);
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// The routes are those of the operator API, without the base URL. Encode values in them, such as a
-/// story id, with [`text::percent_encoded`](crate::text::percent_encoded).
+/// Each operation of the operator API has a method, which takes ids and not names. An answer is a
+/// [`Document`], and a list is read with a [`Pager`].
+///
+/// A request that could do its work twice, such as a creation or a purge, is not repeated if its
+/// answer was lost. The result is then [`Error::Unknown`].
+///
+/// [`get`](Self::get), [`post`](Self::post), [`patch`](Self::patch) and [`delete`](Self::delete) reach
+/// routes that this release does not know. They take a path without the base URL. Encode values in
+/// it with [`text::percent_encoded`](crate::text::percent_encoded).
 ///
 /// A clone shares the connections and the access token.
 #[derive(Clone)]
@@ -112,6 +136,45 @@ impl Operator {
     }
 }
 
+/// The body of a request without members.
+const NO_MEMBERS: &[u8] = b"{}";
+
+impl Operator {
+    /// Creates something that has no settings. It is not repeated if the answer was lost.
+    async fn post_empty<T: DeserializeOwned>(&self, path: &str, work: Duration) -> Result<T, Error> {
+        let call = Call::new(Method::POST, path, NO_MEMBERS).work(work);
+        read(&self.0.until_final(&call, false).await?)
+    }
+
+    /// Sends a request that is safe to repeat.
+    async fn send_repeatable(&self, method: Method, path: &str, body: &[u8]) -> Result<Reply, Error> {
+        let call = Call::new(method, path, body).work(GATEWAY);
+        self.0.until_final(&call, true).await
+    }
+}
+
+/// The path of these segments below `admin`.
+fn path(segments: &[&str]) -> String {
+    let encoded: Vec<String> = segments.iter().map(|segment| percent_encoded(segment)).collect();
+    format!("admin/{}", encoded.join("/"))
+}
+
+fn in_workspace(workspace: &str, segments: &[&str]) -> String {
+    path(&[&["tenants", workspace], segments].concat())
+}
+
+fn in_consumer(workspace: &str, consumer: &str, segments: &[&str]) -> String {
+    in_workspace(workspace, &[&["consumers", consumer], segments].concat())
+}
+
+fn with_query<'a>(mut path: String, query: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+    for (number, (name, value)) in query.into_iter().enumerate() {
+        let separator = if number == 0 { '?' } else { '&' };
+        path.push_str(&format!("{separator}{name}={}", percent_encoded(value)));
+    }
+    path
+}
+
 fn write(body: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, Error> {
     serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))
 }
@@ -123,6 +186,19 @@ fn read<T: DeserializeOwned>(reply: &Reply) -> Result<T, Error> {
 /// An empty answer is read as `null`.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let body = if body.is_empty() { b"null" } else { body };
-    serde_json::from_slice(body)
-        .map_err(|_| Error::NotABus("the answer did not come from a bus; is the URL right?".to_owned()))
+    // The parser's message is left out, because it can quote a secret.
+    serde_json::from_slice(body).map_err(|error| {
+        if error.is_data() {
+            unexpected()
+        } else {
+            Error::NotABus("the answer did not come from a bus; is the URL right?".to_owned())
+        }
+    })
+}
+
+/// The answer is JSON, but has another shape than this release knows.
+fn unexpected() -> Error {
+    let why =
+        "the answer did not come from a bus, or from a newer one than this client knows; is the URL right?";
+    Error::NotABus(why.to_owned())
 }

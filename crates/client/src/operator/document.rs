@@ -1,0 +1,72 @@
+//! An answer as a value and as the text that the bus wrote.
+
+use std::fmt;
+use std::ops::Deref;
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+use storybus_protocol::health::{Health, Problem};
+
+/// An answer of the bus. It dereferences to its value, and keeps the JSON text, which also has the
+/// members that only a newer bus knows.
+#[derive(Clone)]
+pub struct Document<T> {
+    value: T,
+    json: Box<RawValue>,
+}
+
+impl<T> Document<T> {
+    /// The text that the bus wrote. It includes the secret of an answer that has one.
+    #[must_use]
+    pub fn json(&self) -> &str {
+        self.json.get()
+    }
+
+    /// The value without the text.
+    #[must_use]
+    pub fn into_inner(self) -> T {
+        self.value
+    }
+
+    pub(super) fn raw(&self) -> &RawValue {
+        &self.json
+    }
+}
+
+impl Document<Health> {
+    /// The names of the problems that only a newer bus knows. [`Health::problems`] leaves them out.
+    #[must_use]
+    pub fn unknown_problems(&self) -> Vec<String> {
+        #[derive(Default, Deserialize)]
+        struct Names {
+            problems: Vec<String>,
+        }
+        let Names { mut problems } = serde_json::from_str(self.json()).unwrap_or_default();
+        problems.retain(|name| serde_json::from_value::<Problem>(name.as_str().into()).is_err());
+        problems
+    }
+}
+
+impl<T> Deref for Document<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+/// Shows only the value, whose type hides its secrets.
+impl<T: fmt::Debug> fmt::Debug for Document<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Document<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Box::<RawValue>::deserialize(deserializer)?;
+        let value = serde_json::from_str(json.get()).map_err(D::Error::custom)?;
+        Ok(Self { value, json })
+    }
+}

@@ -1,0 +1,140 @@
+//! What happened: activity, stories, single messages and the audit.
+
+use http::Method;
+use serde_json::Value;
+use storybus_protocol::admin::{
+    Activity, AuditEntry, Difference, MessageTrace, RuleCounts, Story, StoryEvent, StoryMessage,
+    TimelineStory,
+};
+use storybus_protocol::time::Millis;
+
+use super::pager::Paging;
+use super::{Document, List, Operator, Pager, in_workspace, parse, path, with_query, write};
+use crate::error::Error;
+
+/// Activity, stories, messages and the audit.
+impl Operator {
+    /// Lists accepted and rejected publishes, newest first.
+    pub fn activity(&self, workspace: &str) -> Pager<Activity> {
+        self.pager(in_workspace(workspace, &["activity"]), Paging::before("activity"))
+    }
+
+    /// Counts the latest rejections by rule, of all producers or of one.
+    pub async fn rejection_counts(
+        &self,
+        workspace: &str,
+        producer: Option<&str>,
+    ) -> Result<Document<RuleCounts>, Error> {
+        let path = in_workspace(workspace, &["refusals"]);
+        self.get(&with_query(path, producer.map(|id| ("producer", id))))
+            .await
+    }
+
+    /// Lists the stories of a workspace, newest first.
+    pub fn stories(&self, workspace: &str) -> Pager<Story> {
+        self.pager(in_workspace(workspace, &["stories"]), Paging::after("stories"))
+    }
+
+    /// Lists the messages of a story, oldest first. [`List::story`] gives the story itself.
+    pub fn story_timeline(&self, workspace: &str, story_id: &str) -> Pager<StoryMessage> {
+        self.pager(
+            in_workspace(workspace, &["stories", story_id]),
+            Paging::after("messages"),
+        )
+    }
+
+    /// Lists the messages of a story with their deliveries and changes, newest first.
+    pub fn story_history(&self, workspace: &str, story_id: &str) -> Pager<StoryEvent> {
+        let path = in_workspace(workspace, &["story-history"]);
+        self.pager(path, Paging::before("events").without_size())
+            .filter("story_id", story_id)
+    }
+
+    /// Reads where a message is, for each consumer.
+    pub async fn message_trace(
+        &self,
+        workspace: &str,
+        message_id: &str,
+    ) -> Result<Document<MessageTrace>, Error> {
+        self.get(&in_workspace(workspace, &["messages", message_id]))
+            .await
+    }
+
+    /// Downloads the bytes that the producer published. The audit records it.
+    pub async fn envelope(&self, workspace: &str, message_id: &str) -> Result<Vec<u8>, Error> {
+        let path = in_workspace(workspace, &["messages", message_id, "envelope"]);
+        let reply = self.send_repeatable(Method::GET, &path, b"").await?;
+        // Something else, such as a proxy's login page, must not pass for the message.
+        parse::<serde::de::IgnoredAny>(&reply.body)?;
+        Ok(reply.body)
+    }
+
+    /// Reads what changed from the payload of the message `since` to that of `message_id`.
+    pub async fn difference(
+        &self,
+        workspace: &str,
+        message_id: &str,
+        since: &str,
+    ) -> Result<Document<Difference>, Error> {
+        let path = in_workspace(workspace, &["messages", message_id, "difference"]);
+        self.get(&with_query(path, [("since", since)])).await
+    }
+
+    /// Lists changes, sign-ins and downloads, newest first.
+    pub fn audit(&self) -> Pager<AuditEntry<Value>> {
+        self.pager(path(&["audit"]), Paging::before("entries"))
+    }
+}
+
+impl Pager<Activity> {
+    /// Only rejections by this rule.
+    pub fn rule(self, rule: &str) -> Self {
+        self.filter("rule", rule)
+    }
+
+    /// Only the producer with this id.
+    pub fn producer(self, producer: &str) -> Self {
+        self.filter("producer", producer)
+    }
+
+    /// Only this exact type, `family.*` or `*`.
+    pub fn message_type(self, pattern: &str) -> Self {
+        self.filter("message_type", pattern)
+    }
+
+    /// Only accepted publishes, or only rejected ones.
+    pub fn accepted(self, accepted: bool) -> Self {
+        self.filter("accepted", &accepted.to_string())
+    }
+
+    /// Only from this time on.
+    pub fn since(self, time: Millis) -> Self {
+        self.filter("from", &time.to_rfc3339())
+    }
+
+    /// Only up to this time.
+    pub fn until(self, time: Millis) -> Self {
+        self.filter("to", &time.to_rfc3339())
+    }
+}
+
+impl Pager<Story> {
+    /// Only stories that match this text.
+    pub fn search(self, text: &str) -> Self {
+        self.filter("search", text)
+    }
+}
+
+impl Pager<AuditEntry<Value>> {
+    /// Only entries whose action, actor, person or subject contains this text.
+    pub fn search(self, text: &str) -> Self {
+        self.filter("search", text)
+    }
+}
+
+impl List<StoryMessage> {
+    /// The story that these messages are about.
+    pub fn story(&self) -> Result<TimelineStory, Error> {
+        parse(&write(&self.other_members)?)
+    }
+}

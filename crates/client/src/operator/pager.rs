@@ -1,0 +1,216 @@
+//! Reads the lists of the operator API page by page.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::{Document, Operator, parse, unexpected, with_query};
+use crate::error::Error;
+
+/// How a route pages its list.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Paging {
+    /// The member that holds the entries.
+    pub(super) member: &'static str,
+    /// The parameter for the size of a page, and its maximum. `None` if the bus chooses the size.
+    pub(super) size: Option<(&'static str, usize)>,
+    /// The parameter that takes the `next` of the previous page.
+    pub(super) cursor: &'static str,
+}
+
+impl Paging {
+    pub(super) const fn after(member: &'static str) -> Self {
+        Self {
+            member,
+            size: Some(("limit", 1000)),
+            cursor: "after",
+        }
+    }
+
+    pub(super) const fn before(member: &'static str) -> Self {
+        Self {
+            cursor: "before",
+            ..Self::after(member)
+        }
+    }
+
+    pub(super) const fn without_size(self) -> Self {
+        Self { size: None, ..self }
+    }
+}
+
+/// A list that is not read yet. Read it with [`all`](Self::all), or page by page:
+///
+/// ```no_run
+/// # async fn run(operator: storybus_client::Operator) -> Result<(), storybus_client::Error> {
+/// let mut pager = operator.activity("w1a2b3c4").accepted(false).limit(5000);
+/// while let Some(page) = pager.next_page().await? {
+///     for rejection in page {
+///         println!("{} {}", rejection.status, rejection.producer_id);
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "nothing is sent before the list is read"]
+pub struct Pager<T> {
+    pub(super) operator: Operator,
+    pub(super) path: String,
+    paging: Paging,
+    filters: Vec<(&'static str, String)>,
+    /// How many more entries are wanted.
+    remaining: Option<usize>,
+    cursor: Option<String>,
+    finished: bool,
+    entries: PhantomData<fn() -> T>,
+}
+
+impl Operator {
+    pub(super) fn pager<T>(&self, path: String, paging: Paging) -> Pager<T> {
+        Pager {
+            operator: self.clone(),
+            path,
+            paging,
+            filters: Vec::new(),
+            remaining: None,
+            cursor: None,
+            finished: false,
+            entries: PhantomData,
+        }
+    }
+}
+
+impl<T: DeserializeOwned> Pager<T> {
+    /// Stops after this many entries, at least 1. Secrets, groups of dead letters and the history of a
+    /// story have pages of a fixed size, so their last page can exceed the limit.
+    pub fn limit(mut self, entries: usize) -> Self {
+        self.remaining = Some(entries.max(1));
+        self
+    }
+
+    /// Continues an earlier list from its [`List::next`].
+    pub fn resume(mut self, next: &str) -> Self {
+        self.cursor = Some(next.to_owned());
+        self
+    }
+
+    pub(super) fn filter(mut self, parameter: &'static str, value: &str) -> Self {
+        self.filters.retain(|(name, _)| *name != parameter);
+        self.filters.push((parameter, value.to_owned()));
+        self
+    }
+
+    /// Reads the next page; `None` after the last. A page can be empty although more follow. After an
+    /// error, the next call asks for the same page.
+    pub async fn next_page(&mut self) -> Result<Option<List<T>>, Error> {
+        if self.finished {
+            return Ok(None);
+        }
+        self.read_page().await.map(Some)
+    }
+
+    /// Reads all remaining pages into one list.
+    pub async fn all(mut self) -> Result<List<T>, Error> {
+        let mut all = self.next_page().await?.unwrap_or_else(|| List {
+            entries: Vec::new(),
+            next: self.cursor.clone(),
+            member: self.paging.member,
+            other_members: BTreeMap::new(),
+        });
+        while let Some(page) = self.next_page().await? {
+            all.entries.extend(page.entries);
+            all.next = page.next;
+        }
+        Ok(all)
+    }
+
+    async fn read_page(&mut self) -> Result<List<T>, Error> {
+        let Paging { member, size, cursor } = self.paging;
+        let size = size.map(|(name, most)| (name, self.remaining.unwrap_or(most).min(most).to_string()));
+        let cursor = self.cursor.clone().map(|value| (cursor, value));
+        let query = size.iter().chain(&self.filters).chain(&cursor);
+        let path = with_query(
+            self.path.clone(),
+            query.map(|(name, value)| (*name, value.as_str())),
+        );
+
+        let mut other_members: BTreeMap<String, Box<RawValue>> = self.operator.get(&path).await?;
+        let entries = other_members.remove(member).ok_or_else(unexpected)?;
+        let entries: Vec<Document<T>> = parse(entries.get().as_bytes())?;
+        let next: Option<String> = match other_members.remove("next") {
+            Some(next) => parse(next.get().as_bytes())?,
+            None => None,
+        };
+
+        self.remaining = self.remaining.map(|wanted| wanted.saturating_sub(entries.len()));
+        // A cursor that does not move would be followed for ever.
+        self.finished = self.remaining == Some(0) || next.is_none() || next == self.cursor;
+        self.cursor.clone_from(&next);
+        Ok(List {
+            entries,
+            next,
+            member,
+            other_members,
+        })
+    }
+}
+
+/// The entries of one page, or of several.
+#[derive(Clone)]
+pub struct List<T> {
+    /// The entries, in the order of the bus.
+    pub entries: Vec<Document<T>>,
+    /// Where the list continues, if it is longer. [`Pager::resume`] takes it.
+    pub next: Option<String>,
+    member: &'static str,
+    /// What the first page has in addition to its entries and `next`.
+    pub(super) other_members: BTreeMap<String, Box<RawValue>>,
+}
+
+impl<T> List<T> {
+    /// The list as if it had been one page. Each entry is the text that the bus wrote.
+    #[must_use]
+    pub fn json(&self) -> String {
+        #[derive(Serialize)]
+        #[serde(untagged)]
+        enum Member<'a> {
+            Entries(Vec<&'a RawValue>),
+            Next(&'a str),
+            Other(&'a RawValue),
+        }
+        let others = self.other_members.iter();
+        let mut members: BTreeMap<&str, Member<'_>> = others
+            .map(|(name, value)| (name.as_str(), Member::Other(value)))
+            .collect();
+        members.insert(
+            self.member,
+            Member::Entries(self.entries.iter().map(Document::raw).collect()),
+        );
+        members.extend(self.next.as_deref().map(|next| ("next", Member::Next(next))));
+        // Writing text keys and JSON text to memory cannot fail.
+        serde_json::to_string(&members).unwrap_or_default()
+    }
+}
+
+impl<T> IntoIterator for List<T> {
+    type Item = Document<T>;
+    type IntoIter = std::vec::IntoIter<Document<T>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.entries.into_iter()
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for List<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("List")
+            .field("entries", &self.entries)
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
