@@ -4,21 +4,17 @@ use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
-use serde_json::value::RawValue;
+use storybus_client::{Document, List, Pager};
+use storybus_protocol::admin::{Activity, Producer, Tenant};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 use storybus_protocol::rule;
 
-use super::api::Api;
-use super::connections::more;
+use super::api::{Api, note_more};
 use super::explain;
 use super::flags::{Common, Paging};
-use super::lists::{Gathered, ListKind};
-use super::names::{Kind, Names};
+use super::names::Names;
 use crate::exit::Failure;
-use crate::output::quoted;
-use crate::output::{self, Cell, Table, Tone};
-use storybus_client::text::percent_encoded;
+use crate::output::{self, Cell, Table, Tone, quoted};
 
 pub(super) const HELP: &str = "Lists the newest entry first. --follow prints new entries last, until Ctrl-C, with --json one line each. Duplicates and failed logins
 are not listed. Rejections are kept for 30 days; the latest may be lost in a crash. FAULT says who can fix the cause: the caller
@@ -30,12 +26,13 @@ Examples:
   storybus activity --message 0199b3d0-1111-7000-8000-00000000abcd
   storybus activity --rule sequence_number.not_increasing";
 
-const LIST: ListKind = ListKind::newest("activity");
 /// How often new entries are asked for.
 const PACE: Duration = Duration::from_secs(2);
 /// How many printed entries are remembered: an entry may appear in the list a moment late.
 const REMEMBERED: usize = 20_000;
-/// The most pages between two looks; who is behind by more does not read them anyway.
+/// How many entries are searched for a message.
+const SEARCHED: usize = 10_000;
+/// The most pages that are read to catch up with new entries.
 const MOST_PAGES: usize = 10;
 /// How many old entries come before what is followed.
 const BEFORE: u64 = 10;
@@ -64,88 +61,99 @@ pub struct ActivityArgs {
     pub(super) common: Common,
 }
 
-/// Which entries.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Choice {
+/// The filters of the command.
+#[derive(Debug, Clone)]
+struct Choice {
     rule: Option<String>,
     producer: Option<String>,
 }
 
 impl Choice {
-    /// As the bus takes it.
-    fn query(&self) -> Vec<(&str, &str)> {
-        [("rule", &self.rule), ("producer", &self.producer)]
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value.as_deref()?)))
-            .collect()
+    /// The entries that the bus selects with these filters.
+    fn pager(&self, api: &Api) -> Result<Pager<Activity>, Failure> {
+        let mut pager = api.operator.activity(api.workspace_id()?);
+        if let Some(rule) = &self.rule {
+            pager = pager.rule(rule);
+        }
+        if let Some(producer) = &self.producer {
+            pager = pager.producer(producer);
+        }
+        Ok(pager)
     }
 
-    /// Whether there are such a rule and such a producer at all: nothing was found of them. A producer that is gone has entries,
-    /// and a newer bus may know more rules.
-    fn is_known(&self, api: &mut Api) -> Result<(), Failure> {
+    /// Fails if the rule or the producer does not exist. Call it only if nothing was found: a deleted
+    /// producer has entries, and a newer bus may know more rules.
+    fn check_known(&self, api: &Api) -> Result<(), Failure> {
         if let Some(named) = self.rule.as_deref().filter(|r| rule::about(r).is_none()) {
             return Err(Failure::unusable(explain::unknown(named)));
         }
         if let Some(producer) = &self.producer {
-            api.named(Kind::Producer, producer)?;
+            api.named::<Producer>(producer)?;
         }
         Ok(())
     }
 
-    /// The same, made here.
-    fn chooses(&self, entry: &Value) -> bool {
-        let rule = self.rule.as_deref().is_none_or(|rule| {
-            let among = entry["rules"]
-                .as_array()
-                .is_some_and(|all| all.iter().any(|r| r == rule));
-            among || entry["rule"] == rule
-        });
-        rule && self.producer.as_deref().is_none_or(|p| entry["producer_id"] == p)
+    /// Whether the bus would select this entry.
+    fn chooses(&self, entry: &Activity) -> bool {
+        let mut rules = entry.rule.iter().chain(entry.rules.iter().flatten());
+        self.rule
+            .as_ref()
+            .is_none_or(|rule| rules.any(|broken| broken == rule))
+            && self
+                .producer
+                .as_ref()
+                .is_none_or(|id| entry.producer_id.as_str() == id)
     }
 }
 
-/// Runs it.
 pub(super) fn run(args: &ActivityArgs) -> Result<(), Failure> {
-    let mut api = Api::new(&args.common)?;
-    if args.follow && args.common.patience.is_none() {
-        api.patience = Duration::MAX;
-    }
-    let route = format!("admin/tenants/{}/activity", percent_encoded(&api.workspace_id()?));
+    let api = if args.follow {
+        Api::with_default_patience(&args.common, Duration::MAX)?
+    } else {
+        Api::new(&args.common)?
+    };
+    // `names` hides its failures, so an unreachable bus would be waited for twice.
+    api.workspace_id()?;
     let producer = args.producer.as_deref();
-    let producers = api.names(Kind::Producer);
+    let producers = api.names::<Producer>();
     let choice = Choice {
         rule: args.rule.clone(),
-        producer: producer.map(|p| meant(&mut api, &producers, p)).transpose()?,
+        producer: producer
+            .map(|text| producer_id(&api, &producers, text))
+            .transpose()?,
     };
     if args.follow {
-        return follow(&mut api, &route, &choice, args, &producers);
+        return follow(&api, &choice, args, &producers);
     }
     let all = match &args.message {
-        Some(id) => of_message(&mut api, id, &choice)?,
-        None => api.gather(&route, LIST, &choice.query(), &args.paging)?,
+        Some(id) => {
+            let mut all = of_message(&api, id)?;
+            all.entries.retain(|entry| choice.chooses(entry));
+            all
+        }
+        None => api.list(choice.pager(&api)?, &args.paging)?,
     };
     if all.entries.is_empty() {
-        choice.is_known(&mut api)?;
+        choice.check_known(&api)?;
     }
     if args.common.json {
-        return output::document(&all.document()?);
+        return output::answer(&all.json());
     }
-    let entries = all.values()?;
     let mut table = Table::new(&HEAD);
-    for entry in &entries {
+    for entry in &all.entries {
         table.row(cells(entry, &producers));
     }
-    let none = if choice.query().is_empty() && args.message.is_none() {
+    let none = if args.rule.is_none() && args.producer.is_none() && args.message.is_none() {
         "no recent messages or rejections"
     } else {
         "no recent message or rejection matches"
     };
     table.print(none)?;
-    more(all.next.as_deref());
-    if api.has_default_workspace() && api.all(Kind::Workspace).is_ok_and(|all| all.len() > 1) {
+    note_more(all.next.as_deref());
+    if api.has_default_workspace() && api.all::<Tenant>().is_ok_and(|all| all.len() > 1) {
         output::note("this is the default workspace; choose another with --workspace");
     }
-    match entries.iter().find_map(|e| e["rule"].as_str()) {
+    match all.entries.iter().find_map(|entry| entry.rule.as_deref()) {
         Some(rule) => output::next(&[(
             format!("storybus explain {}", quoted(rule)),
             "what it means, and what to do",
@@ -154,8 +162,8 @@ pub(super) fn run(args: &ActivityArgs) -> Result<(), Failure> {
     }
 }
 
-/// The id of the producer that is meant. One that is gone has entries still, so an id need not be one of those there are.
-fn meant(api: &mut Api, producers: &Names, text: &str) -> Result<String, Failure> {
+/// A deleted producer still has entries, so an id need not exist.
+fn producer_id(api: &Api, producers: &Names, text: &str) -> Result<String, Failure> {
     let is_id = || {
         text.parse::<ConnectionId>()
             .is_ok_and(|id| id.kind() == ConnectionKind::Producer)
@@ -163,104 +171,91 @@ fn meant(api: &mut Api, producers: &Names, text: &str) -> Result<String, Failure
     match producers.id(text) {
         Some(id) => Ok(id.to_owned()),
         None if is_id() => Ok(text.to_owned()),
-        None => Ok(api.named(Kind::Producer, text)?.id),
+        None => Ok(api.named::<Producer>(text)?.client_id.to_string()),
     }
 }
 
 /// The entries of one message, among the newest.
-pub(super) fn of_message(api: &mut Api, id: &str, choice: &Choice) -> Result<Gathered, Failure> {
-    let route = format!("admin/tenants/{}/activity", percent_encoded(&api.workspace_id()?));
-    let is_it = |entry: &RawValue| {
-        let entry: Value = serde_json::from_str(entry.get()).unwrap_or_default();
-        let same = entry["message_id"]
-            .as_str()
-            .is_some_and(|m| m.eq_ignore_ascii_case(id));
-        same && choice.chooses(&entry)
-    };
-    let mut all = api.page(&route, LIST, &[], None, None)?;
-    all.entries.retain(|e| is_it(e));
-    for _ in 1..MOST_PAGES {
-        let Some(next) = all.next.take() else { break };
-        let page = api.page(&route, LIST, &[], None, Some(&next))?;
-        all.entries.extend(page.entries.into_iter().filter(|e| is_it(e)));
-        all.next = page.next;
-    }
+pub(super) fn of_message(api: &Api, id: &str) -> Result<List<Activity>, Failure> {
+    let newest = api.operator.activity(api.workspace_id()?).limit(SEARCHED);
+    let mut all = api.call(newest.all())?;
+    all.entries.retain(|entry| {
+        entry
+            .message_id
+            .as_ref()
+            .is_some_and(|sent| sent.eq_ignore_ascii_case(id))
+    });
     all.next = None;
     Ok(all)
 }
 
-fn cells(entry: &Value, producers: &Names) -> Vec<Cell> {
-    let status = Cell::of(entry, "status");
-    let accepted = entry["status"].as_u64() == Some(202);
-    let rules = entry
-        .get("rules")
-        .map_or_else(|| Cell::of(entry, "rule"), |_| Cell::of(entry, "rules"));
-    let about = entry["rule"].as_str().and_then(rule::about);
-    let fault = about.map_or_else(|| "-".to_owned(), |about| about.fault.to_string());
+fn cells(entry: &Activity, producers: &Names) -> Vec<Cell> {
+    let about = entry.rule.as_deref().and_then(rule::about);
     vec![
-        Cell::of(entry, "time"),
-        status.toned(if accepted { Tone::Good } else { Tone::Bad }),
-        producers.cell(entry, "producer_id"),
-        Cell::of(entry, "message_type"),
-        Cell::of(entry, "message_id"),
-        Cell::of(entry, "story_id"),
-        Cell::new(fault),
-        rules,
+        Cell::time(entry.time),
+        Cell::value(&entry.status).toned(if entry.status == 202 {
+            Tone::Good
+        } else {
+            Tone::Bad
+        }),
+        producers.cell(entry.producer_id.as_str()),
+        Cell::value(&entry.message_type),
+        Cell::value(&entry.message_id),
+        Cell::value(&entry.story_id),
+        Cell::value(&about.map(|about| about.fault.to_string())),
+        entry
+            .rules
+            .as_ref()
+            .map_or_else(|| Cell::value(&entry.rule), Cell::value),
     ]
 }
 
-/// Prints what there is, the oldest first, and then what comes.
-fn follow(
-    api: &mut Api,
-    route: &str,
-    choice: &Choice,
-    args: &ActivityArgs,
-    producers: &Names,
-) -> Result<(), Failure> {
+/// Prints the latest entries, the oldest first, and then each new one.
+fn follow(api: &Api, choice: &Choice, args: &ActivityArgs, producers: &Names) -> Result<(), Failure> {
     let mut printed = Printed::default();
     // New entries are requested without the filter: with a filter that rarely matches, the bus would search the whole past each time.
     // Entries from before the first request count as known.
-    newer(api, route, &mut printed)?;
-    let first = api.gather(route, LIST, &choice.query(), &args.paging.or(BEFORE))?;
-    if first.entries.is_empty() {
-        choice.is_known(api)?;
+    newer(api, &mut printed)?;
+    let mut page = api.list(choice.pager(api)?, &args.paging.or(BEFORE))?.entries;
+    if page.is_empty() {
+        choice.check_known(api)?;
     }
     if !args.common.json && !output::read_on(&output::columns(&HEAD.map(Cell::new), &WIDTHS))? {
         return Ok(());
     }
-    printed.new_of(&first.entries);
-    let mut page: Vec<String> = first.entries.iter().rev().map(|e| e.get().to_owned()).collect();
+    printed.new_of(page.clone());
+    page.reverse();
     loop {
-        for text in &page {
-            let entry: Value = serde_json::from_str(text).unwrap_or_default();
+        for entry in page.iter().filter(|entry| choice.chooses(entry)) {
             let line = if args.common.json {
-                output::line(text)
+                output::line(entry.json())
             } else {
-                output::columns(&cells(&entry, producers), &WIDTHS)
+                output::columns(&cells(entry, producers), &WIDTHS)
             };
-            if choice.chooses(&entry) && !output::read_on(&line)? {
+            if !output::read_on(&line)? {
                 return Ok(());
             }
         }
         api.pause(PACE);
-        page = newer(api, route, &mut printed)?;
+        page = newer(api, &mut printed)?;
     }
 }
 
 /// New entries, oldest first: reads pages from the newest on, until one has a known entry.
-fn newer(api: &mut Api, route: &str, printed: &mut Printed) -> Result<Vec<String>, Failure> {
-    let (mut entries, mut next) = (Vec::new(), None);
+fn newer(api: &Api, printed: &mut Printed) -> Result<Vec<Document<Activity>>, Failure> {
+    let mut pager = api.operator.activity(api.workspace_id()?);
+    let mut entries = Vec::new();
     for _ in 0..MOST_PAGES {
-        let page = api.page(route, LIST, &[], Some(100), next.as_deref())?;
-        let known = page.entries.iter().any(|e| printed.knows(e.get()));
+        let page = api.call(pager.clone().limit(100).all())?;
+        let known = page.entries.iter().any(|entry| printed.knows(entry.json()));
         entries.extend(page.entries);
-        // At the very first look everything is new, and one page will do.
-        if known || printed.all.is_empty() || page.next.is_none() {
-            break;
+        // At the first request everything is new, and one page is enough.
+        match page.next {
+            Some(next) if !known && !printed.all.is_empty() => pager = pager.resume(&next),
+            _ => break,
         }
-        next = page.next;
     }
-    Ok(printed.new_of(&entries))
+    Ok(printed.new_of(entries))
 }
 
 /// Entries that were printed.
@@ -276,16 +271,13 @@ impl Printed {
     }
 
     /// The entries that were not printed yet, oldest first. They count as printed from now on.
-    fn new_of(&mut self, newest_first: &[Box<RawValue>]) -> Vec<String> {
-        let new: Vec<String> = newest_first
-            .iter()
-            .rev()
-            .map(|e| e.get().to_owned())
-            .filter(|e| !self.all.contains(e))
-            .collect();
+    fn new_of<T>(&mut self, mut newest_first: Vec<Document<T>>) -> Vec<Document<T>> {
+        newest_first.retain(|entry| !self.knows(entry.json()));
+        let mut new = newest_first;
+        new.reverse();
         for entry in &new {
-            self.all.insert(entry.clone());
-            self.order.push_back(entry.clone());
+            self.all.insert(entry.json().to_owned());
+            self.order.push_back(entry.json().to_owned());
         }
         while self.order.len() > REMEMBERED {
             if let Some(old) = self.order.pop_front() {
@@ -306,7 +298,9 @@ mod tests {
             rule: rule.map(str::to_owned),
             producer: producer.map(str::to_owned),
         };
-        let entry = serde_json::json!({"producer_id": "p1", "rule": "a.b", "rules": ["a.b", "c.d"]});
+        let entry = serde_json::json!({"time": "2026-09-11T10:00:00.000Z", "status": 400, "producer_id": "p1",
+            "rule": "a.b", "rules": ["a.b", "c.d"]});
+        let entry = serde_json::from_value(entry).unwrap();
         assert!(args(None, None).chooses(&entry));
         assert!(args(Some("c.d"), Some("p1")).chooses(&entry));
         assert!(!args(Some("e.f"), None).chooses(&entry));
@@ -315,11 +309,14 @@ mod tests {
 
     #[test]
     fn each_entry_is_told_once_and_in_order() {
-        let raw = |n: u32| RawValue::from_string(n.to_string()).unwrap();
         let mut printed = Printed::default();
-        assert_eq!(printed.new_of(&[raw(2), raw(1)]), ["1", "2"]);
-        assert_eq!(printed.new_of(&[raw(4), raw(3), raw(2), raw(1)]), ["3", "4"]);
-        assert!(printed.new_of(&[raw(4), raw(3)]).is_empty());
+        let mut new_of = |page: &str| -> Vec<u32> {
+            let new = printed.new_of(serde_json::from_str(page).unwrap());
+            new.into_iter().map(Document::into_inner).collect()
+        };
+        assert_eq!(new_of("[2,1]"), [1, 2]);
+        assert_eq!(new_of("[4,3,2,1]"), [3, 4]);
+        assert!(new_of("[4,3]").is_empty());
         assert!(printed.knows("4") && !printed.knows("5"));
     }
 }

@@ -2,16 +2,17 @@
 
 use clap::Args;
 use serde_json::Value;
+use storybus_protocol::admin::{AuditEntry, Operator, Tenant};
 
-use super::api::Api;
-use super::connections::more;
+use super::api::{Api, note_more};
 use super::flags::{Common, Paging};
-use super::lists::ListKind;
-use super::names::Kind;
+use super::names::Names;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Table};
 
-pub(super) const HELP: &str = "Every change is recorded with its time and operator. The newest is first. -w (or its variable), --of and --action search the whole log.
+pub(super) const HELP: &str = "Every change, sign-in to the console and download of messages is listed with its time and who acted, the newest first. WHO shows a
+person in the console as ID (NAME, console): people can choose their name, but not their ID. DETAILS shows a changed setting as
+name: old -> new. -w (or its variable), --of and --action search the whole log.
 
 Examples:
   storybus audit --limit 20
@@ -31,29 +32,27 @@ pub struct AuditArgs {
     pub(super) common: Common,
 }
 
-/// Runs it.
 pub(super) fn run(args: &AuditArgs) -> Result<(), Failure> {
-    let mut api = Api::new(&args.common)?;
+    let api = Api::new(&args.common)?;
     let workspace = if api.narrowed {
         Some(api.workspace_id()?)
     } else {
         None
     };
-    let fits = |entry: &Value| {
-        let subject = entry["subject"].as_array().map_or(&[][..], Vec::as_slice);
-        let about = |id: &Option<String>| id.as_ref().is_none_or(|id| subject.iter().any(|s| s == id));
-        about(&workspace) && about(&args.of) && args.action.as_ref().is_none_or(|a| entry["action"] == *a)
+    let fits = |entry: &AuditEntry<Value>| {
+        let about = |id: Option<&str>| id.is_none_or(|id| entry.subject.iter().any(|subject| subject == id));
+        let is_action = args.action.as_ref().is_none_or(|action| entry.action == *action);
+        about(workspace) && about(args.of.as_deref()) && is_action
     };
-    let chosen = workspace.is_some() || args.of.is_some() || args.action.is_some();
-    let paging = if chosen { &Paging::ALL } else { &args.paging };
-    let mut all = api.gather("admin/audit", ListKind::newest("entries"), &[], paging)?;
-    if chosen {
-        all.entries
-            .retain(|entry| fits(&serde_json::from_str(entry.get()).unwrap_or_default()));
+    let filtered = workspace.is_some() || args.of.is_some() || args.action.is_some();
+    let paging = if filtered { &Paging::ALL } else { &args.paging };
+    let mut all = api.list(api.operator.audit(), paging)?;
+    if filtered {
+        all.entries.retain(|entry| fits(entry));
         all.entries.truncate(args.paging.most().unwrap_or(usize::MAX));
     }
     if args.common.json {
-        return output::document(&all.document()?);
+        return output::answer(&all.json());
     }
     if workspace.is_some() {
         output::note(
@@ -61,30 +60,53 @@ pub(super) fn run(args: &AuditArgs) -> Result<(), Failure> {
         );
     }
     let mut table = Table::new(&["TIME", "WHO", "WHAT", "OF", "DETAILS"]);
-    let (operators, workspaces) = (api.names(Kind::Operator), api.names(Kind::Workspace));
-    for entry in all.values()? {
-        let subject = entry["subject"].as_array().into_iter().flatten();
-        let of: Vec<&str> = subject
-            .filter_map(Value::as_str)
+    let (operators, workspaces) = (api.names::<Operator>(), api.names::<Tenant>());
+    for entry in &all.entries {
+        let subject: Vec<&str> = (entry.subject.iter())
             .map(|id| workspaces.only(id).or_else(|| operators.only(id)).unwrap_or(id))
             .collect();
-        let details = entry.get("details").filter(|d| !d.is_null());
         table.row(vec![
-            Cell::of(&entry, "at"),
-            entry["person"].as_str().map_or_else(
-                || operators.cell(&entry, "actor"),
-                |person| Cell::new(format!("{person} (console)")),
-            ),
-            Cell::of(&entry, "action"),
-            Cell::new(of.join(",")),
-            Cell::new(details.map(ToString::to_string).unwrap_or_default()),
+            Cell::time(entry.at),
+            Cell::new(who(entry, &operators)),
+            Cell::value(&entry.action),
+            Cell::new(subject.join(",")),
+            Cell::new(details(entry)),
         ]);
     }
-    table.print(if chosen {
+    table.print(if filtered {
         "no change matches"
     } else {
         "no changes yet"
     })?;
-    more(all.next.as_deref());
+    note_more(all.next.as_deref());
     Ok(())
+}
+
+/// A person's id comes first, so that their name can neither imitate it nor push it out of the column.
+fn who(entry: &AuditEntry<Value>, operators: &Names) -> String {
+    let actor = &entry.actor;
+    match (&entry.person, operators.only(actor)) {
+        (Some(person), _) => format!("{actor} ({person}, console)"),
+        // With these characters, an operator's name could pass for a person's entry.
+        (None, Some(name)) if !name.contains([':', '(']) => name.to_owned(),
+        (None, _) => actor.clone(),
+    }
+}
+
+/// What was given, next to the earlier values if the entry has them.
+fn details(entry: &AuditEntry<Value>) -> String {
+    let Some(Value::Object(previous)) = &entry.previous else {
+        return match &entry.details {
+            Value::Null => String::new(),
+            details => details.to_string(),
+        };
+    };
+    let replaced = previous.iter().map(|(name, old)| match entry.details.get(name) {
+        Some(new) => format!("{name}: {old} -> {new}"),
+        None => format!("{name}: was {old}"),
+    });
+    let others = (entry.details.as_object().into_iter().flatten())
+        .filter(|(name, _)| !previous.contains_key(*name))
+        .map(|(name, value)| format!("{name}: {value}"));
+    replaced.chain(others).collect::<Vec<_>>().join(", ")
 }

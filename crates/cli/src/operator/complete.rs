@@ -5,10 +5,10 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::{Command, FromArgMatches as _};
+use storybus_protocol::admin::{Consumer, Operator, Producer, Tenant};
 
 use super::api::Api;
 use super::flags::Common;
-use super::names::{Kind, Names};
 use crate::exit::{self, Failure};
 use crate::output;
 
@@ -16,6 +16,14 @@ use crate::output;
 const CURSOR: &str = "\u{1}";
 /// How long a key press may wait for the bus.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Kind {
+    Workspace,
+    Producer,
+    Consumer,
+    Operator,
+}
 
 /// What the argument with this id names.
 pub(super) fn kinds_of(argument: &str) -> &'static [Kind] {
@@ -70,7 +78,7 @@ fn at_cursor(line: &str, command: Command) -> Option<(&'static [Kind], String, C
 
 /// The id stands in for a name that is ambiguous, or that a shell could take for more than text.
 fn candidates(kinds: &[Kind], common: &Common) -> Vec<String> {
-    let Ok(mut api) = Api::new(common) else {
+    let Ok(api) = Api::new(common) else {
         return Vec::new();
     };
     let is_plain = |name: &&str| {
@@ -79,12 +87,13 @@ fn candidates(kinds: &[Kind], common: &Common) -> Vec<String> {
     };
     let mut candidates = Vec::new();
     for kind in kinds {
-        let all = api.all(*kind).unwrap_or_default();
-        let names = Names::of(&all, *kind);
-        let ids = all
-            .iter()
-            .filter_map(|one| one[kind.id()].as_str())
-            .filter(is_plain);
+        let names = match kind {
+            Kind::Workspace => api.names::<Tenant>(),
+            Kind::Producer => api.names::<Producer>(),
+            Kind::Consumer => api.names::<Consumer>(),
+            Kind::Operator => api.names::<Operator>(),
+        };
+        let ids = names.ids().filter(is_plain);
         candidates.extend(ids.map(|id| names.only(id).filter(is_plain).unwrap_or(id).to_owned()));
     }
     candidates

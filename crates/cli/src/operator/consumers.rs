@@ -1,18 +1,17 @@
 //! `storybus consumers`.
 
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use storybus_client::Named as _;
+use storybus_protocol::admin::{Consumer, ConsumerMembers, Tenant};
 
 use super::api::Api;
-use super::connections::{body, create, deleted, in_words, list, show_found, state, written};
-use super::filters;
 use super::flags::{self, Noun, Paging, either};
-use super::names::Kind;
-use super::push;
+use super::names::{Names, Resource as _};
+use super::resources::{self, entries, resettable, state};
+use super::{filters, push};
 use crate::exit::Failure;
-use crate::output::Yes;
 use crate::output::secret::SecretFile;
-use crate::output::{self, Cell, Table};
+use crate::output::{self, Cell, Fields, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsumersVerb {
@@ -111,30 +110,24 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The members that were given. A new consumer's lists must be there.
-    fn members(&self, new: bool) -> Vec<(&'static str, Option<Value>)> {
-        let list = |l: &Option<Vec<String>>| match l {
-            Some(l) => Some(Value::from(flags::list(l))),
-            None => new.then(|| Value::Array(Vec::new())),
-        };
-        vec![
-            ("message_types", list(&self.message_types)),
-            ("topic_prefixes", list(&self.topic_prefixes)),
-            ("sources", list(&self.sources)),
-            ("max_receives", self.max_receives.map(Value::from)),
-            ("visibility_seconds", self.visibility.map(Value::from)),
-            (
-                "reader_role_arn",
-                self.reader_role_arn.as_deref().map(flags::or_null),
-            ),
-            ("push_url", self.push_url.as_deref().map(flags::or_null)),
-        ]
+    fn members(&self, name: Option<String>, paused: Option<bool>, disabled: Option<bool>) -> ConsumerMembers {
+        ConsumerMembers {
+            name,
+            message_types: self.message_types.as_deref().map(entries),
+            topic_prefixes: self.topic_prefixes.as_deref().map(entries),
+            sources: self.sources.as_deref().map(entries),
+            max_receives: self.max_receives.map(|receives| Some(receives.into())),
+            visibility_seconds: self.visibility.map(|seconds| Some(seconds.into())),
+            reader_role_arn: resettable(self.reader_role_arn.as_deref()),
+            push_url: resettable(self.push_url.as_deref()),
+            paused,
+            disabled,
+            _non_exhaustive: (),
+        }
     }
-}
 
-impl Settings {
     /// Warns about a filter that was given and does not do what it seems to, and names the next step for an endpoint.
-    fn check(&self, api: &mut Api, consumer: &str) {
+    fn check(&self, api: &Api, consumer: &str) {
         match self.push_url.as_deref().map(str::trim) {
             Some("") => output::note(
                 "there is no endpoint and no signing secret now; messages that failed often can become dead letters at the next pull",
@@ -163,36 +156,37 @@ impl Settings {
     }
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let kind = Kind::Consumer;
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (operator, ids_only) = (&api.operator, Names::default());
     match &noun.verb {
-        ConsumersVerb::List { paging } => list(&mut api, kind, paging, json, table),
+        ConsumersVerb::List { paging } => resources::list(&api, paging, json, &HEAD, row),
         ConsumersVerb::Show { consumer } => {
-            let found = api.named(kind, consumer)?;
-            let endpoint = if json {
-                Vec::new()
-            } else {
-                push::fields(&mut api, &found)?
-            };
-            show_found(&found.document, json, |one| {
-                fields(&in_words(&mut api, one))
-                    .into_iter()
-                    .chain(endpoint)
-                    .collect()
-            })
+            let found = api.named::<Consumer>(consumer)?;
+            if json {
+                return output::answer(found.json());
+            }
+            let endpoint = push::fields(&api, &found)?;
+            output::fields(&[fields(&found, &api.names::<Tenant>()), endpoint].concat())
         }
         ConsumersVerb::Create {
             name,
             settings,
             secret,
         } => {
-            let mut members = settings.members(true);
-            members.push(("name", Some(name.as_str().into())));
+            let mut members = settings.members(Some(name.clone()), None, None);
+            // An older bus requires the lists of a new consumer.
+            for list in [
+                &mut members.message_types,
+                &mut members.topic_prefixes,
+                &mut members.sources,
+            ] {
+                list.get_or_insert_default();
+            }
+            let request = operator.create_consumer(api.workspace_id()?, &members);
             let file = secret.secret_file.as_deref();
-            create(&mut api, kind, &Value::Object(body(members)), file, json, fields)?;
-            settings.check(&mut api, name);
+            resources::create(&api, request, file, json, |new| fields(new, &ids_only))?;
+            settings.check(&api, name);
             Ok(())
         }
         ConsumersVerb::Update {
@@ -204,81 +198,85 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             disable,
             enable,
         } => {
-            let mut members = settings.members(false);
-            members.push(("name", name.as_deref().map(Value::from)));
-            members.push(("paused", either(*pause, *unpause).map(Value::from)));
-            members.push(("disabled", either(*disable, *enable).map(Value::from)));
-            let found = api.named(kind, consumer)?;
-            let answer = written(&mut api, &found, body(members))?;
-            show_found(&answer, json, fields)?;
-            settings.check(&mut api, consumer);
+            let members = settings.members(name.clone(), either(*pause, *unpause), either(*disable, *enable));
+            let found = api.named::<Consumer>(consumer)?;
+            resources::require_change(&members)?;
+            let changed = api.call(operator.update_consumer(found.tenant.as_str(), found.id(), &members))?;
+            resources::show(&changed, json, |changed| fields(changed, &ids_only))?;
+            if changed.name != found.name {
+                resources::note_similar_name(&api, &*changed);
+            }
+            settings.check(&api, consumer);
             Ok(())
         }
         ConsumersVerb::Delete { consumer, yes } => {
-            let found = api.named(kind, consumer)?;
+            let found = api.named::<Consumer>(consumer)?;
+            let (workspace, id) = (found.tenant.as_str(), found.id());
             if !yes.yes {
-                let queue = api.get(&format!("{}/queue", found.path))?.value()?;
-                let number = |name: &str| queue.get(name).and_then(Value::as_u64).unwrap_or(0);
-                let waiting = number("visible") + number("in_flight");
+                let queue = api.call(operator.queue(workspace, id))?;
                 output::confirm(
                     &format!(
                         "Delete the consumer {} with {} in its queue and {}",
                         found.label(),
-                        output::count(waiting, "message", "messages"),
-                        output::count(number("dead_lettered"), "dead letter", "dead letters")
+                        output::count(queue.visible + queue.in_flight, "message", "messages"),
+                        output::count(queue.dead_lettered, "dead letter", "dead letters")
                     ),
                     false,
                 )?;
             }
-            deleted(&mut api, kind, &found, json)
+            api.call(operator.delete_consumer(workspace, id))?;
+            resources::deleted(Consumer::NOUN, &found.label(), id, json)
         }
     }
 }
 
-fn table(all: &[Value]) -> Table {
-    let mut table = Table::new(&["CONSUMER", "NAME", "STATE", "TYPES", "TOPICS", "SOURCES"]);
-    for c in all {
-        table.row(vec![
-            Cell::of(c, "client_id"),
-            Cell::of(c, "name"),
-            state(c),
-            Cell::list(c, "message_types", "all"),
-            Cell::list(c, "topic_prefixes", "all"),
-            Cell::list(c, "sources", "all"),
-        ]);
-    }
-    table
+const HEAD: [&str; 6] = ["CONSUMER", "NAME", "STATE", "TYPES", "TOPICS", "SOURCES"];
+
+fn row(consumer: &Consumer) -> Vec<Cell> {
+    vec![
+        Cell::value(&consumer.client_id),
+        Cell::value(&consumer.name),
+        state(consumer.disabled, consumer.paused),
+        Cell::list(&consumer.message_types, "all"),
+        Cell::list(&consumer.topic_prefixes, "all"),
+        Cell::list(&consumer.sources, "all"),
+    ]
 }
 
-fn fields(c: &Value) -> Vec<(&'static str, Cell)> {
-    let number = |name: &str| c.get(name).and_then(Value::as_u64).unwrap_or(0);
+fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
+    let Consumer {
+        client_id,
+        tenant: workspace,
+        name,
+        message_types,
+        topic_prefixes,
+        sources,
+        max_receives,
+        visibility_seconds,
+        reader_role_arn,
+        push_url,
+        paused,
+        disabled,
+        created_at,
+        settled_by,
+        // `Settings::check` prints warnings that name the flags.
+        warnings: _,
+    } = consumer;
+    let receives = output::count((*max_receives).into(), "receive", "receives");
     let mut fields = vec![
-        ("consumer", Cell::of(c, "client_id")),
-        ("name", Cell::of(c, "name")),
-        ("workspace", Cell::of(c, "tenant")),
-        ("state", state(c)),
-        ("types", Cell::list(c, "message_types", "all")),
-        ("topics", Cell::list(c, "topic_prefixes", "all")),
-        ("sources", Cell::list(c, "sources", "all")),
-        (
-            "dead letter",
-            Cell::new(format!(
-                "after {}",
-                output::count(number("max_receives"), "receive", "receives")
-            )),
-        ),
-        (
-            "visibility",
-            Cell::new(format!("{} s", number("visibility_seconds"))),
-        ),
-        ("role", Cell::of(c, "reader_role_arn")),
-        ("created", Cell::of(c, "created_at")),
+        ("consumer", Cell::value(client_id)),
+        ("name", Cell::value(name)),
+        ("workspace", workspaces.field(workspace.as_str())),
+        ("state", state(*disabled, *paused)),
+        ("types", Cell::list(message_types, "all")),
+        ("topics", Cell::list(topic_prefixes, "all")),
+        ("sources", Cell::list(sources, "all")),
+        ("dead letter", Cell::new(format!("after {receives}"))),
+        ("visibility", Cell::new(format!("{visibility_seconds} s"))),
+        ("role", Cell::value(reader_role_arn)),
+        ("created", Cell::time(*created_at)),
     ];
-    if c["push_url"].is_string() {
-        fields.push(("push to", Cell::of(c, "push_url")));
-    }
-    if c.get("settled_by").is_some() {
-        fields.push(("settled by", Cell::of(c, "settled_by")));
-    }
+    fields.extend(push_url.as_ref().map(|url| ("push to", Cell::value(url))));
+    fields.extend(settled_by.map(|at| ("settled by", Cell::time(at))));
     fields
 }

@@ -1,29 +1,21 @@
 //! `storybus dead-letters`.
 
 use clap::Subcommand;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use storybus_client::{Document, Named as _};
+use storybus_protocol::admin::{self, Consumer, Producer};
+use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
-use super::api::Api;
-use super::connections::more;
+use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
-use super::lists::ListKind;
-use super::messages::is_uuid;
-use super::names::Kind;
+use super::names::Resource as _;
 use crate::exit::Failure;
-use crate::output::json::Document;
 use crate::output::json::{Layout, layout, plain};
-use crate::output::quoted;
 use crate::output::refusals::refused;
-use crate::output::{self, Cell, Table, Tone};
+use crate::output::{self, Cell, Table, Tone, quoted};
 
-/// Dead letters come with their envelopes, so a page is short.
-const LIST: ListKind = ListKind {
-    name: "messages",
-    size: ("max", 100),
-    cursor: "after",
-};
+type DeadLetter = admin::DeadLetter<Box<RawValue>>;
 
 #[derive(Debug, Subcommand)]
 pub enum DeadLettersVerb {
@@ -53,44 +45,46 @@ Example:
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        DeadLettersVerb::List { consumer, paging } => list(&mut api, consumer, paging, json),
-        DeadLettersVerb::Show { consumer, message_id } => show(&mut api, consumer, message_id, json),
+        DeadLettersVerb::List { consumer, paging } => list(&api, consumer, paging, json),
+        DeadLettersVerb::Show { consumer, message_id } => show(&api, consumer, message_id, json),
     }
 }
 
-fn list(api: &mut Api, consumer: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
-    let found = api.named(Kind::Consumer, consumer)?;
-    let path = format!("{}/dead-letters", found.path);
+fn list(api: &Api, consumer: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
+    let found = api.named::<Consumer>(consumer)?;
+    let mut pager = limited(
+        api.operator.dead_letters(found.tenant.as_str(), found.id()),
+        paging,
+    );
     if json {
-        return output::document(&api.gather(&path, LIST, &[], paging)?.document()?);
+        return output::answer(&api.call(pager.all())?.json());
     }
-    let (mut first, mut again) = (None, 0);
+    let (mut first, mut again, mut next) = (None, 0, None);
     let mut table = Table::new(&[
         "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "REASON",
     ]);
-    let all = api.each(&path, LIST, &[], paging, |letter| {
-        let letter = Document(letter.get().to_owned()).value()?;
-        again += u64::from(of_redrive(&letter));
-        first = first
-            .take()
-            .or_else(|| letter["message_id"].as_str().map(str::to_owned));
-        table.row(vec![
-            Cell::of(&letter, "message_id"),
-            Cell::of(&letter, "message_type"),
-            Cell::of(&letter, "dead_lettered_at"),
-            Cell::of(&letter, "receive_count"),
-            Cell::of(&letter, "cause"),
-            came_by(&letter),
-            Cell::of(&letter, "reason"),
-        ]);
-        Ok(())
-    })?;
+    // The envelopes of all pages may not fit into memory.
+    while let Some(page) = api.call(pager.next_page())? {
+        for letter in &page.entries {
+            again += u64::from(was_redriven(letter));
+            first.get_or_insert(letter.message_id);
+            table.row(vec![
+                Cell::value(&letter.message_id),
+                Cell::value(&letter.message_type),
+                Cell::time(letter.dead_lettered_at),
+                Cell::value(&letter.receive_count),
+                Cell::value(&letter.cause),
+                came_by(letter),
+                Cell::value(&letter.reason),
+            ]);
+        }
+        next = page.next;
+    }
     table.print(&format!("{} has no dead letters", found.label()))?;
-    more(all.next.as_deref());
+    note_more(next.as_deref());
     if again > 0 {
         output::note(&format!(
             "{} back from a redrive: the consumer still cannot process them",
@@ -100,10 +94,10 @@ fn list(api: &mut Api, consumer: &str, paging: &Paging, json: bool) -> Result<()
     let Some(first) = first else {
         return Ok(());
     };
-    let (id, carried) = (&found.id, &api.carried);
+    let (id, carried) = (found.id(), &api.carried);
     output::next(&[
         (
-            format!("storybus dead-letters show {id} {}{carried}", quoted(&first)),
+            format!("storybus dead-letters show {id} {first}{carried}"),
             "show the whole message",
         ),
         (
@@ -113,36 +107,40 @@ fn list(api: &mut Api, consumer: &str, paging: &Paging, json: bool) -> Result<()
     ])
 }
 
-/// Whether it was redriven and has died again.
-fn of_redrive(letter: &Value) -> bool {
-    let by = letter["redelivery"].as_str();
-    by.is_some_and(|by| by.starts_with("redrive:"))
+fn was_redriven(letter: &DeadLetter) -> bool {
+    letter
+        .redelivery
+        .as_ref()
+        .is_some_and(|by| by.starts_with("redrive:"))
 }
 
-/// The job that had brought it, or that holds it now.
-fn came_by(letter: &Value) -> Cell {
-    match letter["job_id"].as_str() {
+/// The job that holds it now, or else the one that delivered it.
+fn came_by(letter: &DeadLetter) -> Cell {
+    match &letter.job_id {
         Some(job) => Cell::new(format!("held by {job}")),
-        None => Cell::of(letter, "redelivery").toned(if of_redrive(letter) {
-            Tone::Warn
-        } else {
-            Tone::Plain
-        }),
+        None if was_redriven(letter) => Cell::value(&letter.redelivery).toned(Tone::Warn),
+        None => Cell::value(&letter.redelivery),
     }
 }
 
-fn show(api: &mut Api, consumer: &str, message_id: &str, json: bool) -> Result<(), Failure> {
-    let found = api.named(Kind::Consumer, consumer)?;
-    let path = format!("{}/dead-letters", found.path);
-    let is_it = |letter: &Value| {
-        letter["message_id"]
-            .as_str()
-            .is_some_and(|id| id.eq_ignore_ascii_case(message_id))
+fn find(api: &Api, consumer: &Consumer, message_id: &str) -> Result<Option<Document<DeadLetter>>, Failure> {
+    let Ok(wanted) = message_id.parse::<MessageId>() else {
+        return Ok(None);
     };
-    // A bus that does not know the parameter gives the whole list, which is looked through.
-    let only = [("message_id", message_id)];
-    let chosen = if is_uuid(message_id) { &only[..] } else { &[] };
-    let Some(letter) = api.first(&path, LIST, chosen, is_it)? else {
+    let all = api.operator.dead_letters(consumer.tenant.as_str(), consumer.id());
+    let mut pager = all.message(message_id);
+    // An older bus ignores the filter, and lists all dead letters.
+    while let Some(page) = api.call(pager.next_page())? {
+        if let Some(letter) = page.into_iter().find(|letter| letter.message_id == wanted) {
+            return Ok(Some(letter));
+        }
+    }
+    Ok(None)
+}
+
+fn show(api: &Api, consumer: &str, message_id: &str, json: bool) -> Result<(), Failure> {
+    let found = api.named::<Consumer>(consumer)?;
+    let Some(letter) = find(api, &found, message_id)? else {
         return Err(refused(
             rule::MESSAGE_NOT_FOUND,
             format!(
@@ -155,34 +153,44 @@ fn show(api: &mut Api, consumer: &str, message_id: &str, json: bool) -> Result<(
         ));
     };
     if json {
-        return output::document(&letter);
+        return output::answer(letter.json());
     }
-    let value = letter.value()?;
+    let DeadLetter {
+        message_id: message,
+        message_type,
+        correlation_id,
+        topic,
+        producer_id,
+        receive_count,
+        enqueued_at,
+        dead_lettered_at,
+        cause,
+        reason,
+        redelivery,
+        job_id,
+        envelope,
+    } = &*letter;
     let mut fields = vec![
-        ("message", Cell::of(&value, "message_id")),
+        ("message", Cell::value(message)),
         ("consumer", Cell::new(found.label())),
-        ("type", Cell::of(&value, "message_type")),
-        ("topic", Cell::of(&value, "topic")),
-        ("correlation", Cell::of(&value, "correlation_id")),
-        ("producer", api.names(Kind::Producer).field(&value, "producer_id")),
-        ("enqueued", Cell::of(&value, "enqueued_at")),
-        ("received", Cell::of(&value, "receive_count")),
-        ("dead since", Cell::of(&value, "dead_lettered_at")),
-        ("cause", Cell::of(&value, "cause")),
-        ("reason", Cell::of(&value, "reason")),
+        ("type", Cell::value(message_type)),
+        ("topic", Cell::value(topic)),
+        ("correlation", Cell::value(correlation_id)),
+        ("producer", api.names::<Producer>().field(producer_id.as_str())),
+        ("enqueued", Cell::time(*enqueued_at)),
+        ("received", Cell::value(receive_count)),
+        ("dead since", Cell::time(*dead_lettered_at)),
+        ("cause", Cell::value(cause)),
+        ("reason", Cell::value(reason)),
     ];
-    for (name, member) in [("came by", "redelivery"), ("held by job", "job_id")] {
-        if value.get(member).is_some_and(|v| !v.is_null()) {
-            fields.push((name, Cell::of(&value, member)));
-        }
-    }
+    fields.extend(redelivery.as_ref().map(|by| ("came by", Cell::value(by))));
+    fields.extend(job_id.as_ref().map(|job| ("held by job", Cell::value(job))));
     output::fields(&fields)?;
     output::text(&format!(
         "\nEnvelope, reformatted:\n{}\n",
-        layout(&envelope(&letter), Layout::Indented)
+        layout(envelope.get(), Layout::Indented)
     ))?;
-    let (id, carried) = (&found.id, &api.carried);
-    let message = quoted(value["message_id"].as_str().unwrap_or(message_id));
+    let (id, carried) = (found.id(), &api.carried);
     output::next(&[
         (
             format!("storybus message show {message}{carried}"),
@@ -193,16 +201,4 @@ fn show(api: &mut Api, consumer: &str, message_id: &str, json: bool) -> Result<(
             "move them back to the queue, once the consumer is fixed",
         ),
     ])
-}
-
-/// The envelope of a dead letter, as the producer wrote it.
-fn envelope(letter: &Document) -> String {
-    #[derive(serde::Deserialize)]
-    struct Letter<'a> {
-        #[serde(borrow)]
-        envelope: &'a RawValue,
-    }
-    serde_json::from_str::<Letter<'_>>(&letter.0)
-        .map(|l| l.envelope.get().to_owned())
-        .unwrap_or_default()
 }

@@ -1,27 +1,26 @@
 //! `storybus apply` and `storybus export`.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use async_trait::async_trait;
 use clap::Args;
 use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use storybus_client::text::percent_encoded;
-use storybus_protocol::admin::{ClientSecret, Limits};
 use storybus_protocol::rule;
-use storybus_server::definitions::{
-    self, Action, Change, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Format, Kind, Registry,
-};
+use storybus_server::definitions::{self, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
 
-use super::api::{Api, id_in};
-use super::flags::{Common, Paging};
-use super::names;
+use super::api::{Api, unless};
+use super::flags::Common;
+use super::registry::{CHECK, NOT_FIXED};
 use crate::exit::{self, Failure};
 use crate::output::json::{Document, plain};
 use crate::output::refusals::{self, Refused};
 use crate::{output, private_file};
+
+/// How long the bus may take to apply a whole file.
+const LONG_WORK: Duration = Duration::from_secs(600);
 
 pub(super) const APPLY_HELP: &str = "It creates what is missing and updates what differs. It never deletes, and a second run changes nothing. A setting that
 the file leaves out gets its default, except paused, disabled, role and tenants. New secrets are shown once.
@@ -72,13 +71,12 @@ pub struct ExportArgs {
     pub(super) common: Common,
 }
 
-/// Runs `storybus export`.
 pub(super) fn export(args: &ExportArgs) -> Result<(), Failure> {
     let mut api = Api::new(&args.common)?;
     let mut all = finished(definitions::inventory(&mut api))??;
     if api.narrowed {
         let id = api.workspace_id()?;
-        all.retain(|one| *one.tenant.as_ref().unwrap_or(&one.id) == id);
+        all.retain(|one| one.tenant.as_ref().unwrap_or(&one.id) == id);
     }
     let format = if args.common.json {
         Format::Json
@@ -96,7 +94,6 @@ fn warn(warnings: &[String]) {
     }
 }
 
-/// Runs `storybus apply`.
 pub(super) fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     if args.common.has_workspace_flag() {
         return Err(Failure::unusable(
@@ -157,7 +154,7 @@ fn run(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>) -> Res
 }
 
 /// Only the bus itself can set a fixed id or secret.
-fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>) -> Result<(), Failure> {
+fn run_on_bus(api: &Api, definitions: &Definitions, report: &mut Report<'_>) -> Result<(), Failure> {
     #[derive(Deserialize)]
     struct Answer {
         changes: Vec<Change>,
@@ -171,15 +168,14 @@ fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>)
         "{FIXED_ROUTE}{}",
         if report.args.dry_run { "?dry_run" } else { "" }
     );
-    let answer = match api.post_long(&route, &json!(definitions), LOOK) {
-        Err(failure)
-            if refusals::document(&failure).value()?["violations"][0]["rule"] == rule::ROUTE_NOT_FOUND =>
-        {
-            return Err(unusable(&report.args.file, NOT_FIXED));
-        }
-        answer => answer?,
+    let operator = api.operator.clone().timeout(LONG_WORK);
+    let request = unless(
+        operator.post::<Answer>(&route, definitions),
+        &[rule::ROUTE_NOT_FOUND],
+    );
+    let Some(answer) = api.call_once(request, CHECK)? else {
+        return Err(unusable(&report.args.file, NOT_FIXED));
     };
-    let answer: Answer = serde_json::from_str(&answer.0).context("the answer did not come from a bus")?;
     warn(&answer.warnings);
     answer.changes.iter().try_for_each(|change| report.add(change))?;
     let printable = |text: String| text.lines().map(plain).collect::<Vec<_>>().join("\n");
@@ -189,10 +185,6 @@ fn run_on_bus(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>)
         Some(error) => Err(Failure::new(exit::REFUSED, anyhow!("stopped at {error}"))),
     }
 }
-
-const LOOK: &str =
-    "storybus apply --dry-run. A client that was created has lost its secret: storybus secrets create";
-const NOT_FIXED: &str = "it has a secret, or an id that does not exist, and this bus generates those itself. Remove them from the file, give --ignore-ids, or start a bus for tests with storybus serve --allow-fixed-secrets";
 
 fn unusable(file: &Path, why: impl std::fmt::Display) -> Failure {
     Failure::unusable(format!("cannot apply {}: {why}", file.display()))
@@ -293,86 +285,5 @@ impl Report<'_> {
         document.insert("changes".to_owned(), json!(self.changes));
         let (text, document) = (failure.to_string(), Document(Value::from(document).to_string()));
         Failure::new(failure.code, Refused { text, document })
-    }
-}
-
-/// The kind as the other commands know it, and the route of its list.
-fn route(api: &mut Api, kind: Kind, tenant: Option<&str>) -> Result<(names::Kind, String), Failure> {
-    let kind = match kind {
-        Kind::Workspace => names::Kind::Workspace,
-        Kind::Producer => names::Kind::Producer,
-        Kind::Consumer => names::Kind::Consumer,
-        Kind::Operator => names::Kind::Operator,
-    };
-    let route = match tenant {
-        Some(tenant) => format!("admin/tenants/{}/{}", percent_encoded(tenant), kind.many()),
-        None => api.route_of(kind)?,
-    };
-    Ok((kind, route))
-}
-
-#[async_trait]
-impl Registry for Api {
-    type Error = Failure;
-
-    fn caller(&self) -> Option<String> {
-        Some(self.client_id())
-    }
-
-    async fn limits(&mut self) -> Result<Option<Limits>, Failure> {
-        let limits = self.find("admin/limits", rule::ROUTE_NOT_FOUND)?;
-        Ok(limits
-            .map(|limits| serde_json::from_str(&limits.0))
-            .transpose()
-            .context("the answer did not come from a bus")?)
-    }
-
-    async fn can_log_in(&mut self, operator: &Existing) -> Result<bool, Failure> {
-        let secrets = self.get(&format!(
-            "admin/operators/{}/secrets",
-            percent_encoded(&operator.id)
-        ))?;
-        Ok(secrets.value()?["secrets"][0].is_object())
-    }
-
-    async fn list(&mut self, kind: Kind, tenant: Option<&str>) -> Result<Vec<Existing>, Failure> {
-        let (noun, route) = route(self, kind, tenant)?;
-        let values = self.gather(&route, noun.list(), &[], &Paging::ALL)?.values()?;
-        let existing = |value: &Value| {
-            Ok(Existing {
-                kind,
-                tenant: tenant.map(str::to_owned),
-                id: id_in(value, noun.id())?,
-                settings: value.as_object().cloned().unwrap_or_default(),
-            })
-        };
-        values.iter().map(existing).collect()
-    }
-
-    async fn create(&mut self, tenant: Option<&str>, entry: &Entry) -> Result<Created, Failure> {
-        let (noun, route) = route(self, entry.kind, tenant)?;
-        let mut settings = entry.settings.clone();
-        settings.retain(|_, value| !value.is_null());
-        let created = self.post(&route, &settings.into(), LOOK)?.value()?;
-        Ok(Created {
-            id: id_in(&created, noun.id())?,
-            secret: created["client_secret"]
-                .as_str()
-                .map(|secret| ClientSecret(secret.to_owned())),
-        })
-    }
-
-    async fn update(&mut self, changed: &Existing) -> Result<(), Failure> {
-        let (_, route) = route(self, changed.kind, changed.tenant.as_deref())?;
-        let path = format!("{route}/{}", percent_encoded(&changed.id));
-        self.patch(&path, &changed.settings.clone().into()).map(drop)
-    }
-
-    async fn has_secret(&mut self, _: &Existing, _: &ClientSecret) -> Result<bool, Failure> {
-        Err(Failure::unusable(NOT_FIXED))
-    }
-
-    async fn set_secret(&mut self, _: &Existing, _: &ClientSecret) -> Result<(), Failure> {
-        Err(Failure::unusable(NOT_FIXED))
     }
 }

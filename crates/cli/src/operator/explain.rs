@@ -20,7 +20,6 @@ pub struct ExplainArgs {
     rule: Option<String>,
 }
 
-/// Runs it.
 pub(super) fn run(args: &ExplainArgs) -> Result<(), Failure> {
     let Some(wanted) = &args.rule else {
         return list();

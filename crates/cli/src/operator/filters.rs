@@ -1,10 +1,9 @@
 //! Warnings about filters that look right and match nothing.
 
-use serde_json::Value;
+use storybus_protocol::admin::Producer;
 
 use super::api::Api;
 use super::flags;
-use super::names::Kind;
 use crate::example::som_types;
 use crate::output;
 use crate::output::json::plain;
@@ -36,21 +35,20 @@ pub(super) fn check_topics(prefixes: &[String]) {
 }
 
 /// Warns about systems that no producer of the workspace publishes for.
-pub(super) fn check_sources(api: &mut Api, sources: &[String]) {
+pub(super) fn check_sources(api: &Api, sources: &[String]) {
     let sources = flags::list(sources);
     if sources.is_empty() {
         return;
     }
     // Without an answer there is no warning: the request itself has succeeded.
-    let Ok(producers) = api.all(Kind::Producer) else {
+    let Ok(producers) = api.all::<Producer>() else {
         return;
     };
-    let speaks_for = |producer: &Value, source: &str| {
-        let systems = producer["system_ids"].as_array().into_iter().flatten();
-        systems.into_iter().any(|system| system == source)
-    };
     for source in sources {
-        if !producers.iter().any(|producer| speaks_for(producer, source)) {
+        if !producers
+            .iter()
+            .any(|producer| producer.system_ids.iter().any(|id| id == source))
+        {
             output::note(&format!(
                 "--source {} matches nothing yet: no producer of this workspace publishes for this system_id",
                 plain(source)

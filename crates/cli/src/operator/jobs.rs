@@ -5,19 +5,14 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde_json::Value;
+use serde::Serialize;
+use storybus_client::Document;
+use storybus_protocol::admin::{Consumer, Job, JobKind, JobState, Operator};
 
-use super::api::{Api, id_in};
-use super::connections::more;
+use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
-use super::lists::ListKind;
-use super::names::Kind;
 use crate::exit::{self, Failure};
-use crate::output::json::Document;
-use crate::output::json::plain;
-use crate::output::quoted;
-use crate::output::{self, Cell, Table, Tone};
-use storybus_client::text::percent_encoded;
+use crate::output::{self, Cell, Table, Tone, words};
 
 /// The first pause between two looks at a job, which grows to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -56,73 +51,64 @@ Example:
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<JobsVerb>) -> Result<u8, Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let route = format!("admin/tenants/{}/jobs", percent_encoded(&api.workspace_id()?));
-    let path = |job: &str| format!("{route}/{}", percent_encoded(job));
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (operator, workspace) = (&api.operator, api.workspace_id()?);
     match &noun.verb {
-        JobsVerb::List { paging } => {
-            list(&mut api, &route, paging, json)?;
-        }
-        JobsVerb::Show { job } => {
-            let seen = api.get(&path(job))?;
-            show(&mut api, &seen, json)?;
-        }
-        JobsVerb::Cancel { job } => {
-            let answer = api.delete(&path(job))?;
-            show(&mut api, &answer, json)?;
-        }
-        JobsVerb::Wait { job } => {
-            let seen = api.get(&path(job))?;
-            return wait(&mut api, seen, &path(job), json);
-        }
+        JobsVerb::List { paging } => list(&api, workspace, paging, json)?,
+        JobsVerb::Show { job } => show(&api, &api.call(operator.job(workspace, job))?, json)?,
+        JobsVerb::Cancel { job } => show(&api, &api.call(operator.cancel_job(workspace, job))?, json)?,
+        JobsVerb::Wait { job } => return wait(&api, api.call(operator.job(workspace, job))?, json),
     }
     Ok(exit::DONE)
 }
 
-fn list(api: &mut Api, route: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
-    let all = api.gather(route, ListKind::of("jobs"), &[], paging)?;
+fn list(api: &Api, workspace: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
+    let all = api.list(api.operator.jobs(workspace), paging)?;
     if json {
-        return output::document(&all.document()?);
+        return output::answer(&all.json());
     }
     let mut table = Table::new(&[
         "JOB", "KIND", "CONSUMER", "STATE", "PROGRESS", "MOVED", "SCANNED", "CREATED", "BY", "OF", "ERROR",
     ]);
-    let (consumers, operators) = (api.names(Kind::Consumer), api.names(Kind::Operator));
-    for job in all.values()? {
+    let (consumers, operators) = (api.names::<Consumer>(), api.names::<Operator>());
+    for job in &all.entries {
         table.row(vec![
-            Cell::of(&job, "job_id"),
-            Cell::of(&job, "kind"),
-            consumers.cell(&job, "consumer"),
-            state(&job),
-            Cell::new(percent(&job)),
-            Cell::of(&job, "moved"),
-            Cell::of(&job, "scanned"),
-            Cell::of(&job, "created_at"),
-            operators.cell(&job, "created_by"),
-            Cell::new(chosen(&job)),
-            error(&job),
+            Cell::value(&job.job_id),
+            Cell::value(&job.kind),
+            consumers.cell(job.consumer.as_str()),
+            state(job),
+            Cell::new(percent(job)),
+            Cell::value(&job.moved),
+            Cell::value(&job.scanned),
+            Cell::time(job.created_at),
+            operators.cell(&job.created_by),
+            Cell::new(selection(job)),
+            error(job).unwrap_or_else(|| Cell::new("")),
         ]);
     }
     table.print("no jobs; storybus redrive and storybus replay create them")?;
-    more(all.next.as_deref());
+    note_more(all.next.as_deref());
     Ok(())
 }
 
-/// What it was asked for, on one line.
-fn chosen(job: &Value) -> String {
+/// The entries of a list that only one kind of job has.
+fn entries<T>(list: &Option<Vec<T>>) -> &[T] {
+    list.as_deref().unwrap_or_default()
+}
+
+/// Which messages the job selects, on one line.
+fn selection(job: &Job) -> String {
     let mut parts = Vec::new();
-    if let (Some(from), Some(to)) = (job["from"].as_str(), job["to"].as_str()) {
-        parts.push(format!("{from} to {to}"));
+    if let (Some(from), Some(to)) = (job.from, job.to) {
+        parts.push(format!("{} to {}", from.to_rfc3339(), to.to_rfc3339()));
     }
-    for member in ["message_types", "story_ids", "correlation_ids"] {
-        let entries = job[member].as_array().into_iter().flatten();
-        parts.extend(entries.filter_map(Value::as_str).map(str::to_owned));
-    }
-    match job["message_ids"].as_array().map_or(&[][..], Vec::as_slice) {
+    parts.extend_from_slice(entries(&job.message_types));
+    parts.extend_from_slice(entries(&job.story_ids));
+    parts.extend(entries(&job.correlation_ids).iter().map(ToString::to_string));
+    match entries(&job.message_ids) {
         [] => {}
-        [only] => parts.push(only.as_str().unwrap_or_default().to_owned()),
+        [only] => parts.push(only.to_string()),
         several => parts.push(format!("{} messages", several.len())),
     }
     if parts.is_empty() {
@@ -132,156 +118,152 @@ fn chosen(job: &Value) -> String {
     }
 }
 
-fn state(job: &Value) -> Cell {
-    let cell = Cell::of(job, "state");
-    match job["state"].as_str() {
-        Some("done") => cell.toned(Tone::Good),
-        Some("failed") => cell.toned(Tone::Bad),
-        Some("cancelled") => cell.toned(Tone::Warn),
-        Some("queued" | "running") if job["cancel_requested"] == true => {
-            let state = job["state"].as_str().unwrap_or_default();
-            Cell::new(format!("{state}, cancelling")).toned(Tone::Warn)
+fn state(job: &Job) -> Cell {
+    let cell = Cell::value(&job.state);
+    match job.state {
+        JobState::Done => cell.toned(Tone::Good),
+        JobState::Failed => cell.toned(Tone::Bad),
+        JobState::Cancelled => cell.toned(Tone::Warn),
+        JobState::Queued | JobState::Running if job.cancel_requested => {
+            Cell::new(format!("{}, cancelling", words(&job.state))).toned(Tone::Warn)
         }
-        _ => cell,
+        JobState::Queued | JobState::Running => cell,
     }
 }
 
-fn share(job: &Value) -> f64 {
-    job["progress"].as_f64().unwrap_or(0.0).clamp(0.0, 1.0)
+fn share(job: &Job) -> f64 {
+    job.progress.clamp(0.0, 1.0)
 }
 
-fn percent(job: &Value) -> String {
+fn percent(job: &Job) -> String {
     format!("{:.0} %", (share(job) * 100.0).floor())
 }
 
-fn error(job: &Value) -> Cell {
-    match job["error"].as_object() {
-        None => Cell::new(""),
-        Some(error) => {
-            let text = |name: &str| error.get(name).and_then(Value::as_str).unwrap_or_default();
-            Cell::new(format!("{}: {}", text("rule"), text("message"))).toned(Tone::Bad)
-        }
-    }
+fn error(job: &Job) -> Option<Cell> {
+    let error = job.error.as_ref()?;
+    Some(Cell::new(format!("{}: {}", error.rule, error.message)).toned(Tone::Bad))
 }
 
-/// Prints a job.
-pub(super) fn show(api: &mut Api, document: &Document, json: bool) -> Result<(), Failure> {
+fn unless_empty<T: Serialize>(list: &Option<Vec<T>>) -> Option<Cell> {
+    (!entries(list).is_empty()).then(|| Cell::value(list))
+}
+
+fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
     if json {
-        return output::document(document);
+        return output::answer(job.json());
     }
-    let job = document.value()?;
-    let (consumers, operators) = (api.names(Kind::Consumer), api.names(Kind::Operator));
-    let mut fields = vec![
-        ("job", Cell::of(&job, "job_id")),
-        ("kind", Cell::of(&job, "kind")),
-        ("consumer", consumers.field(&job, "consumer")),
-        ("state", state(&job)),
-        ("progress", Cell::new(percent(&job))),
-        ("moved", Cell::of(&job, "moved")),
-        ("scanned", Cell::of(&job, "scanned")),
+    let Job {
+        job_id,
+        kind,
+        tenant: _,
+        consumer,
+        moved,
+        scanned,
+        message_ids,
+        missing,
+        from,
+        to,
+        message_types,
+        story_ids,
+        correlation_ids,
+        created_at,
+        started_at,
+        finished_at,
+        created_by,
+        // The functions above show these.
+        state: _,
+        cancel_requested: _,
+        progress: _,
+        error: _,
+    } = &**job;
+    let fields = [
+        ("job", Some(Cell::value(job_id))),
+        ("kind", Some(Cell::value(kind))),
+        ("consumer", Some(api.names::<Consumer>().field(consumer.as_str()))),
+        ("state", Some(state(job))),
+        ("progress", Some(Cell::new(percent(job)))),
+        ("moved", Some(Cell::value(moved))),
+        ("scanned", Some(Cell::value(scanned))),
+        ("from", from.map(Cell::time)),
+        ("to", to.map(Cell::time)),
+        ("types", unless_empty(message_types)),
+        ("stories", unless_empty(story_ids)),
+        ("correlations", unless_empty(correlation_ids)),
+        ("messages", unless_empty(message_ids)),
+        ("missing", unless_empty(missing)),
+        ("created", Some(Cell::time(*created_at))),
+        ("by", Some(api.names::<Operator>().field(created_by))),
+        ("started", started_at.map(Cell::time)),
+        ("finished", finished_at.map(Cell::time)),
+        ("error", error(job)),
     ];
-    for (name, member) in [
-        ("from", "from"),
-        ("to", "to"),
-        ("types", "message_types"),
-        ("stories", "story_ids"),
-        ("correlations", "correlation_ids"),
-        ("messages", "message_ids"),
-        ("missing", "missing"),
-        ("created", "created_at"),
-        ("by", "created_by"),
-        ("started", "started_at"),
-        ("finished", "finished_at"),
-    ] {
-        let there = match job.get(member) {
-            None | Some(Value::Null) => false,
-            Some(Value::Array(entries)) => !entries.is_empty(),
-            Some(_) => true,
-        };
-        if there && member == "created_by" {
-            fields.push((name, operators.field(&job, member)));
-        } else if there {
-            fields.push((name, Cell::of(&job, member)));
-        }
-    }
-    if job["error"].is_object() {
-        fields.push(("error", error(&job)));
-    }
-    output::fields(&fields)
+    let present: Vec<_> = fields
+        .into_iter()
+        .filter_map(|(name, cell)| Some((name, cell?)))
+        .collect();
+    output::fields(&present)
 }
 
-/// Waits until the job is over, shows how far it is, and prints it. The code says how it ended.
-pub(super) fn wait(api: &mut Api, mut seen: Document, path: &str, json: bool) -> Result<u8, Failure> {
+/// Shows the job's progress until it ends, and prints it. The exit code says how it ended.
+fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
     let mut pause = FIRST_PAUSE;
     let mut progress = Progress::new();
-    loop {
-        let job = seen.value()?;
-        let code = match job["state"].as_str() {
-            Some("done") => exit::DONE,
-            Some("failed" | "cancelled") => exit::JOB_NOT_DONE,
-            _ => {
-                progress.tell(&job);
-                api.pause(pause);
-                pause = (pause * 2).min(LONGEST_PAUSE);
-                seen = api.get(path)?;
-                continue;
-            }
-        };
-        progress.end();
-        show(api, &seen, json)?;
-        let moved = job["moved"].as_u64().unwrap_or(0);
-        if code == exit::DONE && moved == 0 {
-            output::note(&nothing(&job, &api.carried));
-            return Ok(exit::NOTHING_MOVED);
+    let code = loop {
+        match job.state {
+            JobState::Done => break exit::DONE,
+            JobState::Failed | JobState::Cancelled => break exit::JOB_NOT_DONE,
+            JobState::Queued | JobState::Running => progress.update(&job),
         }
-        if let Some(missing) = job["missing"].as_array().filter(|m| !m.is_empty()) {
-            output::note(&format!(
-                "{} not a dead letter (any more), or part of another redrive",
-                if missing.len() == 1 {
-                    "1 message is".to_owned()
-                } else {
-                    format!("{} messages are", missing.len())
-                }
-            ));
-        }
-        if code == exit::DONE && !json {
-            look(&job, &api.carried)?;
-        }
-        return Ok(code);
+        api.pause(pause);
+        pause = (pause * 2).min(LONGEST_PAUSE);
+        job = api.call(api.operator.job(job.tenant.as_str(), job.job_id.as_str()))?;
+    };
+    progress.end();
+    show(api, &job, json)?;
+    if code == exit::DONE && job.moved == 0 {
+        output::note(&why_nothing_moved(&job, &api.carried));
+        return Ok(exit::NOTHING_MOVED);
     }
+    if let missing @ 1.. = entries(&job.missing).len() as u64 {
+        output::note(&format!(
+            "{} not a dead letter (any more), or part of another redrive",
+            output::count(missing, "message is", "messages are")
+        ));
+    }
+    if code == exit::DONE && !json {
+        suggest_checks(&job, &api.carried)?;
+    }
+    Ok(code)
 }
 
-/// Why a job may have moved nothing.
-fn nothing(job: &Value, carried: &str) -> String {
-    let consumer = plain(job["consumer"].as_str().unwrap_or_default());
-    let some = |member: &str| job[member].as_array().is_some_and(|all| !all.is_empty());
-    let (ids, stories) = (some("message_ids"), some("story_ids"));
-    let why = match (job["kind"].as_str(), ids) {
-        (Some("replay"), _) => format!(
+fn why_nothing_moved(job: &Job, carried: &str) -> String {
+    let consumer = &job.consumer;
+    let why = match job.kind {
+        JobKind::Replay => format!(
             "no message of this time range matches the request and the consumer's filter: storybus consumers show {consumer}{carried}{}",
-            if stories {
-                format!(". To check the story ID: storybus stories list{carried}")
-            } else {
+            if entries(&job.story_ids).is_empty() {
                 String::new()
+            } else {
+                format!(". To check the story ID: storybus stories list{carried}")
             }
         ),
-        (_, true) => format!(
+        JobKind::Redrive if entries(&job.message_ids).is_empty() => {
+            format!("{consumer} has no dead letters, or another redrive has them")
+        }
+        JobKind::Redrive => format!(
             "none of these messages is a dead letter of {consumer} (any more), or another redrive has them: storybus dead-letters list {consumer}{carried}"
         ),
-        (_, false) => format!("{consumer} has no dead letters, or another redrive has them"),
     };
     format!("no message was moved: {why}")
 }
 
-/// What to look at once messages are in the queue again.
-fn look(job: &Value, carried: &str) -> Result<(), Failure> {
-    let consumer = plain(job["consumer"].as_str().unwrap_or_default());
+fn suggest_checks(job: &Job, carried: &str) -> Result<(), Failure> {
+    let consumer = &job.consumer;
     output::note(
         "The messages are in the queue again. Any that the consumer still cannot process become dead letters again.",
     );
     let mut steps = Vec::new();
-    if let Some([only]) = job["message_ids"].as_array().map(Vec::as_slice) {
-        let message = quoted(only.as_str().unwrap_or_default());
+    if let [message] = entries(&job.message_ids) {
         steps.push((
             format!("storybus message show {message}{carried}"),
             "check whether it was acknowledged",
@@ -298,21 +280,15 @@ fn look(job: &Value, carried: &str) -> Result<(), Failure> {
     output::next(&steps)
 }
 
-/// Goes on after a job was made: waits for it, or says how to.
-pub(super) fn made(api: &mut Api, job: Document, wait_for_it: bool, json: bool) -> Result<u8, Failure> {
-    let value = job.value()?;
-    let (id, tenant) = (id_in(&value, "job_id")?, id_in(&value, "tenant")?);
+/// Waits for a new job, or says how to.
+pub(super) fn started(api: &Api, job: Document<Job>, wait_for_it: bool, json: bool) -> Result<u8, Failure> {
+    let id = &job.job_id;
     if wait_for_it {
         output::note(&format!(
             "{id} is running; Ctrl-C ends only the wait. To wait again: storybus jobs wait {id}{}",
             api.carried
         ));
-        let path = format!(
-            "admin/tenants/{}/jobs/{}",
-            percent_encoded(&tenant),
-            percent_encoded(&id)
-        );
-        return wait(api, job, &path, json);
+        return wait(api, job, json);
     }
     show(api, &job, json)?;
     if !json {
@@ -343,13 +319,11 @@ impl Progress {
         Self { bar, printed: None }
     }
 
-    fn tell(&mut self, job: &Value) {
-        let text = |name: &str| plain(job[name].as_str().unwrap_or_default());
-        let number = |name: &str| job[name].as_u64().unwrap_or(0);
-        let (state, share) = (text("state"), share(job));
+    fn update(&mut self, job: &Job) {
+        let (state, share) = (words(&job.state), share(job));
         if let Some(bar) = &self.bar {
-            bar.set_prefix(format!("{} {state}", text("job_id")));
-            bar.set_message(format!("{} moved", number("moved")));
+            bar.set_prefix(format!("{} {state}", job.job_id));
+            bar.set_message(format!("{} moved", job.moved));
             bar.set_position((share * 1000.0) as u64);
             bar.tick();
             return;
@@ -358,11 +332,11 @@ impl Progress {
         if self.printed.as_ref() != Some(&step) {
             output::note(&format!(
                 "{} {}: {}, {} moved, {} scanned",
-                text("job_id"),
+                job.job_id,
                 step.0,
                 percent(job),
-                number("moved"),
-                number("scanned")
+                job.moved,
+                job.scanned
             ));
             self.printed = Some(step);
         }

@@ -1,19 +1,18 @@
-//! `storybus message`: one message's way.
+//! `storybus message`: the trace of one message.
 
 use clap::Subcommand;
-use serde_json::Value;
+use storybus_protocol::admin::{DeliveryState, MessageTrace, Producer};
+use storybus_protocol::answer::MessageState;
+use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use super::activity;
 use super::api::Api;
 use super::flags::Noun;
-use super::names::Kind;
 use crate::exit::Failure;
 use crate::output::json::plain;
-use crate::output::quoted;
 use crate::output::refusals::refused;
-use crate::output::{self, Cell, Table, Tone};
-use storybus_client::text::percent_encoded;
+use crate::output::{self, Cell, Table, Tone, quoted};
 
 #[derive(Debug, Subcommand)]
 pub enum MessageVerb {
@@ -30,72 +29,66 @@ Example:
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     let MessageVerb::Show { message_id } = &noun.verb;
-    if !is_uuid(message_id) {
+    if message_id.parse::<MessageId>().is_err() {
         return Err(Failure::unusable(format!(
             "{:?} is not a message ID, which is a UUID of 36 characters; storybus activity and storybus stories show list them",
             plain(message_id)
         )));
     }
-    let workspace = api.workspace_id()?;
-    let path = format!(
-        "admin/tenants/{}/messages/{}",
-        percent_encoded(&workspace),
-        percent_encoded(message_id)
-    );
-    let Some(document) = api.find(&path, rule::MESSAGE_NOT_FOUND)? else {
-        return Err(unknown(&mut api, message_id)?);
+    let request = api.operator.message_trace(api.workspace_id()?, message_id);
+    let Some(trace) = api.optional(request, &[rule::MESSAGE_NOT_FOUND])? else {
+        return Err(unknown(&api, message_id)?);
     };
     if json {
-        return output::document(&document);
+        return output::answer(trace.json());
     }
-    let message = document.value()?;
-    let producers = api.names(Kind::Producer);
-    let mut fields = Vec::new();
-    for (name, member) in [
-        ("message", "message_id"),
-        ("state", "state"),
-        ("type", "message_type"),
-        ("story", "story_id"),
-        ("correlation", "correlation_id"),
-        ("producer", "producer_id"),
-        ("recorded", "recorded_at"),
-        ("published", "published_at"),
-        ("archived", "archived"),
-    ] {
-        fields.push((
-            name,
-            match member {
-                "producer_id" => producers.field(&message, member),
-                _ => Cell::of(&message, member),
-            },
-        ));
-    }
-    output::fields(&fields)?;
+    let MessageTrace {
+        message_id: id,
+        state,
+        recorded_at,
+        published_at,
+        archived,
+        message_type,
+        correlation_id,
+        story_id,
+        producer_id,
+        consumers,
+    } = &*trace;
+    output::fields(&[
+        ("message", Cell::value(id)),
+        ("state", Cell::value(state)),
+        ("type", Cell::value(message_type)),
+        ("story", Cell::value(story_id)),
+        ("correlation", Cell::value(correlation_id)),
+        ("producer", api.names::<Producer>().field(producer_id.as_str())),
+        ("recorded", Cell::time(*recorded_at)),
+        ("published", Cell::time(*published_at)),
+        ("archived", Cell::value(archived)),
+    ])?;
     output::text("\n")?;
     let mut table = Table::new(&["CONSUMER", "NAME", "STATE", "RECEIVED", "AT", "CAME BY", "REASON"]);
     let (mut dead, mut handed_over) = (None, false);
-    for consumer in message["consumers"].as_array().into_iter().flatten() {
-        for delivery in consumer["deliveries"].as_array().into_iter().flatten() {
-            if delivery["state"] == "dead_lettered" {
-                dead = consumer["client_id"].as_str();
+    for consumer in consumers {
+        for delivery in &consumer.deliveries {
+            if delivery.state == DeliveryState::DeadLettered {
+                dead = Some(&consumer.client_id);
             }
-            handed_over |= delivery["state"] == "delivered";
+            handed_over |= delivery.state == DeliveryState::Delivered;
             table.row(vec![
-                Cell::of(consumer, "client_id"),
-                Cell::of(consumer, "name"),
-                state(delivery),
-                Cell::of(delivery, "receive_count"),
-                Cell::of(delivery, "at"),
-                Cell::of(delivery, "redelivery"),
-                Cell::of(delivery, "reason"),
+                Cell::value(&consumer.client_id),
+                Cell::value(&consumer.name),
+                delivery_state(delivery.state),
+                Cell::value(&delivery.receive_count),
+                Cell::time(delivery.at),
+                Cell::value(&delivery.redelivery),
+                Cell::value(&delivery.reason),
             ]);
         }
     }
-    table.print(nobody(&message))?;
+    table.print(why_no_consumer(&trace))?;
     if handed_over {
         output::note(HANDED_OVER);
     }
@@ -113,46 +106,36 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
 /// What `delivered` says on AWS.
 const HANDED_OVER: &str = "handed over: the topic has passed it to the queue, and it is not a dead letter. SQS does not report whether it was received, or lost with a deleted queue";
 
-/// Why no consumer is listed.
-fn nobody(message: &Value) -> &'static str {
-    match (message["archived"].as_bool(), message["state"].as_str()) {
-        (Some(false), Some("superseded")) => {
+fn why_no_consumer(trace: &MessageTrace) -> &'static str {
+    match (trace.archived, trace.state) {
+        (false, MessageState::Superseded) => {
             "delivered to no consumer: a newer snapshot superseded it before it was published"
         }
-        (Some(false), _) => "the consumers are known once the message is archived: try again in a minute",
-        _ => "delivered to no consumer",
+        (false, _) => "the consumers are known once the message is archived: try again in a minute",
+        (true, _) => "delivered to no consumer",
     }
 }
 
-pub(super) fn is_uuid(text: &str) -> bool {
-    let dash = |n: usize| [8, 13, 18, 23].contains(&n);
-    text.len() == 36
-        && text
-            .bytes()
-            .enumerate()
-            .all(|(n, b)| if dash(n) { b == b'-' } else { b.is_ascii_hexdigit() })
-}
-
-/// Why there is no such message: it was refused, or nothing is known of it.
-fn unknown(api: &mut Api, message_id: &str) -> Result<Failure, Failure> {
-    let refusals = activity::of_message(api, message_id, &activity::Choice::default())?.values()?;
+/// The failure for a message that the bus does not have, with its rejections if there are any.
+fn unknown(api: &Api, message_id: &str) -> Result<Failure, Failure> {
+    let refusals = activity::of_message(api, message_id)?.entries;
     let mut text = format!(
         "{}: {message_id} is unknown in this workspace",
         rule::MESSAGE_NOT_FOUND
     );
     for refusal in refusals.iter().take(5) {
-        let member = |name: &str| plain(refusal[name].as_str().unwrap_or("-"));
-        let (named, producer) = (member("rule"), member("producer_id"));
+        let named = plain(refusal.rule.as_deref().unwrap_or("-"));
         text.push_str(&format!(
-            "\n  refused: {} of producer {producer} with {}: {named}",
-            member("time"),
-            refusal["status"]
+            "\n  refused: {} of producer {} with {}: {named}",
+            refusal.time.to_rfc3339(),
+            refusal.producer_id,
+            refusal.status
         ));
         if let Some(about) = rule::about(&named) {
             text.push_str(&format!("; fault: {}; retry: {}", about.fault, about.retry));
         }
     }
-    text.push_str(&match refusals.first().and_then(|r| r["rule"].as_str()) {
+    text.push_str(&match refusals.first().and_then(|r| r.rule.as_deref()) {
         Some(named) => format!("\n  to do:   storybus explain {}", quoted(named)),
         None => format!(
             "\n  means:   it was not accepted here, or is too old, and is not among the newest 10,000 entries of storybus activity{}\n  to do:   try another workspace with -w: storybus workspaces list",
@@ -162,17 +145,15 @@ fn unknown(api: &mut Api, message_id: &str) -> Result<Failure, Failure> {
     Ok(refused(rule::MESSAGE_NOT_FOUND, text))
 }
 
-fn state(delivery: &Value) -> Cell {
-    let tone = match delivery["state"].as_str() {
-        Some("acknowledged") => Tone::Good,
-        Some("dead_lettered") => Tone::Bad,
-        Some("in_flight") => Tone::Warn,
-        Some("gone" | "not_routed") => Tone::Faint,
-        _ => Tone::Plain,
+fn delivery_state(state: DeliveryState) -> Cell {
+    let tone = match state {
+        // The word on the wire promises more than the bus knows.
+        DeliveryState::Delivered => return Cell::new("handed over"),
+        DeliveryState::Acknowledged => Tone::Good,
+        DeliveryState::DeadLettered => Tone::Bad,
+        DeliveryState::InFlight => Tone::Warn,
+        DeliveryState::Gone | DeliveryState::NotRouted => Tone::Faint,
+        DeliveryState::Waiting => Tone::Plain,
     };
-    match delivery["state"].as_str() {
-        // the wire's word promises more than the bus knows
-        Some("delivered") => Cell::new("handed over"),
-        _ => Cell::of(delivery, "state").toned(tone),
-    }
+    Cell::value(&state).toned(tone)
 }

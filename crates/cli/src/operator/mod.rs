@@ -1,7 +1,7 @@
 //! The operator commands, such as `storybus consumers list`: a client of the operator API.
 //!
 //! - `flags`: shared flags. `names`: resolves names to ids. `filters`: warnings about filters that match nothing.
-//! - `api`: requests and answers. `lists`: lists from their pages.
+//! - `api`: runs the client's requests. `resources`: what workspaces and clients share.
 //! - One module per noun. Its commands are an enum, whose doc comments are the help.
 //!
 //! To add a noun: its module with the enum and `run`, a variant in [`Verb`], its place in [`crate::args::GROUPS`], and its
@@ -11,7 +11,6 @@ mod activity;
 mod api;
 mod audit;
 pub(crate) mod complete;
-mod connections;
 mod console;
 mod consumers;
 mod dead_letters;
@@ -20,7 +19,6 @@ mod explain;
 mod filters;
 mod flags;
 mod jobs;
-mod lists;
 mod messages;
 mod names;
 mod operators;
@@ -29,6 +27,8 @@ mod profiles;
 mod push;
 mod queue;
 mod redeliver;
+mod registry;
+mod resources;
 mod secrets;
 mod setup;
 mod status;
@@ -47,7 +47,7 @@ pub enum Verb {
     /// Show consumers that need attention, and the state of all queues
     #[command(after_help = status::HELP)]
     Status(status::StatusArgs),
-    /// Print a link that signs you in to the web console
+    /// Print a link that signs you in to the web console, or sign everyone out
     #[command(after_help = console::HELP)]
     Console(console::ConsoleArgs),
     /// Show or purge a consumer's queue
@@ -73,7 +73,7 @@ pub enum Verb {
     /// Explain why a message was rejected, and what to do
     #[command(after_help = explain::HELP)]
     Explain(explain::ExplainArgs),
-    /// List changes to workspaces, connections and queues, and who made them
+    /// List changes, sign-ins and downloads, and who made them
     #[command(after_help = audit::HELP)]
     Audit(audit::AuditArgs),
     /// Manage workspaces

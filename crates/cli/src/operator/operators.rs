@@ -1,17 +1,18 @@
 //! `storybus operators`.
 
 use clap::{Args, Subcommand};
-use serde_json::Value;
-use storybus_protocol::rights::OperatorRole;
+use storybus_client::Named as _;
+use storybus_protocol::admin::{Operator, OperatorMembers, Tenant};
+use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::rights::{OperatorRole, Rights};
 
 use super::api::Api;
-use super::connections::{body, create, deleted, list, show_found, state, written};
-use super::flags::{Noun, Paging, either, or_null};
-use super::names::Kind;
+use super::flags::{Noun, Paging, either};
+use super::names::Resource as _;
+use super::resources::{self, resettable, state};
 use crate::exit::Failure;
-use crate::output::Yes;
 use crate::output::secret::SecretFile;
-use crate::output::{self, Cell, Table};
+use crate::output::{self, Cell, Fields, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum OperatorsVerb {
@@ -87,73 +88,34 @@ pub struct RightsArgs {
 }
 
 impl RightsArgs {
-    fn tenants(&self, api: &mut Api) -> Result<Option<Value>, Failure> {
-        let found = self
-            .only_workspace
-            .iter()
-            .map(|name| Ok(api.named(Kind::Workspace, name)?.id));
+    fn workspace_ids(&self, api: &Api) -> Result<Option<Vec<String>>, Failure> {
+        let found = (self.only_workspace.iter()).map(|text| Ok(api.named::<Tenant>(text)?.id().to_owned()));
         let ids = found.collect::<Result<Vec<_>, Failure>>()?;
-        Ok((self.all_workspaces || !ids.is_empty()).then(|| ids.into()))
+        Ok((self.all_workspaces || !ids.is_empty()).then_some(ids))
     }
 }
 
-fn workspaces(operator: &Value) -> Cell {
-    let ids: Vec<_> = operator["tenants"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
-    Cell::new(if ids.is_empty() {
-        "all".to_owned()
-    } else {
-        ids.join(",")
-    })
-}
-
-/// Runs it.
 pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let kind = Kind::Operator;
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        OperatorsVerb::List { paging } => list(&mut api, kind, paging, json, |all| {
-            let mut table = Table::new(&[
-                "OPERATOR",
-                "NAME",
-                "STATE",
-                "CREATED",
-                "AWS ROLE",
-                "ROLE",
-                "WORKSPACES",
-            ]);
-            for o in all {
-                table.row(vec![
-                    Cell::of(o, "client_id"),
-                    Cell::of(o, "name"),
-                    state(o),
-                    Cell::of(o, "created_at"),
-                    Cell::of(o, "role_arn"),
-                    Cell::of(o, "role"),
-                    workspaces(o),
-                ]);
-            }
-            table
-        }),
-        OperatorsVerb::Show { operator } => show_found(&api.named(kind, operator)?.document, json, fields),
+        OperatorsVerb::List { paging } => resources::list(&api, paging, json, &HEAD, row),
+        OperatorsVerb::Show { operator } => resources::show(&api.named(operator)?, json, fields),
         OperatorsVerb::Create {
             name,
             role_arn,
             rights,
             secret,
         } => {
+            let members = OperatorMembers {
+                name: Some(name.clone()),
+                role: rights.role.clone(),
+                tenants: rights.workspace_ids(&api)?,
+                role_arn: resettable(role_arn.as_deref()),
+                disabled: None,
+                _non_exhaustive: (),
+            };
             let file = secret.secret_file.as_deref();
-            let body = body(vec![
-                ("name", Some(name.as_str().into())),
-                ("role_arn", role_arn.as_deref().map(or_null)),
-                ("role", rights.role.as_deref().map(Value::from)),
-                ("tenants", rights.tenants(&mut api)?),
-            ]);
-            create(&mut api, kind, &body.into(), file, json, fields)
+            resources::create(&api, api.operator.create_operator(&members), file, json, fields)
         }
         OperatorsVerb::Update {
             operator,
@@ -163,33 +125,81 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
             disable,
             enable,
         } => {
-            let body = body(vec![
-                ("name", name.as_deref().map(Value::from)),
-                ("role_arn", role_arn.as_deref().map(or_null)),
-                ("role", rights.role.as_deref().map(Value::from)),
-                ("tenants", rights.tenants(&mut api)?),
-                ("disabled", either(*disable, *enable).map(Value::from)),
-            ]);
-            let found = api.named(kind, operator)?;
-            let answer = written(&mut api, &found, body)?;
-            show_found(&answer, json, fields)
+            let members = OperatorMembers {
+                name: name.clone(),
+                role: rights.role.clone(),
+                tenants: rights.workspace_ids(&api)?,
+                role_arn: resettable(role_arn.as_deref()),
+                disabled: either(*disable, *enable),
+                _non_exhaustive: (),
+            };
+            let found = api.named::<Operator>(operator)?;
+            resources::require_change(&members)?;
+            let changed = api.call(api.operator.update_operator(found.id(), &members))?;
+            resources::show(&changed, json, fields)?;
+            if changed.name != found.name {
+                resources::note_similar_name(&api, &*changed);
+            }
+            Ok(())
         }
         OperatorsVerb::Delete { operator, yes } => {
-            let found = api.named(kind, operator)?;
+            let found = api.named::<Operator>(operator)?;
             output::confirm(&format!("Delete the operator {}", found.label()), yes.yes)?;
-            deleted(&mut api, kind, &found, json)
+            api.call(api.operator.delete_operator(found.id()))?;
+            resources::deleted(Operator::NOUN, &found.label(), found.id(), json)
         }
     }
 }
 
-fn fields(o: &Value) -> Vec<(&'static str, Cell)> {
+const HEAD: [&str; 7] = [
+    "OPERATOR",
+    "NAME",
+    "STATE",
+    "CREATED",
+    "AWS ROLE",
+    "ROLE",
+    "WORKSPACES",
+];
+
+fn row(operator: &Operator) -> Vec<Cell> {
     vec![
-        ("operator", Cell::of(o, "client_id")),
-        ("name", Cell::of(o, "name")),
-        ("role", Cell::of(o, "role")),
-        ("workspaces", workspaces(o)),
-        ("AWS role", Cell::of(o, "role_arn")),
-        ("state", state(o)),
-        ("created", Cell::of(o, "created_at")),
+        Cell::value(&operator.client_id),
+        Cell::value(&operator.name),
+        state(operator.disabled, false),
+        Cell::time(operator.created_at),
+        Cell::value(&operator.role_arn),
+        Cell::value(&operator.rights.role),
+        workspaces(&operator.rights.tenants),
+    ]
+}
+
+fn workspaces(ids: &[WorkspaceId]) -> Cell {
+    if ids.is_empty() {
+        Cell::new("all")
+    } else {
+        Cell::value(&ids)
+    }
+}
+
+fn fields(operator: &Operator) -> Fields {
+    let Operator {
+        client_id,
+        name,
+        rights: Rights {
+            role,
+            tenants: workspace_ids,
+        },
+        role_arn,
+        disabled,
+        created_at,
+    } = operator;
+    vec![
+        ("operator", Cell::value(client_id)),
+        ("name", Cell::value(name)),
+        ("role", Cell::value(role)),
+        ("workspaces", workspaces(workspace_ids)),
+        ("AWS role", Cell::value(role_arn)),
+        ("state", state(*disabled, false)),
+        ("created", Cell::time(*created_at)),
     ]
 }

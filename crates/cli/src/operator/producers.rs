@@ -1,17 +1,17 @@
 //! `storybus producers`.
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use storybus_client::Named as _;
+use storybus_protocol::admin::{Producer, ProducerMembers, Rate, RateMembers, Tenant};
 
 use super::api::Api;
-use super::connections::{body, create, deleted, in_words, list, show_found, state, written};
 use super::filters;
-use super::flags::{self, Noun, Paging, either};
-use super::names::Kind;
+use super::flags::{Noun, Paging, either};
+use super::names::{Names, Resource as _};
+use super::resources::{self, entries, resettable, state};
 use crate::exit::Failure;
-use crate::output::Yes;
 use crate::output::secret::SecretFile;
-use crate::output::{self, Cell, Table};
+use crate::output::{self, Cell, Fields, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum ProducersVerb {
@@ -94,29 +94,28 @@ Examples:
 pub struct Settings {
     /// Rate limit as messages per second and burst, such as 50/100
     #[arg(long, value_name = "PER_SECOND/BURST", value_parser = parse_rate)]
-    rate: Option<Value>,
+    rate: Option<RateMembers>,
     /// AWS role that may publish as this producer; in an update an empty value ('') removes it
     #[arg(long, value_name = "ARN")]
     role_arn: Option<String>,
 }
 
-fn parse_rate(text: &str) -> Result<Value, &'static str> {
+fn parse_rate(text: &str) -> Result<RateMembers, &'static str> {
     let parsed = text
         .split_once('/')
         .and_then(|(per_second, burst)| Some((per_second.parse().ok()?, burst.parse().ok()?)));
     let (per_second, burst): (u32, u32) = parsed.ok_or("give PER_SECOND/BURST, such as 50/100")?;
-    Ok(json!({ "per_second": per_second, "burst": burst }))
+    Ok(RateMembers::new(per_second.into(), burst.into()))
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let kind = Kind::Producer;
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (operator, ids_only) = (&api.operator, Names::default());
     match &noun.verb {
-        ProducersVerb::List { paging } => list(&mut api, kind, paging, json, table),
+        ProducersVerb::List { paging } => resources::list(&api, paging, json, &HEAD, row),
         ProducersVerb::Show { producer } => {
-            let found = api.named(kind, producer)?;
-            show_found(&found.document, json, |one| fields(&in_words(&mut api, one)))
+            let found = api.named::<Producer>(producer)?;
+            resources::show(&found, json, |found| fields(found, &api.names::<Tenant>()))
         }
         ProducersVerb::Create {
             name,
@@ -125,15 +124,18 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
             settings,
             secret,
         } => {
-            let body = body(vec![
-                ("name", Some(name.as_str().into())),
-                ("system_ids", Some(flags::list(system_ids).into())),
-                ("message_types", Some(flags::list(message_types).into())),
-                ("rate", settings.rate.clone()),
-                ("role_arn", settings.role_arn.as_deref().map(flags::or_null)),
-            ]);
+            let members = ProducerMembers {
+                name: Some(name.clone()),
+                system_ids: Some(entries(system_ids)),
+                message_types: Some(entries(message_types)),
+                role_arn: resettable(settings.role_arn.as_deref()),
+                rate: settings.rate.map(Some),
+                disabled: None,
+                _non_exhaustive: (),
+            };
+            let request = operator.create_producer(api.workspace_id()?, &members);
             let file = secret.secret_file.as_deref();
-            create(&mut api, kind, &Value::Object(body), file, json, fields)?;
+            resources::create(&api, request, file, json, |new| fields(new, &ids_only))?;
             filters::check_types(message_types);
             Ok(())
         }
@@ -147,67 +149,74 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
             disable,
             enable,
         } => {
-            let list = |l: &Option<Vec<String>>| l.as_deref().map(|l| Value::from(flags::list(l)));
-            let body = body(vec![
-                ("name", name.as_deref().map(Value::from)),
-                ("system_ids", list(system_ids)),
-                ("message_types", list(message_types)),
-                (
-                    "rate",
-                    settings.rate.clone().or_else(|| no_rate.then_some(Value::Null)),
-                ),
-                ("role_arn", settings.role_arn.as_deref().map(flags::or_null)),
-                ("disabled", either(*disable, *enable).map(Value::from)),
-            ]);
-            let found = api.named(kind, producer)?;
-            let answer = written(&mut api, &found, body)?;
-            show_found(&answer, json, fields)?;
+            let members = ProducerMembers {
+                name: name.clone(),
+                system_ids: system_ids.as_deref().map(entries),
+                message_types: message_types.as_deref().map(entries),
+                role_arn: resettable(settings.role_arn.as_deref()),
+                rate: (settings.rate.is_some() || *no_rate).then_some(settings.rate),
+                disabled: either(*disable, *enable),
+                _non_exhaustive: (),
+            };
+            let found = api.named::<Producer>(producer)?;
+            resources::require_change(&members)?;
+            let changed = api.call(operator.update_producer(found.tenant.as_str(), found.id(), &members))?;
+            resources::show(&changed, json, |changed| fields(changed, &ids_only))?;
+            if changed.name != found.name {
+                resources::note_similar_name(&api, &*changed);
+            }
             filters::check_types(message_types.as_deref().unwrap_or_default());
             Ok(())
         }
         ProducersVerb::Delete { producer, yes } => {
-            let found = api.named(kind, producer)?;
+            let found = api.named::<Producer>(producer)?;
             output::confirm(&format!("Delete the producer {}", found.label()), yes.yes)?;
-            deleted(&mut api, kind, &found, json)
+            api.call(operator.delete_producer(found.tenant.as_str(), found.id()))?;
+            resources::deleted(Producer::NOUN, &found.label(), found.id(), json)
         }
     }
 }
 
-fn table(all: &[Value]) -> Table {
-    let mut table = Table::new(&["PRODUCER", "NAME", "STATE", "SYSTEMS", "TYPES"]);
-    for p in all {
-        table.row(vec![
-            Cell::of(p, "client_id"),
-            Cell::of(p, "name"),
-            state(p),
-            Cell::list(p, "system_ids", "none"),
-            Cell::list(p, "message_types", "none"),
-        ]);
-    }
-    table
+const HEAD: [&str; 5] = ["PRODUCER", "NAME", "STATE", "SYSTEMS", "TYPES"];
+
+fn row(producer: &Producer) -> Vec<Cell> {
+    vec![
+        Cell::value(&producer.client_id),
+        Cell::value(&producer.name),
+        state(producer.disabled, false),
+        Cell::list(&producer.system_ids, "none"),
+        Cell::list(&producer.message_types, "none"),
+    ]
 }
 
-fn fields(p: &Value) -> Vec<(&'static str, Cell)> {
-    let number = |name: &str| p.pointer(name).and_then(Value::as_u64);
-    let rate = match (number("/rate/per_second"), number("/rate/burst")) {
-        (Some(per_second), Some(burst)) => Cell::new(format!("{per_second} a second, {burst} at once")),
-        _ => Cell::new("no limit"),
+fn fields(producer: &Producer, workspaces: &Names) -> Fields {
+    const NONE: &str = "none: it can publish nothing";
+    let Producer {
+        client_id,
+        tenant: workspace,
+        name,
+        system_ids,
+        message_types,
+        role_arn,
+        rate,
+        disabled,
+        created_at,
+        // `filters` prints warnings that name the flags.
+        warnings: _,
+    } = producer;
+    let rate = match rate {
+        Some(Rate { per_second, burst }) => format!("{per_second} a second, {burst} at once"),
+        None => "no limit".to_owned(),
     };
     vec![
-        ("producer", Cell::of(p, "client_id")),
-        ("name", Cell::of(p, "name")),
-        ("workspace", Cell::of(p, "tenant")),
-        ("state", state(p)),
-        (
-            "systems",
-            Cell::list(p, "system_ids", "none: it can publish nothing"),
-        ),
-        (
-            "types",
-            Cell::list(p, "message_types", "none: it can publish nothing"),
-        ),
-        ("rate", rate),
-        ("role", Cell::of(p, "role_arn")),
-        ("created", Cell::of(p, "created_at")),
+        ("producer", Cell::value(client_id)),
+        ("name", Cell::value(name)),
+        ("workspace", workspaces.field(workspace.as_str())),
+        ("state", state(*disabled, false)),
+        ("systems", Cell::list(system_ids, NONE)),
+        ("types", Cell::list(message_types, NONE)),
+        ("rate", Cell::new(rate)),
+        ("role", Cell::value(role_arn)),
+        ("created", Cell::time(*created_at)),
     ]
 }

@@ -2,26 +2,26 @@
 
 use std::path::Path;
 
-use serde::Deserialize as _;
-use serde_json::{Value, json};
-use storybus_client::text::percent_encoded;
-use storybus_protocol::push::{PushState, PushStatus};
+use storybus_client::Named as _;
+use storybus_protocol::admin::Consumer;
+use storybus_protocol::push::PushState;
 
 use super::api::Api;
-use super::connections::gone;
-use super::names::{Found, Kind};
+use super::flags::Paging;
+use super::names::Resource as _;
+use super::resources::deleted;
 use crate::exit::Failure;
 use crate::output::json::plain;
-use crate::output::{self, Cell, Table, Tone, secret};
+use crate::output::{self, Cell, Fields, Table, Tone, secret};
 use crate::private_file;
 
 /// The fields about the endpoint of a consumer that has one.
-pub(super) fn fields(api: &mut Api, consumer: &Found) -> Result<Vec<(&'static str, Cell)>, Failure> {
-    if !consumer.document.value()?["push_url"].is_string() {
+pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> {
+    if consumer.push_url.is_none() {
         return Ok(Vec::new());
     }
-    let health = api.get(&format!("{}/health", consumer.path))?.value()?;
-    let Ok(status) = PushStatus::deserialize(&health["push"]) else {
+    let health = api.call(api.operator.health(consumer.tenant.as_str(), consumer.id()))?;
+    let Some(status) = health.into_inner().push else {
         return Ok(Vec::new());
     };
     let tone = match status.state {
@@ -60,83 +60,78 @@ pub(super) fn point_to_secret(api: &Api, consumer: &str) {
     ));
 }
 
-fn secrets_path(consumer: &Found) -> String {
-    format!("{}/push-secrets", consumer.path)
-}
-
 /// `storybus secrets list --push`.
-pub(super) fn list_secrets(api: &mut Api, consumer: &str, json: bool) -> Result<(), Failure> {
-    let consumer = api.named(Kind::Consumer, consumer)?;
-    let all = api.get(&secrets_path(&consumer))?;
+pub(super) fn list_secrets(api: &Api, consumer: &str, json: bool) -> Result<(), Failure> {
+    let consumer = api.named::<Consumer>(consumer)?;
+    let all = api.list(
+        api.operator.push_secrets(consumer.tenant.as_str(), consumer.id()),
+        &Paging::ALL,
+    )?;
     if json {
-        return output::document(&all);
+        return output::answer(&all.json());
     }
     let mut table = Table::new(&["SECRET", "CREATED", "SIGNING SECRET"]);
-    for secret in all.value()?["secrets"].as_array().into_iter().flatten() {
-        table.row(
-            ["secret_id", "created_at", "secret"]
-                .map(|name| Cell::of(secret, name))
-                .into(),
-        );
+    for secret in all {
+        table.row(vec![
+            Cell::value(&secret.secret_id),
+            Cell::time(secret.created_at),
+            Cell::new(&secret.secret.0),
+        ]);
     }
     table.print(&format!(
         "{} has no push endpoint; storybus consumers update {} --push URL",
         consumer.label(),
-        consumer.id
+        consumer.id()
     ))
 }
 
 /// `storybus secrets create --push`.
 pub(super) fn create_secret(
-    api: &mut Api,
+    api: &Api,
     consumer: &str,
     file: Option<&Path>,
     json: bool,
 ) -> Result<(), Failure> {
     secret::check(file)?;
-    let consumer = api.named(Kind::Consumer, consumer)?;
-    let look = format!("storybus secrets list {} --push", consumer.id);
-    let made = api.post(&secrets_path(&consumer), &json!({}), &look)?;
-    created(made.value()?, file, json)
+    let consumer = api.named::<Consumer>(consumer)?;
+    let check = format!("storybus secrets list {} --push", consumer.id());
+    let request = api
+        .operator
+        .create_push_secret(consumer.tenant.as_str(), consumer.id());
+    let created = api.call_once(request, &check)?;
+    if let Some(file) = file {
+        private_file::write(file, format!("{}\n", created.secret.0).as_bytes()).map_err(|error| {
+            let file = file.display();
+            anyhow::anyhow!("it was created, but cannot be written to {file}: {error}; storybus secrets list --push shows it")
+        })?;
+    }
+    if json {
+        return secret::print_members(created.json(), file.map(|_| &created.secret));
+    }
+    let secret = file.map_or_else(
+        || created.secret.0.clone(),
+        |file| format!("in {}", file.display()),
+    );
+    output::fields(&[
+        ("secret id", Cell::value(&created.secret_id)),
+        ("signing secret", Cell::new(secret)),
+    ])
 }
 
 /// `storybus secrets delete --push`.
 pub(super) fn delete_secret(
-    api: &mut Api,
+    api: &Api,
     consumer: &str,
     secret_id: &str,
     yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
-    let consumer = api.named(Kind::Consumer, consumer)?;
+    let consumer = api.named::<Consumer>(consumer)?;
     let which = format!("{} of {}", plain(secret_id), consumer.label());
     output::confirm(&format!("Stop signing with the secret {which}"), yes)?;
-    api.delete(&format!(
-        "{}/{}",
-        secrets_path(&consumer),
-        percent_encoded(secret_id)
-    ))?;
-    gone("signing secret", &which, secret_id, json)
-}
-
-fn created(mut made: Value, file: Option<&Path>, json: bool) -> Result<(), Failure> {
-    if let Some(file) = file {
-        let line = format!("{}\n", made["secret"].as_str().unwrap_or_default());
-        private_file::write(file, line.as_bytes()).map_err(|error| {
-            let file = file.display();
-            anyhow::anyhow!("it was created, but cannot be written to {file}: {error}; storybus secrets list --push shows it")
-        })?;
-        made.as_object_mut().map(|made| made.remove("secret"));
-    }
-    if json {
-        return output::value(&made);
-    }
-    let secret = file.map_or_else(
-        || Cell::of(&made, "secret"),
-        |file| Cell::new(format!("in {}", file.display())),
-    );
-    output::fields(&[
-        ("secret id", Cell::of(&made, "secret_id")),
-        ("signing secret", secret),
-    ])
+    api.call(
+        api.operator
+            .delete_push_secret(consumer.tenant.as_str(), consumer.id(), secret_id),
+    )?;
+    deleted("signing secret", &which, secret_id, json)
 }

@@ -1,20 +1,17 @@
-//! `storybus queue`: how full it is, and the end of everything in it.
+//! `storybus queue`: shows or purges a consumer's queue.
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use serde::Deserialize as _;
-use serde_json::{Value, json};
+use storybus_client::Named as _;
+use storybus_protocol::admin::{Consumer, Queue};
 use storybus_protocol::health::Problem;
 use storybus_protocol::rule;
 
 use super::api::Api;
-use super::connections::state;
 use super::flags::Common;
-use super::names::{Found, Kind};
+use super::names::Resource as _;
+use super::resources::state;
 use crate::exit::Failure;
-use crate::output::Yes;
-use crate::output::json::Document;
-use crate::output::{self, Cell, Tone};
+use crate::output::{self, Cell, Tone, Yes};
 
 pub(super) const HELP: &str = "Examples:
   storybus queue rundown
@@ -57,15 +54,6 @@ pub(super) enum QueueVerb {
     },
 }
 
-/// How full a queue is.
-#[derive(Debug, Clone)]
-pub(super) struct Level {
-    pub(super) visible: u64,
-    pub(super) in_flight: u64,
-    pub(super) dead_lettered: u64,
-    pub(super) oldest: Option<u64>,
-}
-
 /// Why a consumer needs attention, and the command to run next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hint {
@@ -76,167 +64,139 @@ pub(super) struct Hint {
     pub(super) purpose: &'static str,
 }
 
-impl Level {
-    pub(super) fn of(queue: &Value) -> Self {
-        let number = |name: &str| queue.get(name).and_then(Value::as_u64);
-        Self {
-            visible: number("visible").unwrap_or(0),
-            in_flight: number("in_flight").unwrap_or(0),
-            dead_lettered: number("dead_lettered").unwrap_or(0),
-            oldest: number("oldest_age_seconds"),
-        }
-    }
+/// The problems that the bus sees in a consumer, the most urgent first.
+pub(super) fn hints(
+    api: &Api,
+    consumer: &Consumer,
+    queue: &Queue,
+    carried: &str,
+) -> Result<Vec<Hint>, Failure> {
+    let unknown = |why: String, purpose| Hint {
+        code: "unknown",
+        why,
+        command: None,
+        purpose,
+    };
+    let request = api.operator.health(consumer.tenant.as_str(), consumer.id());
+    let Some(health) = api.optional(request, &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND])? else {
+        let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
+        return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
+    };
+    let known = (health.problems.iter()).map(|problem| hint(*problem, queue, consumer.id(), carried));
+    let newer = health.unknown_problems().into_iter().map(|name| {
+        let why = format!("{name}: the bus is newer than this program, which does not know this problem");
+        unknown(why, "Upgrade this program, or open the console")
+    });
+    Ok(known.chain(newer).collect())
+}
 
-    /// What needs attention, the most important first. The bus decides; `path` is the consumer's.
-    pub(super) fn hints(
-        &self,
-        api: &mut Api,
-        path: &str,
-        id: &str,
-        carried: &str,
-    ) -> Result<Vec<Hint>, Failure> {
-        let absent = [rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND];
-        let Some(health) = api.find_unless(&format!("{path}/health"), &absent)? else {
-            let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program"
-                .to_owned();
-            return Ok(vec![Hint {
-                code: "unknown",
-                why,
-                command: None,
-                purpose: "Upgrade the bus",
-            }]);
-        };
-        let problems = Vec::<Problem>::deserialize(&health.value()?["problems"]);
-        let problems =
-            problems.context("the bus names a problem that this program does not know; upgrade it")?;
-        Ok(problems
-            .into_iter()
-            .map(|problem| self.hint(problem, id, carried))
-            .collect())
-    }
-
-    fn hint(&self, problem: Problem, id: &str, carried: &str) -> Hint {
-        let oldest = self
-            .oldest
-            .map(|age| format!("oldest {}: ", output::span(age)))
-            .unwrap_or_default();
-        let (code, why, command, purpose) = match problem {
-            Problem::Disabled => (
-                "disabled",
-                "disabled".to_owned(),
-                Some(format!("consumers update {id} --enable")),
-                "restore its access",
-            ),
-            Problem::Paused => (
-                "paused",
-                "paused".to_owned(),
-                Some(format!("consumers update {id} --unpause")),
-                "deliver messages again",
-            ),
-            Problem::NoSecret => (
-                "no_secret",
-                "no valid secret: it cannot log in".to_owned(),
-                Some(format!("secrets create {id}")),
-                "create a secret, and configure its client with it",
-            ),
-            Problem::NotReading => (
-                "not_reading",
-                format!("{oldest}not reading?"),
-                None,
-                "Check that its client is running: it has to poll the bus",
-            ),
-            Problem::NotAcknowledging => (
-                "not_acknowledging",
-                format!("{oldest}receives and does not acknowledge?"),
-                Some(format!("consumers show {id}")),
-                "show its visibility timeout and its limit of receives",
-            ),
-            Problem::PushGone => (
-                "push_gone",
-                "its endpoint answered 410 Gone".to_owned(),
-                Some(format!("consumers update {id} --unpause")),
-                "push again, once the endpoint is back",
-            ),
-            Problem::PushStalled => (
-                "push_stalled",
-                format!("{oldest}its endpoint fails or is slow"),
-                Some(format!("consumers show {id}")),
-                "show the last answer and the next attempt",
-            ),
-            Problem::DeadLetters => (
-                "dead_letters",
-                output::count(self.dead_lettered, "dead letter", "dead letters"),
-                Some(format!("dead-letters list {id}")),
-                "list them with their causes",
-            ),
-        };
-        Hint {
-            code,
-            why,
-            command: command.map(|c| format!("storybus {c}{carried}")),
-            purpose,
-        }
-    }
-
-    /// The age of the oldest message.
-    pub(super) fn age(&self) -> Cell {
-        match self.oldest {
-            Some(age) if age >= OLD => Cell::new(output::span(age)).toned(Tone::Warn),
-            Some(age) => Cell::new(output::span(age)),
-            None => Cell::new("-"),
-        }
-    }
-
-    /// The number of dead letters.
-    pub(super) fn dead(&self) -> Cell {
-        let cell = Cell::new(self.dead_lettered.to_string());
-        if self.dead_lettered > 0 {
-            cell.toned(Tone::Bad)
-        } else {
-            cell
-        }
+fn hint(problem: Problem, queue: &Queue, id: &str, carried: &str) -> Hint {
+    let oldest = (queue.oldest_age_seconds)
+        .map(|age| format!("oldest {}: ", output::span(age)))
+        .unwrap_or_default();
+    let (code, why, command, purpose) = match problem {
+        Problem::Disabled => (
+            "disabled",
+            "disabled".to_owned(),
+            Some(format!("consumers update {id} --enable")),
+            "restore its access",
+        ),
+        Problem::Paused => (
+            "paused",
+            "paused".to_owned(),
+            Some(format!("consumers update {id} --unpause")),
+            "deliver messages again",
+        ),
+        Problem::NoSecret => (
+            "no_secret",
+            "no valid secret: it cannot log in".to_owned(),
+            Some(format!("secrets create {id}")),
+            "create a secret, and configure its client with it",
+        ),
+        Problem::NotReading => (
+            "not_reading",
+            format!("{oldest}not reading?"),
+            None,
+            "Check that its client is running: it has to poll the bus",
+        ),
+        Problem::NotAcknowledging => (
+            "not_acknowledging",
+            format!("{oldest}receives and does not acknowledge?"),
+            Some(format!("consumers show {id}")),
+            "show its visibility timeout and its limit of receives",
+        ),
+        Problem::PushGone => (
+            "push_gone",
+            "its endpoint answered 410 Gone".to_owned(),
+            Some(format!("consumers update {id} --unpause")),
+            "push again, once the endpoint is back",
+        ),
+        Problem::PushStalled => (
+            "push_stalled",
+            format!("{oldest}its endpoint fails or is slow"),
+            Some(format!("consumers show {id}")),
+            "show the last answer and the next attempt",
+        ),
+        Problem::DeadLetters => (
+            "dead_letters",
+            output::count(queue.dead_lettered, "dead letter", "dead letters"),
+            Some(format!("dead-letters list {id}")),
+            "list them with their causes",
+        ),
+    };
+    Hint {
+        code,
+        why,
+        command: command.map(|c| format!("storybus {c}{carried}")),
+        purpose,
     }
 }
 
-/// Runs it.
+pub(super) fn oldest_age(queue: &Queue) -> Cell {
+    match queue.oldest_age_seconds {
+        Some(age) if age >= OLD => Cell::new(output::span(age)).toned(Tone::Warn),
+        Some(age) => Cell::new(output::span(age)),
+        None => Cell::new("-"),
+    }
+}
+
+pub(super) fn dead_letters(queue: &Queue) -> Cell {
+    let tone = if queue.dead_lettered > 0 {
+        Tone::Bad
+    } else {
+        Tone::Plain
+    };
+    Cell::value(&queue.dead_lettered).toned(tone)
+}
+
 pub(super) fn run(args: &QueueArgs) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&args.common)?, args.common.json);
+    let (api, json) = (Api::new(&args.common)?, args.common.json);
     match (&args.verb, &args.consumer) {
         (Some(_), Some(consumer)) => Err(Failure::unusable(format!(
             "{consumer:?} is in the wrong place: storybus queue show CONSUMER, or storybus queue purge CONSUMER"
         ))),
-        (Some(QueueVerb::Purge { consumer, yes }), None) => purge(&mut api, consumer, yes.yes, json),
-        (Some(QueueVerb::Show { consumer }), None) | (None, Some(consumer)) => show(&mut api, consumer, json),
+        (Some(QueueVerb::Purge { consumer, yes }), None) => purge(&api, consumer, yes.yes, json),
+        (Some(QueueVerb::Show { consumer }), None) | (None, Some(consumer)) => show(&api, consumer, json),
         (None, None) => Err(Failure::unusable("no consumer given: storybus queue CONSUMER")),
     }
 }
 
-/// How full the queue of a consumer is.
-pub(super) fn of(api: &mut Api, found: &Found) -> Result<Document, Failure> {
-    api.get(&format!("{}/queue", found.path))
-}
-
-fn show(api: &mut Api, consumer: &str, json: bool) -> Result<(), Failure> {
-    let found = api.named(Kind::Consumer, consumer)?;
-    let queue = of(api, &found)?;
+fn show(api: &Api, consumer: &str, json: bool) -> Result<(), Failure> {
+    let found = api.named::<Consumer>(consumer)?;
+    let queue = api.call(api.operator.queue(found.tenant.as_str(), found.id()))?;
     if json {
-        return output::document(&queue);
+        return output::answer(queue.json());
     }
-    let (consumer, queue) = (found.value()?, queue.value()?);
-    let level = Level::of(&queue);
     let mut fields = vec![
         ("consumer", Cell::new(found.label())),
-        ("state", state(&consumer)),
-        ("waiting", Cell::new(level.visible.to_string())),
-        ("in flight", Cell::new(level.in_flight.to_string())),
-        ("dead letters", level.dead()),
-        ("oldest", level.age()),
+        ("state", state(found.disabled, found.paused)),
+        ("waiting", Cell::value(&queue.visible)),
+        ("in flight", Cell::value(&queue.in_flight)),
+        ("dead letters", dead_letters(&queue)),
+        ("oldest", oldest_age(&queue)),
     ];
-    if queue.get("queue_url").is_some() {
-        fields.push(("queue", Cell::of(&queue, "queue_url")));
-    }
-    let carried = api.carried.clone();
-    let hints = level.hints(api, &found.path, &found.id, &carried)?;
+    fields.extend(queue.queue_url.as_ref().map(|url| ("queue", Cell::value(url))));
+    let hints = hints(api, &found, &queue, &api.carried)?;
     for hint in &hints {
         fields.push(("hint", Cell::new(&hint.why).toned(Tone::Warn)));
     }
@@ -248,25 +208,25 @@ fn show(api: &mut Api, consumer: &str, json: bool) -> Result<(), Failure> {
     output::next(&steps)
 }
 
-fn purge(api: &mut Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure> {
-    let found = api.named(Kind::Consumer, consumer)?;
+fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure> {
+    let found = api.named::<Consumer>(consumer)?;
+    let (workspace, id) = (found.tenant.as_str(), found.id());
     if !yes {
-        let level = Level::of(&of(api, &found)?.value()?);
-        let messages = output::count(level.visible + level.in_flight, "message", "messages");
+        let queue = api.call(api.operator.queue(workspace, id))?;
+        let messages = output::count(queue.visible + queue.in_flight, "message", "messages");
         output::confirm(
             &format!("Delete {messages} from the queue of {}", found.label()),
             false,
         )?;
     }
-    let look = format!("storybus queue {}{}", found.id, api.carried);
-    let purged = api.post_long(&format!("{}/purge", found.path), &json!({}), &look)?;
+    let check = format!("storybus queue {id}{}", api.carried);
+    let answer = api.call_once(api.operator.purge(workspace, id), &check)?;
     if json {
-        return output::document(&purged);
+        return output::answer(answer.json());
     }
-    let number = purged.value()?.get("purged").and_then(Value::as_u64).unwrap_or(0);
     output::text(&format!(
         "deleted {} from the queue of {}\n",
-        output::count(number, "message", "messages"),
+        output::count(answer.purged, "message", "messages"),
         found.label()
     ))
 }

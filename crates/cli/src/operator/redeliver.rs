@@ -1,12 +1,12 @@
 //! `storybus redrive` and `storybus replay`: messages that come again.
 
 use clap::{ArgGroup, Args};
-use serde_json::{Map, Value, json};
+use storybus_client::{Document, Error, Named as _, Operator};
+use storybus_protocol::admin::{Consumer, Job, RedriveMembers, ReplayMembers};
 
 use super::api::Api;
-use super::connections::body;
-use super::flags::{self, Common};
-use super::names::Kind;
+use super::flags::Common;
+use super::resources::entries;
 use super::{filters, jobs};
 use crate::exit::Failure;
 use crate::output;
@@ -92,30 +92,34 @@ pub struct ReplayArgs {
     pub(super) common: Common,
 }
 
-/// Runs `storybus redrive`.
 pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
-    let messages = flags::list(&args.messages);
+    let messages = entries(&args.messages);
     if messages.is_empty() && !args.all {
         return Err(Failure::unusable(
             "no messages selected: give --message ID, or --all",
         ));
     }
-    let body = if args.all {
-        Map::new()
-    } else {
-        body(vec![("message_ids", Some(messages.into()))])
+    let selection = RedriveMembers {
+        message_ids: (!args.all).then_some(messages),
+        until: None,
+        cause: None,
+        reason: None,
+        _non_exhaustive: (),
     };
-    begin(
+    let notes = [BEHIND.to_owned()];
+    start(
         &args.common,
         &args.consumer,
-        "redrives",
-        &Value::Object(body),
         args.wait,
-        &[BEHIND.to_owned()],
+        &notes,
+        async |operator, consumer| {
+            operator
+                .redrive(consumer.tenant.as_str(), consumer.id(), &selection)
+                .await
+        },
     )
 }
 
-/// Runs `storybus replay`.
 pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
     let now = times::now();
     if let Some(why) = args.from.as_ref().and_then(|from| from.not_begun(now)) {
@@ -128,10 +132,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
     };
     filters::check_types(&args.message_types);
     let to = args.to.as_ref().map(|to| to.rfc3339(now));
-    let chosen = |list: &[String]| {
-        let list = flags::list(list);
-        (!list.is_empty()).then(|| json!(list))
-    };
+    let chosen = |list: &[String]| Some(entries(list)).filter(|list| !list.is_empty());
     let mut notes = vec![
         format!(
             "replaying messages published from {from} to {}",
@@ -145,38 +146,41 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
             times::clock(now)
         ));
     }
-    let body = body(vec![
-        ("from", Some(from.into())),
-        ("to", Some(to.as_deref().unwrap_or(NOW).into())),
-        ("message_types", chosen(&args.message_types)),
-        ("story_ids", chosen(&args.story_ids)),
-        ("correlation_ids", chosen(&args.correlation_ids)),
-    ]);
-    begin(
+    let selection = ReplayMembers {
+        from: Some(from),
+        to: Some(to.unwrap_or_else(|| NOW.to_owned())),
+        message_types: chosen(&args.message_types),
+        story_ids: chosen(&args.story_ids),
+        correlation_ids: chosen(&args.correlation_ids),
+        _non_exhaustive: (),
+    };
+    start(
         &args.common,
         &args.consumer,
-        "replays",
-        &Value::Object(body),
         args.wait,
         &notes,
+        async |operator, consumer| {
+            operator
+                .replay(consumer.tenant.as_str(), consumer.id(), &selection)
+                .await
+        },
     )
 }
 
-/// Makes the job, and then says what is to be known of it.
-fn begin(
+/// Starts a job. The notes are printed only if the bus accepts it.
+fn start(
     common: &Common,
     consumer: &str,
-    route: &str,
-    body: &Value,
     wait: bool,
     notes: &[String],
+    request: impl AsyncFnOnce(&Operator, &Consumer) -> Result<Document<Job>, Error>,
 ) -> Result<u8, Failure> {
-    let mut api = Api::new(common)?;
-    let found = api.named(Kind::Consumer, consumer)?;
-    let look = format!("storybus jobs list{}", api.carried);
-    let job = api.post(&format!("{}/{route}", found.path), body, &look)?;
+    let api = Api::new(common)?;
+    let found = api.named::<Consumer>(consumer)?;
+    let check = format!("storybus jobs list{}", api.carried);
+    let job = api.call_once(request(&api.operator, &found), &check)?;
     for note in notes {
         output::note(note);
     }
-    jobs::made(&mut api, job, wait, common.json)
+    jobs::started(&api, job, wait, common.json)
 }

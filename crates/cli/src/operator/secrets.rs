@@ -1,17 +1,17 @@
 //! `storybus secrets`: of a producer, a consumer or an operator.
 
+use std::path::Path;
+
 use clap::Subcommand;
-use serde_json::json;
 
 use super::api::Api;
-use super::connections::gone;
-use super::flags::Noun;
+use super::flags::{Noun, Paging};
 use super::push;
+use super::resources::deleted;
 use crate::exit::Failure;
-use crate::output::Yes;
-use crate::output::secret::{self, SecretFile};
-use crate::output::{self, Cell, Table};
-use storybus_client::text::percent_encoded;
+use crate::output::json::plain;
+use crate::output::secret::{self, NewSecret, SecretFile};
+use crate::output::{self, Cell, Table, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum SecretsVerb {
@@ -59,96 +59,95 @@ Example:
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<SecretsVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
         SecretsVerb::List {
-            connection,
-            push: true,
-        } => push::list_secrets(&mut api, connection, json),
+            connection: client,
+            push,
+        } => {
+            let list = if *push { push::list_secrets } else { list };
+            list(&api, client, json)
+        }
         SecretsVerb::Create {
-            connection,
-            push: true,
+            connection: client,
+            push,
             secret,
-        } => push::create_secret(&mut api, connection, secret.secret_file.as_deref(), json),
-        SecretsVerb::Delete {
-            connection,
-            push: true,
-            secret_id,
-            yes,
-        } => push::delete_secret(&mut api, connection, secret_id, yes.yes, json),
-        SecretsVerb::List { connection, .. } => {
-            let found = api.connection(connection)?;
-            let all = api.get(&format!("{}/secrets", found.path))?;
-            if json {
-                return output::document(&all);
-            }
-            let mut table = Table::new(&["SECRET", "CREATED"]);
-            for secret in all.value()?["secrets"].as_array().into_iter().flatten() {
-                table.row(vec![
-                    Cell::of(secret, "secret_id"),
-                    Cell::of(secret, "created_at"),
-                ]);
-            }
-            table.print(&format!(
-                "{} has no valid secret: it cannot log in; storybus secrets create {}",
-                found.label(),
-                found.id
-            ))
-        }
-        SecretsVerb::Create {
-            connection, secret, ..
         } => {
-            let file = secret.secret_file.as_deref();
-            secret::check(file)?;
-            let found = api.connection(connection)?;
-            let look = format!(
-                "storybus secrets list {0}. If there is a new one, its secret is lost: storybus secrets delete {0} SECRET_ID",
-                found.id
-            );
-            let made = api.post(&format!("{}/secrets", found.path), &json!({}), &look)?;
-            secret::handed_over(&made, file, json, |s| {
-                vec![
-                    ("client id", Cell::new(&found.id)),
-                    ("name", Cell::new(&found.name)),
-                    ("created", Cell::of(s, "created_at")),
-                ]
-            })
+            let create = if *push { push::create_secret } else { create };
+            create(&api, client, secret.secret_file.as_deref(), json)
         }
         SecretsVerb::Delete {
-            connection,
+            connection: client,
+            push,
             secret_id,
             yes,
-            ..
         } => {
-            let found = api.connection(connection)?;
-            let live = api.get(&format!("{}/secrets", found.path))?.value()?;
-            let last = live["secrets"]
-                .as_array()
-                .is_some_and(|all| matches!(all.as_slice(), [only] if only["secret_id"] == **secret_id));
-            let (which, end) = if last {
-                ("last secret", ", which then cannot log in any more")
-            } else {
-                ("secret", "")
-            };
-            output::confirm(
-                &format!("Delete the {which} {secret_id} of {}{end}", found.label()),
-                yes.yes,
-            )?;
-            api.delete(&format!("{}/secrets/{}", found.path, percent_encoded(secret_id)))?;
-            if last {
-                output::note(&format!(
-                    "it was the last: {0} cannot log in any more; storybus secrets create {0}{1}",
-                    found.id, api.carried
-                ));
-            }
-            gone(
-                "secret",
-                &format!("{} of {}", crate::output::json::plain(secret_id), found.label()),
-                secret_id,
-                json,
-            )
+            let delete = if *push { push::delete_secret } else { delete };
+            delete(&api, client, secret_id, yes.yes, json)
         }
     }
+}
+
+fn list(api: &Api, client: &str, json: bool) -> Result<(), Failure> {
+    let client = api.client(client)?;
+    let all = api.list(api.operator.secrets(client.reference()), &Paging::ALL)?;
+    if json {
+        return output::answer(&all.json());
+    }
+    let mut table = Table::new(&["SECRET", "CREATED"]);
+    for secret in all {
+        table.row(vec![
+            Cell::value(&secret.secret_id),
+            Cell::time(secret.created_at),
+        ]);
+    }
+    table.print(&format!(
+        "{} has no valid secret: it cannot log in; storybus secrets create {}",
+        client.label(),
+        client.id()
+    ))
+}
+
+fn create(api: &Api, client: &str, file: Option<&Path>, json: bool) -> Result<(), Failure> {
+    secret::check(file)?;
+    let client = api.client(client)?;
+    let check = format!(
+        "storybus secrets list {0}. If there is a new one, its secret is lost: storybus secrets delete {0} SECRET_ID",
+        client.id()
+    );
+    let created = api.call_once(api.operator.create_secret(client.reference()), &check)?;
+    let new = NewSecret {
+        id: &created.secret_id,
+        secret: &created.client_secret,
+        answer: created.json(),
+    };
+    let fields = vec![
+        ("client id", Cell::new(client.id())),
+        ("name", Cell::new(client.name())),
+        ("created", Cell::time(created.created_at)),
+    ];
+    new.hand_over(file, json, fields)
+}
+
+fn delete(api: &Api, client: &str, secret_id: &str, yes: bool, json: bool) -> Result<(), Failure> {
+    let client = api.client(client)?;
+    let valid = api.list(api.operator.secrets(client.reference()), &Paging::ALL)?;
+    let is_last = matches!(valid.entries.as_slice(), [only] if only.secret_id.as_str() == secret_id);
+    let (noun, consequence) = if is_last {
+        ("last secret", ", which then cannot log in any more")
+    } else {
+        ("secret", "")
+    };
+    let which = format!("{} of {}", plain(secret_id), client.label());
+    output::confirm(&format!("Delete the {noun} {which}{consequence}"), yes)?;
+    api.call(api.operator.delete_secret(client.reference(), secret_id))?;
+    if is_last {
+        output::note(&format!(
+            "it was the last: {0} cannot log in any more; storybus secrets create {0}{1}",
+            client.id(),
+            api.carried
+        ));
+    }
+    deleted("secret", &which, secret_id, json)
 }

@@ -1,16 +1,18 @@
 //! `storybus status`: all consumers at a glance.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+use storybus_client::{Document, Named as _};
+use storybus_protocol::admin::{Consumer, Queue, Tenant};
+use storybus_protocol::rule;
 
-use super::api::{Api, id_in};
-use super::connections::state;
+use super::api::Api;
 use super::flags::{Common, Paging};
-use super::names::{Kind, Names};
-use super::queue::{Hint, Level};
+use super::names::Names;
+use super::queue::{self, Hint};
+use super::resources::state;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Table, Tone};
-use storybus_client::text::percent_encoded;
 
 pub(super) const HELP: &str = "When a consumer is stalled:
   storybus status                               find it, and the reason
@@ -22,7 +24,7 @@ pub(super) const HELP: &str = "When a consumer is stalled:
 
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
 oldest_age_seconds?, hints: [{code, why, command?}]}]}. A code is disabled, paused, no_secret, not_reading, not_acknowledging,
-push_gone, push_stalled or dead_letters.
+push_gone, push_stalled, dead_letters or unknown.
 
 Example:
   storybus status -w \"Harbour News\"";
@@ -36,19 +38,13 @@ pub struct StatusArgs {
     pub(super) common: Common,
 }
 
-/// Runs it.
 pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
-    let mut api = Api::new(&args.common)?;
+    let api = Api::new(&args.common)?;
     // A profile's or a credentials file's workspace does not narrow an overview; one that is asked for does.
     let workspaces = if api.narrowed {
-        let id = api.workspace_id()?;
-        vec![
-            api.get(&format!("admin/tenants/{}", percent_encoded(&id)))?
-                .value()?,
-        ]
+        vec![api.call(api.operator.workspace(api.workspace_id()?))?]
     } else {
-        api.gather("admin/tenants", Kind::Workspace.list(), &[], &Paging::ALL)?
-            .values()?
+        api.all::<Tenant>()?
     };
     let mut table = Table::new(&[
         "WORKSPACE",
@@ -61,35 +57,24 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         "OLDEST",
         "HINT",
     ]);
-    let names = Names::of(&workspaces, Kind::Workspace);
+    let names = Names::of(&workspaces);
     let mut documents = Vec::new();
     let mut seen = 0_u64;
     for workspace in &workspaces {
-        let tenant = id_in(workspace, "tenant")?;
-        let route = format!("admin/tenants/{}/consumers", percent_encoded(&tenant));
+        let id = workspace.id();
         let carried = if workspaces.len() > 1 {
-            args.common.carried(Some(names.only(&tenant).unwrap_or(&tenant)))
+            args.common.carried(Some(names.only(id).unwrap_or(id)))
         } else {
             api.carried.clone()
         };
-        for consumer in api
-            .gather(&route, Kind::Consumer.list(), &[], &Paging::ALL)?
-            .values()?
-        {
+        for consumer in api.list(api.operator.consumers(id), &Paging::ALL)? {
             seen += 1;
-            let id = id_in(&consumer, "client_id")?;
-            let path = format!("{route}/{}", percent_encoded(&id));
-            let Some(queue) = api.find(
-                &format!("{path}/queue"),
-                storybus_protocol::rule::CONSUMER_NOT_FOUND,
-            )?
-            else {
+            let request = api.operator.queue(id, consumer.id());
+            let Some(queue) = api.optional(request, &[rule::CONSUMER_NOT_FOUND])? else {
                 // Deleted since it was listed.
                 continue;
             };
-            let queue = queue.value()?;
-            let level = Level::of(&queue);
-            let hints = level.hints(&mut api, &path, &id, &carried)?;
+            let hints = queue::hints(&api, &consumer, &queue, &carried)?;
             if args.hints && hints.is_empty() {
                 continue;
             }
@@ -103,14 +88,14 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             documents.push(document(workspace, &consumer, &queue, &hints));
             let hint = Cell::new(sentences.join("; "));
             table.row(vec![
-                Cell::of(workspace, "name"),
-                Cell::new(&id),
-                Cell::of(&consumer, "name"),
-                state(&consumer),
-                Cell::new(level.visible.to_string()),
-                Cell::new(level.in_flight.to_string()),
-                level.dead(),
-                level.age(),
+                Cell::value(&workspace.name),
+                Cell::value(&consumer.client_id),
+                Cell::value(&consumer.name),
+                state(consumer.disabled, consumer.paused),
+                Cell::value(&queue.visible),
+                Cell::value(&queue.in_flight),
+                queue::dead_letters(&queue),
+                queue::oldest_age(&queue),
                 hint.toned(Tone::Warn),
             ]);
         }
@@ -129,7 +114,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     table.print(&none)
 }
 
-fn document(workspace: &Value, consumer: &Value, queue: &Value, hints: &[Hint]) -> Value {
+fn document(workspace: &Tenant, consumer: &Consumer, queue: &Document<Queue>, hints: &[Hint]) -> Value {
     let hints: Vec<Value> = hints
         .iter()
         .map(|h| match &h.command {
@@ -137,13 +122,17 @@ fn document(workspace: &Value, consumer: &Value, queue: &Value, hints: &[Hint]) 
             None => json!({ "code": h.code, "why": h.why }),
         })
         .collect();
-    let mut document = json!({ "tenant_name": workspace["name"], "hints": hints });
-    let members = ["tenant", "client_id", "name", "disabled", "paused"];
-    if let Some(all) = document.as_object_mut() {
-        for member in members {
-            all.insert(member.to_owned(), consumer[member].clone());
-        }
-        all.extend(queue.as_object().cloned().unwrap_or_default());
+    let mut document = json!({
+        "tenant": consumer.tenant,
+        "tenant_name": workspace.name,
+        "client_id": consumer.client_id,
+        "name": consumer.name,
+        "disabled": consumer.disabled,
+        "paused": consumer.paused,
+        "hints": hints,
+    });
+    if let Some(members) = document.as_object_mut() {
+        members.extend(serde_json::from_str::<Map<_, _>>(queue.json()).unwrap_or_default());
     }
     document
 }

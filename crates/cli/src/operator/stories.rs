@@ -1,15 +1,12 @@
 //! `storybus stories`.
 
 use clap::Subcommand;
+use storybus_protocol::admin::{Producer, TimelineStory};
 
-use super::api::Api;
-use super::connections::more;
+use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
-use super::lists::ListKind;
-use super::names::Kind;
 use crate::exit::Failure;
-use crate::output::{self, Cell, Table};
-use storybus_client::text::percent_encoded;
+use crate::output::{self, Cell, Fields, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum StoriesVerb {
@@ -29,87 +26,98 @@ pub enum StoriesVerb {
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let route = format!("admin/tenants/{}/stories", percent_encoded(&api.workspace_id()?));
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        StoriesVerb::List { paging } => {
-            let all = api.gather(&route, ListKind::of("stories"), &[], paging)?;
-            if json {
-                return output::document(&all.document()?);
-            }
-            let mut table = Table::new(&[
-                "STORY",
-                "TYPE",
-                "SEQUENCE",
-                "UPDATED",
-                "BEGUN",
-                "CORRELATION",
-                "HEAD",
-            ]);
-            for story in all.values()? {
-                let members = [
-                    "story_id",
-                    "story_type",
-                    "sequence_number",
-                    "updated_at",
-                    "begun_at",
-                    "correlation_id",
-                    "head",
-                ];
-                table.row(members.iter().map(|m| Cell::of(&story, m)).collect());
-            }
-            table.print("no stories yet")?;
-            more(all.next.as_deref());
-            Ok(())
-        }
-        StoriesVerb::Show { story_id, paging } => {
-            let path = format!("{route}/{}", percent_encoded(story_id));
-            // The bus tells a timeline from its beginning; its end is what is wanted.
-            let mut all = api.gather(&path, ListKind::of("messages"), &[], &Paging::ALL)?;
-            let total = all.entries.len();
-            let hidden = total.saturating_sub(paging.most().unwrap_or(total));
-            all.entries.drain(..hidden);
-            if json {
-                return output::document(&all.document()?);
-            }
-            let field = |member| Cell::of(&serde_json::json!({ "v": all.member(member) }), "v");
-            output::fields(&[
-                ("story", field("story_id")),
-                ("type", field("story_type")),
-                ("sequence", field("sequence_number")),
-                ("updated", field("updated_at")),
-                ("begun", field("begun_at")),
-                ("correlation", field("correlation_id")),
-                ("head", field("head")),
-            ])?;
-            output::text("\n")?;
-            let producers = api.names(Kind::Producer);
-            let mut table = Table::new(&["PUBLISHED", "TYPE", "SEQUENCE", "MESSAGE", "PRODUCER", "SYSTEM"]);
-            for message in all.values()? {
-                let members = [
-                    "published_at",
-                    "message_type",
-                    "sequence_number",
-                    "message_id",
-                    "producer_id",
-                    "system_id",
-                ];
-                let cell = |member: &&str| match *member {
-                    "producer_id" => producers.cell(&message, member),
-                    _ => Cell::of(&message, member),
-                };
-                table.row(members.iter().map(cell).collect());
-            }
-            table.print("nothing of it is in the archive any more")?;
-            if hidden > 0 {
-                output::note(&format!(
-                    "the newest {} of {total}; all of them with --all",
-                    all.entries.len()
-                ));
-            }
-            Ok(())
-        }
+        StoriesVerb::List { paging } => list(&api, paging, json),
+        StoriesVerb::Show { story_id, paging } => show(&api, story_id, paging, json),
     }
+}
+
+fn list(api: &Api, paging: &Paging, json: bool) -> Result<(), Failure> {
+    let all = api.list(api.operator.stories(api.workspace_id()?), paging)?;
+    if json {
+        return output::answer(&all.json());
+    }
+    let mut table = Table::new(&[
+        "STORY",
+        "TYPE",
+        "SEQUENCE",
+        "UPDATED",
+        "BEGUN",
+        "CORRELATION",
+        "HEAD",
+    ]);
+    for story in &all.entries {
+        table.row(vec![
+            Cell::value(&story.story_id),
+            Cell::value(&story.story_type),
+            Cell::value(&story.sequence_number),
+            Cell::value(&story.updated_at),
+            Cell::time(story.begun_at),
+            Cell::value(&story.correlation_id),
+            Cell::value(&story.head),
+        ]);
+    }
+    table.print("no stories yet")?;
+    note_more(all.next.as_deref());
+    Ok(())
+}
+
+fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
+    // The bus lists the oldest message first, and the newest ones are wanted.
+    let mut all = api.list(
+        api.operator.story_timeline(api.workspace_id()?, story_id),
+        &Paging::ALL,
+    )?;
+    let total = all.entries.len();
+    let hidden = total.saturating_sub(paging.most().unwrap_or(total));
+    all.entries.drain(..hidden);
+    if json {
+        return output::answer(&all.json());
+    }
+    output::fields(&fields(story_id, &all.story().map_err(anyhow::Error::new)?))?;
+    output::text("\n")?;
+    let producers = api.names::<Producer>();
+    let mut table = Table::new(&["PUBLISHED", "TYPE", "SEQUENCE", "MESSAGE", "PRODUCER", "SYSTEM"]);
+    for message in &all.entries {
+        table.row(vec![
+            Cell::time(message.published_at),
+            Cell::value(&message.message_type),
+            Cell::value(&message.sequence_number),
+            Cell::value(&message.message_id),
+            producers.cell(message.producer_id.as_str()),
+            Cell::value(&message.system_id),
+        ]);
+    }
+    table.print("nothing of it is in the archive any more")?;
+    if hidden > 0 {
+        output::note(&format!(
+            "the newest {} of {total}; all of them with --all",
+            all.entries.len()
+        ));
+    }
+    Ok(())
+}
+
+fn fields(story_id: &str, story: &TimelineStory) -> Fields {
+    let story = match story {
+        TimelineStory::Known(story) => Some(story),
+        TimelineStory::Named { .. } => None,
+    };
+    vec![
+        ("story", Cell::new(story_id)),
+        ("type", Cell::value(&story.map(|story| &story.story_type))),
+        (
+            "sequence",
+            Cell::value(&story.map(|story| &story.sequence_number)),
+        ),
+        ("updated", Cell::value(&story.map(|story| &story.updated_at))),
+        ("begun", Cell::time(story.and_then(|story| story.begun_at))),
+        (
+            "correlation",
+            Cell::value(&story.map(|story| &story.correlation_id)),
+        ),
+        ("head", Cell::value(&story.map(|story| story.head))),
+    ]
 }

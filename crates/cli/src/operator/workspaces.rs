@@ -1,15 +1,15 @@
 //! `storybus workspaces`.
 
 use clap::Subcommand;
-use serde_json::{Map, Value};
+use storybus_client::Named as _;
+use storybus_protocol::admin::{Tenant, TenantMembers};
 
 use super::api::Api;
-use super::connections::{deleted, list, show_found, written};
 use super::flags::{Noun, Paging, either};
-use super::names::Kind;
+use super::names::Resource as _;
+use super::resources;
 use crate::exit::Failure;
-use crate::output::Yes;
-use crate::output::{self, Cell, Table};
+use crate::output::{self, Cell, Fields, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum WorkspacesVerb {
@@ -61,35 +61,35 @@ pub enum WorkspacesVerb {
     },
 }
 
-/// Runs it.
 pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
-    let (mut api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let kind = Kind::Workspace;
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        WorkspacesVerb::List { paging } => list(&mut api, kind, paging, json, |all| {
-            let mut table = Table::new(&["WORKSPACE", "NAME", "STRICT", "CREATED"]);
-            for w in all {
-                table.row(vec![
-                    Cell::of(w, "tenant"),
-                    Cell::of(w, "name"),
-                    Cell::of(w, "strict_message_types"),
-                    Cell::of(w, "created_at"),
-                ]);
-            }
-            table
-        }),
-        WorkspacesVerb::Show { workspace_name } => {
-            show_found(&api.named(kind, workspace_name)?.document, json, fields)
+        WorkspacesVerb::List { paging } => {
+            let head = ["WORKSPACE", "NAME", "STRICT", "CREATED"];
+            resources::list(&api, paging, json, &head, |workspace: &Tenant| {
+                vec![
+                    Cell::value(&workspace.tenant),
+                    Cell::value(&workspace.name),
+                    Cell::value(&workspace.strict_message_types),
+                    Cell::time(workspace.created_at),
+                ]
+            })
         }
+        WorkspacesVerb::Show { workspace_name } => resources::show(&api.named(workspace_name)?, json, fields),
         WorkspacesVerb::Create { name, strict } => {
-            let mut body = Map::from_iter([("name".to_owned(), Value::from(name.as_str()))]);
-            if *strict {
-                body.insert("strict_message_types".to_owned(), true.into());
-            }
-            let made = api.post("admin/tenants", &Value::Object(body), "storybus workspaces list")?;
-            show_found(&made, json, fields)?;
+            let members = TenantMembers {
+                name: Some(name.clone()),
+                strict_message_types: strict.then_some(Some(true)),
+                _non_exhaustive: (),
+            };
+            let created = api.call_once(
+                api.operator.create_workspace(&members),
+                "storybus workspaces list",
+            )?;
+            resources::show(&created, json, fields)?;
+            resources::note_similar_name(&api, &*created);
             if !json {
-                let id = super::api::id_in(&made.value()?, "tenant")?;
+                let id = created.id();
                 output::next(&[
                     (
                         format!("storybus producers create NAME --system-id ID --type story.* -w {id}"),
@@ -106,19 +106,22 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
             strict,
             no_strict,
         } => {
-            let mut body = Map::new();
-            if let Some(name) = name {
-                body.insert("name".to_owned(), name.as_str().into());
+            let members = TenantMembers {
+                name: name.clone(),
+                strict_message_types: either(*strict, *no_strict).map(Some),
+                _non_exhaustive: (),
+            };
+            let found = api.named::<Tenant>(workspace_name)?;
+            resources::require_change(&members)?;
+            let changed = api.call(api.operator.update_workspace(found.id(), &members))?;
+            resources::show(&changed, json, fields)?;
+            if changed.name != found.name {
+                resources::note_similar_name(&api, &*changed);
             }
-            if let Some(strict) = either(*strict, *no_strict) {
-                body.insert("strict_message_types".to_owned(), strict.into());
-            }
-            let found = api.named(kind, workspace_name)?;
-            let answer = written(&mut api, &found, body)?;
-            show_found(&answer, json, fields)
+            Ok(())
         }
         WorkspacesVerb::Delete { workspace_name, yes } => {
-            let found = api.named(kind, workspace_name)?;
+            let found = api.named::<Tenant>(workspace_name)?;
             output::confirm(
                 &format!(
                     "Delete the workspace {} with its stories and its archive",
@@ -126,16 +129,23 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
                 ),
                 yes.yes,
             )?;
-            deleted(&mut api, kind, &found, json)
+            api.call(api.operator.delete_workspace(found.id()))?;
+            resources::deleted(Tenant::NOUN, &found.label(), found.id(), json)
         }
     }
 }
 
-fn fields(w: &Value) -> Vec<(&'static str, Cell)> {
+fn fields(workspace: &Tenant) -> Fields {
+    let Tenant {
+        tenant: id,
+        name,
+        strict_message_types,
+        created_at,
+    } = workspace;
     vec![
-        ("workspace", Cell::of(w, "tenant")),
-        ("name", Cell::of(w, "name")),
-        ("strict", Cell::of(w, "strict_message_types")),
-        ("created", Cell::of(w, "created_at")),
+        ("workspace", Cell::value(id)),
+        ("name", Cell::value(name)),
+        ("strict", Cell::value(strict_message_types)),
+        ("created", Cell::time(*created_at)),
     ]
 }

@@ -8,5 +8,7 @@ pub(crate) mod secret;
 mod table;
 pub(crate) mod times;
 
-pub(crate) use print::{Yes, again, confirm, document, line, note, quoted, read_on, stdout, text, value};
-pub(crate) use table::{Cell, Table, Tone, columns, count, fields, next, span};
+pub(crate) use print::{
+    Yes, again, answer, confirm, document, line, note, quoted, read_on, stdout, text, value,
+};
+pub(crate) use table::{Cell, Fields, Table, Tone, columns, count, fields, next, span, words};

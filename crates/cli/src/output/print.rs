@@ -64,15 +64,20 @@ pub(crate) fn read_on(line: &str) -> Result<bool, Failure> {
 
 /// Prints a document.
 pub(crate) fn document(document: &Document) -> Result<(), Failure> {
-    if document.0.trim().is_empty() {
+    answer(&document.0)
+}
+
+/// Prints the JSON text of an answer, indented.
+pub(crate) fn answer(json: &str) -> Result<(), Failure> {
+    if json.trim().is_empty() {
         return Ok(());
     }
-    text(&format!("{}\n", layout(document.0.trim(), Layout::Indented)))
+    text(&format!("{}\n", layout(json.trim(), Layout::Indented)))
 }
 
 /// Prints a value that the bus did not write itself.
 pub(crate) fn value(value: &Value) -> Result<(), Failure> {
-    document(&Document(value.to_string()))
+    answer(&value.to_string())
 }
 
 /// One line of JSON, with nothing in it that a terminal would obey.

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow};
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Map, Value};
+use storybus_protocol::admin::ClientSecret;
+use storybus_protocol::id::SecretId;
 
-use super::json::Document;
-use super::print::{document, note, value as print_value};
-use super::table::{Cell, Tone, fields as print_fields};
-use crate::exit::{self, Failure};
+use super::print::{self, note};
+use super::table::{self, Cell, Fields, Tone};
+use crate::exit::Failure;
 use crate::private_file;
 
 /// Where a new secret goes.
@@ -33,48 +34,50 @@ pub(crate) fn check(file: Option<&Path>) -> Result<(), Failure> {
     private_file::check(file).map_err(|e| Failure::unusable(format!("cannot write {}: {e}", file.display())))
 }
 
-/// Hands over the secret of a document, once.
-pub(crate) fn handed_over(
-    made: &Document,
-    file: Option<&Path>,
-    json: bool,
-    fields: impl FnOnce(&Value) -> Vec<(&'static str, Cell)>,
-) -> Result<(), Failure> {
-    let mut value = made.value()?;
-    let secret = value
-        .as_object_mut()
-        .and_then(|o| o.remove("client_secret"))
-        .and_then(|s| s.as_str().map(str::to_owned))
-        .ok_or_else(|| anyhow!("the answer has no secret; is the URL right?"))?;
-    let secret_id = Cell::of(&value, "secret_id");
-    if let Some(file) = file {
-        private_file::write(file, format!("{secret}\n").as_bytes()).map_err(|e| {
-            Failure::new(
-                exit::FAILED,
-                anyhow!(
-                    "it was created, but its secret cannot be written to {}: {e}\n  The secret is lost: create another with storybus secrets create, and delete this one with storybus secrets delete",
-                    file.display()
-                ),
-            )
-        })?;
-        if json {
-            return print_value(&value);
+/// A secret in the only answer that shows it.
+pub(crate) struct NewSecret<'a> {
+    pub(crate) id: &'a SecretId,
+    pub(crate) secret: &'a ClientSecret,
+    /// The JSON text of that answer.
+    pub(crate) answer: &'a str,
+}
+
+impl NewSecret<'_> {
+    /// Writes the secret to the file, or prints it after the other fields.
+    pub(crate) fn hand_over(
+        &self,
+        file: Option<&Path>,
+        json: bool,
+        mut fields: Fields,
+    ) -> Result<(), Failure> {
+        let secret = match file {
+            Some(file) => {
+                private_file::write(file, format!("{}\n", self.secret.0).as_bytes()).map_err(|e| {
+                    anyhow!(
+                        "it was created, but its secret cannot be written to {}: {e}\n  The secret is lost: create another with storybus secrets create, and delete this one with storybus secrets delete",
+                        file.display()
+                    )
+                })?;
+                if json {
+                    return print_members(self.answer, Some(self.secret));
+                }
+                Cell::new(format!("in {}", file.display()))
+            }
+            None if json => return print::answer(self.answer),
+            None => Cell::new(&self.secret.0).toned(Tone::Warn),
+        };
+        fields.extend([("secret id", Cell::value(self.id)), ("secret", secret)]);
+        table::fields(&fields)?;
+        if file.is_none() {
+            note("This secret is shown only once; the bus stores only its hash.");
         }
-    } else if json {
-        return document(made);
+        Ok(())
     }
-    let mut all = fields(&value);
-    all.push(("secret id", secret_id));
-    all.push((
-        "secret",
-        match file {
-            Some(file) => Cell::new(format!("in {}", file.display())),
-            None => Cell::new(&secret).toned(Tone::Warn),
-        },
-    ));
-    print_fields(&all)?;
-    if file.is_none() {
-        note("This secret is shown only once; the bus stores only its hash.");
-    }
-    Ok(())
+}
+
+/// Prints the members of an answer as JSON, except a secret that is in a file.
+pub(crate) fn print_members(answer: &str, except: Option<&ClientSecret>) -> Result<(), Failure> {
+    let mut members: Map<String, Value> = serde_json::from_str(answer).context("cannot read the answer")?;
+    members.retain(|_, value| except.is_none_or(|secret| *value != secret.0));
+    print::value(&members.into())
 }

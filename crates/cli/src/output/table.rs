@@ -3,7 +3,9 @@
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
 
+use serde::Serialize;
 use serde_json::Value;
+use storybus_protocol::time::Millis;
 use unicode_width::UnicodeWidthStr;
 
 use super::json::plain;
@@ -30,6 +32,9 @@ pub(crate) struct Cell {
     tone: Tone,
 }
 
+/// Named values, printed one a line.
+pub(crate) type Fields = Vec<(&'static str, Cell)>;
+
 impl Cell {
     pub(crate) fn new(text: impl AsRef<str>) -> Self {
         Self {
@@ -43,29 +48,43 @@ impl Cell {
         Self { tone, ..self }
     }
 
-    /// A member of an object, in words: `-` for what is not there.
-    pub(crate) fn of(object: &Value, member: &str) -> Self {
-        Self::new(words(object.get(member).unwrap_or(&Value::Null)))
+    /// A value in [`words`]. A time needs [`Cell::time`].
+    pub(crate) fn value(value: &impl Serialize) -> Self {
+        Self::new(words(value))
     }
 
-    /// A list, of which an empty one means something.
-    pub(crate) fn list(object: &Value, member: &str, empty: &str) -> Self {
-        match object.get(member) {
-            Some(Value::Array(entries)) if entries.is_empty() => Self::new(empty).toned(Tone::Faint),
-            other => Self::new(words(other.unwrap_or(&Value::Null))),
+    /// A member of an object that has no type.
+    pub(crate) fn of(object: &Value, member: &str) -> Self {
+        Self::value(&object.get(member))
+    }
+
+    pub(crate) fn time(at: impl Into<Option<Millis>>) -> Self {
+        Self::value(&at.into().map(Millis::to_rfc3339))
+    }
+
+    /// A list, with the text that says what an empty one means.
+    pub(crate) fn list(entries: &[String], empty: &str) -> Self {
+        if entries.is_empty() {
+            Self::new(empty).toned(Tone::Faint)
+        } else {
+            Self::value(&entries)
         }
     }
 }
 
-/// A value in words.
-fn words(value: &Value) -> String {
+/// A value for people: `-` if it is absent, and a variant by its name on the wire.
+pub(crate) fn words(value: &impl Serialize) -> String {
+    json_words(&serde_json::to_value(value).unwrap_or_default())
+}
+
+fn json_words(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::Bool(true) => "yes".to_owned(),
         Value::Bool(false) => "no".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
         Value::String(text) => text.clone(),
-        Value::Array(entries) => entries.iter().map(words).collect::<Vec<_>>().join(","),
+        Value::Array(entries) => entries.iter().map(json_words).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
 }
@@ -289,7 +308,7 @@ mod tests {
 
     #[test]
     fn values_in_words() {
-        let object = json!({"n": null, "t": true, "l": ["a", "b"], "e": [], "s": "x", "i": 3});
+        let object = json!({"n": null, "t": true, "l": ["a", "b"], "s": "x", "i": 3});
         for (member, text) in [
             ("n", "-"),
             ("t", "yes"),
@@ -300,7 +319,7 @@ mod tests {
         ] {
             assert_eq!(Cell::of(&object, member).text, text);
         }
-        assert_eq!(Cell::list(&object, "e", "all").text, "all");
+        assert_eq!(Cell::list(&[], "all").text, "all");
         assert_eq!(span(90), "90 s");
         assert_eq!(span(7199), "119 min");
         assert_eq!(span(3 * 3600), "3 h");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::scripted::{Script, Turn};
+use super::scripted::{Script, TIME, Turn, dead_letter, message_id, producer};
 use super::{done, json};
 use crate::bus::wait_for;
 use crate::verbs::command;
@@ -27,13 +27,16 @@ fn ends(script: &Script, words: &[&str]) -> String {
 fn a_table_takes_time_in_proportion_to_its_rows() {
     const ROWS: usize = 100_000;
     let stories: Vec<Value> = (0..ROWS)
-        .map(|n| json!({"story_id": format!("story-{n}"), "story_type": "ACTIVE", "sequence_number": n}))
+        .map(|n| {
+            json!({"story_id": format!("story-{n}"), "story_type": "ACTIVE", "sequence_number": n.to_string(),
+            "head": message_id(1), "correlation_id": "k"})
+        })
         .collect();
     let producers: Vec<Value> = (0..5_000)
-        .map(|n| json!({"client_id": format!("p{n}"), "name": format!("producer {n}")}))
+        .map(|n| producer(&format!("p{n}"), &format!("producer {n}")))
         .collect();
     let entries: Vec<Value> = (0..ROWS)
-        .map(|n| json!({"status": 202, "producer_id": format!("p{}", n % 5_000)}))
+        .map(|n| json!({"time": TIME, "status": 202, "producer_id": format!("p{}", n % 5_000)}))
         .collect();
     let script = Script::new(&[
         (
@@ -68,7 +71,7 @@ fn a_purge_that_takes_long_is_waited_for() {
 #[test]
 fn a_dead_letter_is_asked_for_by_its_id() {
     const ID: &str = "0199b3d0-1111-7000-8000-00000000ABCD";
-    let letter = json!({"message_id": ID.to_lowercase(), "envelope": {}});
+    let letter = dead_letter(&ID.to_lowercase());
     let route = format!("GET /v1/admin/tenants/w1/consumers/c1/dead-letters?max=100&message_id={ID}");
     let script = Script::new(&[(&route, &[json!({ "messages": [letter] }).into()])]);
     assert_eq!(

@@ -1,6 +1,7 @@
 //! The operator's verbs: the real binary against a real bus, and against a scripted one for what no bus does on demand.
 
 mod admin;
+mod audit;
 mod definitions;
 mod empty;
 mod filters;
@@ -13,6 +14,7 @@ mod profiles;
 mod scripted;
 pub(crate) mod terminal;
 mod tools;
+mod typed;
 mod unlucky;
 
 use serde_json::Value;

@@ -257,3 +257,20 @@ fn who_is_no_operator_is_told_so() {
         &["gave up", "is the bus running?"],
     );
 }
+
+#[test]
+fn a_name_that_looks_like_another_gets_a_note() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let notes = |words: &[&str]| {
+        let (code, out, err) = run(&home, words);
+        assert_eq!(code, 0, "{out}{err}");
+        err
+    };
+    for noun in ["workspaces", "consumers", "operators"] {
+        assert!(!notes(&[noun, "create", "night desk"]).contains("IDs"));
+        assert!(notes(&[noun, "create", "night\u{a0}desk"]).contains("looks like"));
+        assert!(!notes(&[noun, "create", "day desk"]).contains("IDs"));
+        assert!(notes(&[noun, "update", "day desk", "--name", "night  desk"]).contains("looks like"));
+        assert!(notes(&[noun, "update", "night  desk", "--name", "night desk"]).contains("has the name"));
+    }
+}

@@ -55,9 +55,10 @@ impl Script {
             .iter()
             .map(|(line, turns)| ((*line).to_owned(), turns.iter().cloned().collect()))
             .collect();
-        let workspace = json!({"tenant": "w1", "name": "one"});
+        let workspace =
+            json!({"tenant": "w1", "name": "one", "strict_message_types": false, "created_at": TIME});
         let consumer = json!({"client_id": "c1", "tenant": "w1", "name": "rundown", "paused": false, "disabled": false,
-            "message_types": [], "topic_prefixes": [], "sources": [], "max_receives": 5, "visibility_seconds": 60});
+            "message_types": [], "topic_prefixes": [], "sources": [], "max_receives": 5, "visibility_seconds": 60, "created_at": TIME});
         let token = json!({"access_token": "x.e30.x", "token_type": "Bearer", "expires_in": 3600, "scope": "sombus/admin"});
         for (line, body) in [
             ("POST /v1/oauth/token", token),
@@ -74,13 +75,6 @@ impl Script {
         ] {
             turns.push((line.to_owned(), VecDeque::from([Turn::from(body)])));
         }
-        turns.push((
-            "GET /v1/admin/tenants/w1/consumers/rundown".to_owned(),
-            VecDeque::from([Turn::Answer(
-                404,
-                refusal("consumer.not_found", "no such consumer"),
-            )]),
-        ));
         let asked = Arc::new(Mutex::new(Vec::new()));
         let heard = asked.clone();
         std::thread::spawn(move || {
@@ -147,6 +141,25 @@ fn serve(mut stream: TcpStream, turns: &mut [(String, VecDeque<Turn>)], heard: &
         body.len()
     );
     stream.write_all(answer.as_bytes()).unwrap();
+}
+
+/// A time for documents in which it does not matter.
+pub(super) const TIME: &str = "2026-09-11T10:00:00.000Z";
+
+/// The message id that ends with this number.
+pub(super) fn message_id(number: u32) -> String {
+    format!("0199b3d0-1111-7000-8000-{number:012}")
+}
+
+pub(super) fn producer(id: &str, name: &str) -> Value {
+    json!({"client_id": id, "tenant": "w1", "name": name, "system_ids": [], "message_types": [], "disabled": false,
+        "created_at": TIME})
+}
+
+pub(super) fn dead_letter(id: &str) -> Value {
+    json!({"message_id": id, "message_type": "story.context", "topic": "t\u{9b}2J", "correlation_id": "k", "producer_id": "p1",
+        "receive_count": 5, "enqueued_at": TIME, "dead_lettered_at": TIME, "redelivery": "redrive:j1", "cause": "rejected",
+        "reason": "no \u{1b}[31mway\nout", "envelope": {"n": "TOKEN", "s": "\u{202e}x\u{7f}"}})
 }
 
 /// A refusal's body.

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use super::scripted::{Script, Turn, refusal};
+use super::scripted::{Script, TIME, Turn, dead_letter, message_id, producer, refusal};
 use super::terminal::on_terminal;
 use super::{done, fails, json, run};
 use crate::verbs::command;
@@ -134,7 +134,7 @@ fn a_job_that_is_waited_for_says_how_far_it_is_and_how_it_ended() {
         let (code, out, _) = run(&script.home, &["jobs", "wait", "j1"]);
         assert!(code == 6 && out.contains(word), "{code} {out}");
     }
-    let script = Script::new(&[(seen, &[job("done", &json!({"missing": ["a"]}))])]);
+    let script = Script::new(&[(seen, &[job("done", &json!({"missing": [message_id(1)]}))])]);
     let (code, out, err) = run(&script.home, &["jobs", "wait", "j1", "--json"]);
     assert!(
         code == 0 && err.contains("1 message is not a dead letter"),
@@ -142,7 +142,7 @@ fn a_job_that_is_waited_for_says_how_far_it_is_and_how_it_ended() {
     );
     assert_eq!(
         serde_json::from_str::<Value>(&out).unwrap()["missing"],
-        json!(["a"])
+        json!([message_id(1)])
     );
 }
 
@@ -173,46 +173,49 @@ fn a_replay_up_to_now_is_up_to_now_by_the_clock_of_the_bus() {
 
 #[test]
 fn dead_letters_are_shown_whole_and_obeyed_by_no_terminal() {
-    let letter = |id: &str| {
-        json!({"message_id": id, "message_type": "story.context", "topic": "t\u{9b}2J", "correlation_id": "k", "producer_id": "p1",
-            "receive_count": 5, "enqueued_at": "2026-09-11T10:00:00.000Z", "dead_lettered_at": "2026-09-11T11:00:00.000Z",
-            "redelivery": "redrive:j1", "cause": "rejected", "reason": "no \u{1b}[31mway\nout", "envelope": {"n": "TOKEN", "s": "\u{202e}x\u{7f}"}})
-        .to_string()
-        .replace("\"TOKEN\"", "1.50e3")
-    };
+    let [m1, m2, m3, m9] = [1, 2, 3, 9].map(message_id);
+    let letter = |id: &str| dead_letter(id).to_string().replace("\"TOKEN\"", "1.50e3");
     let page = |ids: &[&str], next: &str| {
         let all: Vec<String> = ids.iter().map(|id| letter(id)).collect();
         Turn::Answer(200, format!("{{\"messages\":[{}]{next}}}", all.join(",")))
     };
     let route = "GET /v1/admin/tenants/w1/consumers/c1/dead-letters?max=100";
-    let (second, rest) = (
-        format!("{route}&after=n%2F1"),
-        format!("{}98&after=n%2F1", route.trim_end_matches("100")),
-    );
+    let (first, last) = ([page(&[&m1, &m2], ",\"next\":\"n/1\"")], [page(&[&m3], "")]);
+    // This bus ignores the filter by message, as an older one does.
     let script = Script::new(&[
-        (route, &[page(&["m1", "m2"], ",\"next\":\"n/1\"")]),
-        (&second, &[page(&["m3"], "")]),
-        (&rest, &[page(&["m3"], "")]),
+        (route, &first),
+        (&format!("{}98&after=n%2F1", route.trim_end_matches("100")), &last),
+        (&format!("{route}&message_id={m1}"), &first),
+        (&format!("{route}&message_id={m3}"), &first),
+        (&format!("{route}&message_id={m3}&after=n%2F1"), &last),
+        (&format!("{route}&message_id={m9}"), &last),
     ]);
     let (_, out, err) = run(&script.home, &["dead-letters", "list", "rundown"]);
     assert!(err.contains("3 messages came back from a redrive"), "{err}");
     assert!(
-        out.contains("  redrive:j1  ") && out.contains("m3") && out.contains("no \\u001b[31mway\\nout"),
+        out.contains("  redrive:j1  ") && out.contains(&m3) && out.contains("no \\u001b[31mway\\nout"),
         "{out}"
     );
     assert!(
-        out.contains("storybus dead-letters show c1 m1") && out.contains("storybus redrive c1 --all --wait"),
+        out.contains(&format!("storybus dead-letters show c1 {m1}"))
+            && out.contains("storybus redrive c1 --all --wait"),
         "{out}"
     );
-    let out = done(&script.home, &["dead-letters", "show", "rundown", "M3"]);
+    let out = done(
+        &script.home,
+        &["dead-letters", "show", "rundown", &m3.to_uppercase()],
+    );
     assert!(
         out.contains("\"n\": 1.50e3"),
         "a number stays as it was written: {out}"
     );
-    assert!(out.contains("storybus redrive c1 --message m3 --wait"), "{out}");
+    assert!(
+        out.contains(&format!("storybus redrive c1 --message {m3} --wait")),
+        "{out}"
+    );
     let all = json(&script.home, &["dead-letters", "list", "c1"]);
     assert_eq!(all["messages"].as_array().unwrap().len(), 3);
-    let raw = done(&script.home, &["dead-letters", "show", "c1", "m1", "--json"]);
+    let raw = done(&script.home, &["dead-letters", "show", "c1", &m1, "--json"]);
     for text in [&out, &raw] {
         assert!(
             !text
@@ -223,43 +226,44 @@ fn dead_letters_are_shown_whole_and_obeyed_by_no_terminal() {
     }
     fails(
         &script.home,
-        &["dead-letters", "show", "c1", "m9"],
+        &["dead-letters", "show", "c1", &m9],
         3,
-        &["storybus message show m9"],
+        &[&format!("storybus message show {m9}")],
     );
 }
 
 #[test]
 fn one_message_and_one_story_are_shown_on_their_way() {
     const ID: &str = "0199b3d0-1111-7000-8000-00000000abcd";
+    let [m1, m2] = [1, 2].map(message_id);
     let script = Script::new(&[
         (
             "GET /v1/admin/tenants/w1/messages/0199b3d0-1111-7000-8000-00000000abcd",
-            &[json!({"message_id": ID, "state": "published", "recorded_at": "r", "published_at": "p", "archived": true,
+            &[json!({"message_id": ID, "state": "published", "recorded_at": TIME, "published_at": TIME, "archived": true,
                 "message_type": "story.context", "correlation_id": "k", "story_id": "s", "producer_id": "p1",
                 "consumers": [{"client_id": "c1", "name": "rundown", "deliveries": [
-                    {"state": "acknowledged", "receive_count": 1, "at": "a"},
-                    {"state": "dead_lettered", "receive_count": 5, "at": "b", "reason": "why", "redelivery": "replay:j1"}]}]}).into()],
+                    {"state": "acknowledged", "receive_count": 1, "at": TIME},
+                    {"state": "dead_lettered", "receive_count": 5, "at": TIME, "reason": "why", "redelivery": "replay:j1"}]}]}).into()],
         ),
         (
             "GET /v1/admin/tenants/w1/stories/s?limit=1000",
-            &[json!({"story_id": "s", "head": "m2", "sequence_number": 2, "updated_at": "u", "story_type": "ACTIVE",
-                "correlation_id": "k", "begun_at": "b", "messages": [
-                    {"message_id": "m1", "message_type": "story.context", "published_at": "p", "producer_id": "p1",
-                     "system_id": "x", "correlation_id": "k", "sequence_number": 1}], "next": "n"}).into()],
+            &[json!({"story_id": "s", "head": m2, "sequence_number": "2", "updated_at": "u", "story_type": "ACTIVE",
+                "correlation_id": "k", "begun_at": TIME, "messages": [
+                    {"message_id": m1, "message_type": "story.context", "published_at": TIME, "producer_id": "p1",
+                     "system_id": "x", "correlation_id": "k", "sequence_number": "1"}], "next": "n"}).into()],
         ),
         (
             "GET /v1/admin/tenants/w1/stories/s?limit=1000&after=n",
-            &[json!({"story_id": "s", "messages": [{"message_id": "m2", "message_type": "story.context",
-                "published_at": "p2", "producer_id": "p1", "system_id": "x", "correlation_id": "k"}]}).into()],
+            &[json!({"story_id": "s", "messages": [{"message_id": m2, "message_type": "story.context",
+                "published_at": "2026-09-12T10:00:00.000Z", "producer_id": "p1", "system_id": "x", "correlation_id": "k"}]}).into()],
         ),
         (
             "GET /v1/admin/tenants/w1/producers?limit=1000",
-            &[json!({"producers": [{"client_id": "p1", "name": "planning"}]}).into()],
+            &[json!({"producers": [producer("p1", "planning")]}).into()],
         ),
         (
             "GET /v1/admin/tenants/w1/activity?limit=2&rule=envelope.required&producer=p1",
-            &[json!({"activity": [{"time": "t", "status": 400, "producer_id": "p1", "rule": "envelope.required",
+            &[json!({"activity": [{"time": TIME, "status": 400, "producer_id": "p1", "rule": "envelope.required",
                 "rules": ["envelope.required", "envelope.type"]}]}).into()],
         ),
     ]);
@@ -274,15 +278,15 @@ fn one_message_and_one_story_are_shown_on_their_way() {
     assert!(out.contains("planning (p1)"), "{out}");
     let out = done(home, &["stories", "show", "s"]);
     assert!(
-        out.contains("ACTIVE") && out.contains("m1") && out.contains("p2"),
+        out.contains("ACTIVE") && out.contains(&m1) && out.contains("2026-09-12T10:00:00.000Z"),
         "{out}"
     );
     let story = json(home, &["stories", "show", "s"]);
     assert_eq!(story["messages"].as_array().unwrap().len(), 2);
-    assert_eq!(story["head"], "m2");
+    assert_eq!(story["head"], m2);
     let newest = json(home, &["stories", "show", "s", "--limit", "1"]);
     assert_eq!(newest["messages"].as_array().unwrap().len(), 1);
-    assert_eq!(newest["messages"][0]["message_id"], "m2");
+    assert_eq!(newest["messages"][0]["message_id"], m2);
     let out = done(
         home,
         &[
@@ -415,4 +419,29 @@ fn a_refusal_is_a_document_too_and_is_obeyed_by_no_terminal() {
         let refused: Value = serde_json::from_str(&out).unwrap();
         assert!(got == code && refused.pointer(pointer).is_some(), "{got} {out}");
     }
+}
+
+#[test]
+fn a_problem_of_a_newer_bus_is_a_hint_and_its_members_stay_in_the_json() {
+    let queue = r#"{"visible":1,"newer":1.50,"in_flight":0,"dead_lettered":0}"#;
+    let health = json!({"client_id": "c1", "tenant": "w1", "name": "rundown", "problems": ["paused", "overheated"],
+        "queue": {"visible": 1, "in_flight": 0, "dead_lettered": 0}, "depth": []});
+    let script = Script::new(&[
+        (
+            "GET /v1/admin/tenants/w1/consumers/c1/queue",
+            &[Turn::Answer(200, queue.to_owned())],
+        ),
+        ("GET /v1/admin/tenants/w1/consumers/c1/health", &[health.into()]),
+    ]);
+    for words in [&["queue", "c1"][..], &["status", "--hints"]] {
+        let out = done(&script.home, words);
+        assert!(
+            out.contains("--unpause") && out.contains("overheated: the bus is newer"),
+            "{out}"
+        );
+    }
+    let status = json(&script.home, &["status"]);
+    assert_eq!(status["consumers"][0]["hints"][1]["code"], "unknown");
+    let out = done(&script.home, &["queue", "c1", "--json"]);
+    assert_eq!(out.split_whitespace().collect::<String>(), queue);
 }
