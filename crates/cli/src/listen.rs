@@ -67,9 +67,10 @@ fn parse_url(text: &str) -> Result<String, &'static str> {
 
 /// Runs it.
 pub fn listen(args: &ListenArgs) -> Result<u8, Failure> {
-    let config = args.bus.config(Who::Consumer)?;
+    let (config, authorities) = args.bus.config(Who::Consumer)?;
     let key = signing_key(args, &config)?;
-    let consumer = Consumer::new(config).map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+    let consumer = Consumer::with_authorities(config, &authorities)
+        .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
     let forwarder = Forwarder {
         consumer: (consumer.max(1).visibility(VISIBILITY).patience(Duration::MAX))
             .on_retry(|retry| output::again(retry.reason, retry.pause)),

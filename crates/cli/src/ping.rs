@@ -7,7 +7,7 @@ use anyhow::anyhow;
 use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
-use storybus_client::http::{Http, NoReplyKind, Options};
+use storybus_client::http::{Authorities, Http, NoReplyKind, Options};
 use storybus_client::ports::{Clock as _, SystemClock};
 use tokio::time::{Instant, timeout};
 
@@ -69,34 +69,45 @@ pub fn ping(args: &PingArgs) -> Result<u8, Failure> {
 
 /// The base URL and its status. The URL is read each time: a starting bus still writes its file.
 async fn attempt(bus: &BusArgs) -> Result<(String, &'static str), Failure> {
-    let base = bus.url()?;
-    let status = timeout(ATTEMPT, status(&base)).await;
+    let sources = bus.sources()?;
+    let base = sources.url()?;
+    let authorities = sources
+        .authorities()
+        .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+    let status = timeout(ATTEMPT, status(&base, &authorities)).await;
     match status.unwrap_or_else(|_| Err(format!("no answer within {} s", ATTEMPT.as_secs()))) {
         Ok(status) => Ok((base, status)),
         Err(why) => Err(anyhow!("{base} is not up: {}", plain(&why)).into()),
     }
 }
 
-async fn status(base: &str) -> Result<&'static str, String> {
-    let (status, health) = get(&format!("{base}../healthz")).await?;
+async fn status(base: &str, authorities: &Authorities) -> Result<&'static str, String> {
+    let url = base.parse().map_err(|_| "this is not a valid URL")?;
+    let http = Http::for_bus(&url, authorities, Options::default(), Arc::new(SystemClock))?;
+    let (status, health) = get(&http, &format!("{base}../healthz")).await?;
     if status == 503 && health["status"] == "unavailable" {
         return Err("its store cannot be read or written; check its log and its disk".to_owned());
     }
     // Other programs have a /healthz, too.
-    match get(&format!("{base}.well-known/jwks.json")).await? {
+    match get(&http, &format!("{base}.well-known/jwks.json")).await? {
         (200, keys) if keys["keys"].is_array() => Ok(if health["status"] == "ok" {
             "healthy"
         } else {
             "reachable"
         }),
         (status @ 500.., _) => Err(format!("it answers with status {status}")),
+        (400, refusal) if refusal["violations"][0]["message"].is_string() => {
+            Err(refusal["violations"][0]["message"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned())
+        }
         (status, _) => Err(refusals::foreign(status)),
     }
 }
 
-async fn get(url: &str) -> Result<(u16, Value), String> {
+async fn get(http: &Http, url: &str) -> Result<(u16, Value), String> {
     let url = url.parse().map_err(|_| "this is not a valid URL")?;
-    let http = Http::new(&url, Options::default(), Arc::new(SystemClock))?;
     let request = http
         .request(Method::GET, url)
         .build()

@@ -38,6 +38,9 @@ pub(crate) struct Profile {
     /// A credentials file as `storybus serve` writes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials_file: Option<PathBuf>,
+    /// A PEM file with authorities to trust for this bus.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ca_file: Option<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -125,6 +128,7 @@ fn parse(file: &Path, text: &str, home: Option<&Path>) -> Result<BTreeMap<String
     for profile in profiles.values_mut() {
         profile.client_secret_file = placed(profile.client_secret_file.take());
         profile.credentials_file = placed(profile.credentials_file.take());
+        profile.ca_file = placed(profile.ca_file.take());
     }
     Ok(profiles)
 }

@@ -87,8 +87,9 @@ fn parse_max(text: &str) -> Result<u64, &'static str> {
 
 /// Runs it.
 pub fn pull(args: PullArgs) -> Result<u8, Failure> {
-    let config = args.bus.config(Who::Consumer)?;
-    let consumer = Consumer::new(config).map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+    let (config, authorities) = args.bus.config(Who::Consumer)?;
+    let consumer = Consumer::with_authorities(config, &authorities)
+        .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
     if args.follow {
         output::note("waiting for messages; Ctrl-C stops");
     }

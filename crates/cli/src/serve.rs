@@ -2,6 +2,7 @@
 //! [`storybus_server::bus`].
 
 mod greeting;
+mod tls;
 
 pub use storybus_server::credentials;
 
@@ -16,9 +17,11 @@ use storybus_core::domain::networks::Networks;
 use storybus_server::bus::{self, Options, Running, StartError};
 use storybus_server::data::OpenError;
 use storybus_server::definitions::Definitions;
+use storybus_server::listener::Certificate;
 use storybus_server::signals::Stop;
 use storybus_server::systemd;
 
+pub(crate) use self::tls::TlsArgs;
 use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs};
 use crate::settings::{USUAL_ADDRESS, base_url};
@@ -28,7 +31,11 @@ const WORKERS: usize = 2;
 
 /// `storybus serve`.
 #[derive(Debug, Args)]
-#[command(after_help = SERVE_HELP)]
+#[command(
+    after_help = SERVE_HELP,
+    mut_arg("tls_cert", |arg| arg.env("STORYBUS_TLS_CERT")),
+    mut_arg("tls_key", |arg| arg.env("STORYBUS_TLS_KEY"))
+)]
 pub struct ServeArgs {
     /// Address to listen on: IP:PORT, localhost:PORT, or :PORT for every IPv4 interface. Port 0 picks a free port
     #[arg(
@@ -39,7 +46,9 @@ pub struct ServeArgs {
         value_parser = parse_addr
     )]
     pub addr: SocketAddr,
-    /// URL under which clients reach the bus, behind a proxy or a mapped port. Credentials files, tokens and OAuth metadata name it
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// URL under which clients reach the bus: by its host name, behind a proxy or at a mapped port. Credentials files, tokens and OAuth metadata name it
     #[arg(long, value_name = "URL", env = "STORYBUS_PUBLIC_URL", value_parser = parse_public_url)]
     pub public_url: Option<String>,
     /// Data directory; created if missing
@@ -117,7 +126,7 @@ fn parse_public_url(text: &str) -> anyhow::Result<String> {
     Ok(if url.ends_with("/v1/") { url } else { url + "v1/" })
 }
 
-const SERVE_HELP: &str = "The bus speaks plain HTTP/1.1: put a reverse proxy with TLS in front of it. /healthz and /metrics are next to /v1.
+const SERVE_HELP: &str = "The bus speaks HTTP/1.1. For TLS give --tls-cert and --tls-key, or put a reverse proxy in front of it. /healthz and /metrics are next to /v1.
 SIGTERM or SIGINT shuts it down: running requests have 10 s to finish, and waiting receives return empty. A second
 signal ends it immediately. It may also be killed at any time: accepted messages are never lost.
 
@@ -125,7 +134,7 @@ Limits: 1,024 connections; request head 16 KiB and 100 headers within 10 s; a me
 30 s; idle connections 75 s; a response must be read within 120 s, with progress every 30 s; 512 concurrent receives, 16 per
 consumer; 32 MiB for large request bodies and 64 MiB for unread responses: beyond that, the slowest reader is disconnected.
 
-Exit codes: 0 shut down; 2 cannot start: invalid flags, directory or address; 5 the store failed while running.
+Exit codes: 0 shut down; 2 cannot start: invalid flags, directory, address or certificate; 5 the store failed while running.
 
 Examples:
   storybus serve --demo
@@ -134,21 +143,21 @@ Examples:
 
 /// Runs the bus until it is told to stop.
 pub fn run(args: &ServeArgs) -> Result<u8, Failure> {
-    let options = options(args)?;
     logging::start(&args.log);
+    let options = options(args)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .thread_name("storybus")
         .enable_all()
         .build()
         .context("cannot start threads")?;
-    let result = runtime.block_on(serve(args, &options));
+    let result = runtime.block_on(serve(&options));
     // A hash that is being made is of no use any more.
     runtime.shutdown_background();
     result
 }
 
-async fn serve(args: &ServeArgs, options: &Options) -> Result<u8, Failure> {
+async fn serve(options: &Options) -> Result<u8, Failure> {
     // Before anything else: a signal during the start must stop it, too.
     let stop = Stop::listen().context("cannot listen for signals")?;
     let start = tokio::select! {
@@ -157,7 +166,7 @@ async fn serve(args: &ServeArgs, options: &Options) -> Result<u8, Failure> {
         prepared = bus::prepare(options) => prepared.map_err(failure)?,
     };
     let bus = start.await.map_err(failure)?;
-    greet(args, &bus);
+    greet(options, &bus);
     systemd::notify(&format!("READY=1\nSTATUS=Serving {}", bus.credentials.base_url));
     let failed = tokio::select! {
         biased;
@@ -203,6 +212,7 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
         allow_fixed_secrets: args.allow_fixed_secrets,
         sqs: args.sqs,
         address: args.addr,
+        certificate: args.tls.certificate(args.addr, !args.proxies.is_empty())?,
         data: args.data.clone(),
         credentials_file: args.credentials_file.clone(),
         demo: args.demo,
@@ -218,13 +228,17 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
 }
 
 /// Prints where the bus is, when there is something new to know.
-fn greet(args: &ServeArgs, bus: &Running) {
-    let text = if args.demo {
+fn greet(options: &Options, bus: &Running) {
+    let text = if options.demo {
         greeting::demo(
             &greeting::program(),
             &bus.credentials,
             &bus.credentials_file,
             bus.ticket.as_deref(),
+            options
+                .certificate
+                .as_ref()
+                .and_then(Certificate::self_signed_file),
         )
     } else if bus.has_new_secrets {
         greeting::first(&bus.credentials, &bus.credentials_file)

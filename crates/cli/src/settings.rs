@@ -1,5 +1,7 @@
 //! Which bus a command uses, and with which credentials: the same flags and variables in every command.
 
+mod sources;
+
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -9,11 +11,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Secret, SecretSource};
 use storybus_server::credentials::{self, Client};
 
+use self::sources::Origin;
+pub(crate) use self::sources::{Given, Sourced, Sources, given_by};
 use crate::exit::{self, Failure};
-use crate::profiles::{Profile, Profiles};
 use crate::{private_file, text_file};
 
 /// Where `storybus serve` writes the credentials by default, relative to the directory that it was started in.
@@ -41,20 +45,20 @@ pub(crate) struct BusArgs {
         global = true,
         hide_short_help = true,
         value_name = "URL",
-        value_parser = trimmed,
+        value_parser = Sourced(trimmed),
         env = "STORYBUS_URL"
     )]
-    pub url: Option<String>,
+    pub url: Option<Given<String>>,
     /// Client ID
     #[arg(
         long,
         global = true,
         hide_short_help = true,
         value_name = "ID",
-        value_parser = trimmed,
+        value_parser = Sourced(trimmed),
         env = "STORYBUS_CLIENT_ID"
     )]
-    pub client_id: Option<String>,
+    pub client_id: Option<Given<String>>,
     /// File that contains only the client secret. Or set STORYBUS_CLIENT_SECRET to the secret itself: as the value of a flag
     /// other users of the machine could see it
     #[arg(long, global = true, hide_short_help = true, value_name = "FILE")]
@@ -66,30 +70,40 @@ pub(crate) struct BusArgs {
         global = true,
         hide_short_help = true,
         value_name = "FILE",
-        value_parser = file_name(),
+        value_parser = Sourced(file_name()),
         env = "STORYBUS_CREDENTIALS"
     )]
-    pub credentials_file: Option<PathBuf>,
+    pub credentials_file: Option<Given<PathBuf>>,
+    /// PEM file with an authority to trust for the bus, in addition to the system's; or the bus's self-signed certificate
+    #[arg(
+        long,
+        global = true,
+        hide_short_help = true,
+        value_name = "FILE",
+        value_parser = Sourced(file_name()),
+        env = "STORYBUS_CA_FILE"
+    )]
+    pub ca_file: Option<Given<PathBuf>>,
     /// Profile from the profile file. It overrides environment variables, and flags override it
     #[arg(
         long,
         global = true,
         hide_short_help = true,
         value_name = "NAME",
-        value_parser = trimmed,
+        value_parser = Sourced(trimmed),
         env = "STORYBUS_PROFILE"
     )]
-    pub profile: Option<String>,
+    pub profile: Option<Given<String>>,
     /// Profile file [default: storybus/config.toml in $XDG_CONFIG_HOME or ~/.config]
     #[arg(
         long,
         global = true,
         hide_short_help = true,
         value_name = "FILE",
-        value_parser = file_name(),
+        value_parser = Sourced(file_name()),
         env = "STORYBUS_CONFIG"
     )]
-    pub config: Option<PathBuf>,
+    pub config: Option<Given<PathBuf>>,
 }
 
 /// What a client needs to know.
@@ -100,7 +114,7 @@ pub(crate) struct Settings {
     pub(crate) client_secret: String,
     /// Whether the secret came from a file, which may change.
     pub(crate) of_file: bool,
-    /// The workspace that the profile or the credentials file is about.
+    /// The workspace that is named, or that of the profile or the credentials file.
     pub(crate) workspace: Option<String>,
 }
 
@@ -108,7 +122,7 @@ pub(crate) struct Settings {
 pub(crate) struct AwsLogin {
     pub(crate) url: String,
     pub(crate) client_id: String,
-    /// The workspace of the profile.
+    /// The workspace that is named, or that of the profile.
     pub(crate) workspace: Option<String>,
 }
 
@@ -154,11 +168,6 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     (!value.is_empty()).then_some(value)
 }
 
-/// A setting as a flag gave it: with a profile, the variables do not count.
-pub(crate) fn of_flag(value: Option<String>, name: &str) -> Option<String> {
-    value.filter(|v| variable(name).as_ref() != Some(v))
-}
-
 /// Whom a command acts as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Who {
@@ -177,17 +186,25 @@ impl Who {
     }
 }
 
+fn unusable(error: anyhow::Error) -> Failure {
+    Failure::new(exit::UNUSABLE, error)
+}
+
 impl BusArgs {
-    /// The settings for the HTTP client.
-    pub(crate) fn config(&self, who: Who) -> Result<BusConfig, Failure> {
-        Ok(self.config_and_workspace(who)?.0)
+    /// The settings for the HTTP client, and what it trusts.
+    pub(crate) fn config(&self, who: Who) -> Result<(BusConfig, Authorities), Failure> {
+        let sources = self.sources()?;
+        let (config, _) = self.config_and_workspace(&sources, who)?;
+        Ok((config, sources.authorities().map_err(unusable)?))
     }
 
-    /// The same, and the workspace of the profile or the credentials file.
-    pub(crate) fn config_and_workspace(&self, who: Who) -> Result<(BusConfig, Option<String>), Failure> {
-        let settings = self
-            .settings(who, variable(SECRET))
-            .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+    /// The settings for the HTTP client, and the workspace.
+    pub(crate) fn config_and_workspace(
+        &self,
+        sources: &Sources,
+        who: Who,
+    ) -> Result<(BusConfig, Option<String>), Failure> {
+        let settings = sources.settings(who, variable(SECRET)).map_err(unusable)?;
         let (url, secret) = (settings.url, Secret::new(settings.client_secret));
         let mut config = BusConfig::new(url.clone(), settings.client_id, secret);
         config.connect_timeout = CONNECT_TIMEOUT;
@@ -198,29 +215,25 @@ impl BusArgs {
         Ok((config, settings.workspace))
     }
 
-    /// The base URL alone, from the same sources in the same order. Without any it is that of
-    /// `storybus serve`. A missing credentials file is no usage error: the bus may be starting.
+    pub(crate) fn sources(&self) -> Result<Sources, Failure> {
+        Sources::new(self, &None).map_err(unusable)
+    }
+
+    /// See [`Sources::url`].
     pub(crate) fn url(&self) -> Result<String, Failure> {
-        let unusable = |error| Failure::new(exit::UNUSABLE, error);
-        let file = self
-            .credentials_file
-            .as_ref()
-            .map(|file| file.display().to_string());
-        let flag_file = of_flag(file, "STORYBUS_CREDENTIALS").map(PathBuf::from);
-        let (url, file) = match (
-            of_flag(self.url.clone(), "STORYBUS_URL"),
-            flag_file,
-            &self.profile,
-        ) {
-            (None, None, Some(name)) => {
-                let profile = Profiles::read(self.config.as_deref()).and_then(|all| all.named(name));
-                let profile = profile.map_err(unusable)?;
-                (profile.url, profile.credentials_file)
-            }
-            (None, None, None) => (self.url.clone(), self.credentials_file.clone()),
-            (url, file, _) => (url, file),
-        };
-        let url = match (url, file) {
+        self.sources()?.url()
+    }
+
+    fn settings(&self, who: Who, secret: Option<String>) -> Result<Settings> {
+        Sources::new(self, &None)?.settings(who, secret)
+    }
+}
+
+impl Sources {
+    /// The base URL alone. Without any it is that of `storybus serve`. A missing credentials file is
+    /// no usage error: the bus may be starting.
+    pub(crate) fn url(&self) -> Result<String, Failure> {
+        let url = match (self.get(|it| &it.url), self.get(|it| &it.credentials_file)) {
             (Some(url), _) => url,
             (None, Some(file)) => {
                 let missing = || format!("there is no {}; has the bus started?", file.display());
@@ -234,27 +247,13 @@ impl BusArgs {
 
     /// The settings of a login with an AWS identity, if the flag (`asked`) or the profile wants one.
     pub(crate) fn aws_login(&self, asked: bool) -> Result<Option<AwsLogin>> {
-        let (mut url, mut client_id, mut workspace) = (self.url.clone(), self.client_id.clone(), None);
-        let mut wanted = asked;
-        if let Some(name) = &self.profile {
-            let profile = Profiles::read(self.config.as_deref())?.named(name)?;
-            let file = self
-                .credentials_file
-                .as_ref()
-                .map(|file| file.display().to_string());
-            let flag_has_secret =
-                self.client_secret_file.is_some() || of_flag(file, "STORYBUS_CREDENTIALS").is_some();
-            wanted |= profile.aws_identity && !flag_has_secret;
-            url = of_flag(url, "STORYBUS_URL").or(profile.url);
-            client_id = of_flag(client_id, "STORYBUS_CLIENT_ID").or(profile.client_id);
-            workspace = profile.workspace;
-        }
-        match (wanted, url, client_id) {
+        let wanted = asked || self.wants_aws_identity();
+        match (wanted, self.get(|it| &it.url), self.get(|it| &it.client_id)) {
             (false, ..) => Ok(None),
             (true, Some(url), Some(client_id)) => Ok(Some(AwsLogin {
                 url: base_url(&url)?,
                 client_id,
-                workspace,
+                workspace: self.get(|it| &it.workspace),
             })),
             (true, ..) => bail!(
                 "a login with an AWS identity needs --url and the operator's --client-id, or a profile with both"
@@ -263,68 +262,21 @@ impl BusArgs {
     }
 
     /// Gathers the settings; `secret` is the value of `STORYBUS_CLIENT_SECRET`.
-    pub(crate) fn settings(&self, who: Who, secret: Option<String>) -> Result<Settings> {
-        let of_flag = |value: &Option<String>, name| of_flag(value.clone(), name);
-        let (flag_id, flag_credentials) = (
-            of_flag(&self.client_id, "STORYBUS_CLIENT_ID"),
-            self.credentials_file
-                .clone()
-                .filter(|f| variable("STORYBUS_CREDENTIALS").map(PathBuf::from).as_ref() != Some(f)),
-        );
-        let Some(name) = &self.profile else {
-            if flag_credentials.is_none() {
-                let paired = flag_id.is_none() || variable("STORYBUS_CLIENT_ID").is_none();
-                return self.gathered(who, secret, paired, "--client-id");
-            }
-            // The file is a whole: no part of it is replaced by a variable.
-            let args = Self {
-                url: of_flag(&self.url, "STORYBUS_URL"),
-                client_id: flag_id,
-                ..self.clone()
-            };
-            return args.gathered(who, secret, false, "--client-id");
-        };
-        let mut profile = Profiles::read(self.config.as_deref())?.named(name)?;
-        if flag_credentials.is_some() {
-            // The file says all that the profile would.
-            profile = Profile {
-                workspace: profile.workspace,
-                ..Profile::default()
-            };
+    fn settings(&self, who: Who, secret: Option<String>) -> Result<Settings> {
+        let settings = self.gathered(who, secret);
+        match &self.profile {
+            Some(name) => settings.with_context(|| format!("profile {name}")),
+            None => settings,
         }
-        // A secret stays with its client, as in a credentials file.
-        let other = flag_id.is_some() && flag_id != profile.client_id;
-        let of_profile = profile.client_secret_file.filter(|_| !other);
-        let secret = secret.filter(|_| of_profile.is_none() && profile.credentials_file.is_none());
-        let args = Self {
-            url: of_flag(&self.url, "STORYBUS_URL").or(profile.url),
-            client_id: flag_id.or(profile.client_id),
-            client_secret_file: self.client_secret_file.clone().or(of_profile),
-            credentials_file: flag_credentials.clone().or(profile.credentials_file),
-            profile: None,
-            config: None,
-        };
-        let mut settings = args
-            .gathered(
-                who,
-                secret,
-                flag_credentials.is_none(),
-                "--client-id or the profile",
-            )
-            .with_context(|| format!("profile {name}"))?;
-        settings.workspace = profile.workspace.or(settings.workspace);
-        Ok(settings)
     }
 
-    /// `paired` says that `secret` belongs to the client id here, if there is one: then it goes before the secret of the credentials
-    /// file. `by` is what gave a client id that is not the file's, unless it was the variable.
-    fn gathered(&self, who: Who, secret: Option<String>, paired: bool, by: &str) -> Result<Settings> {
-        let nothing = self.credentials_file.is_none() && self.url.is_none() && self.client_id.is_none();
-        let usual = PathBuf::from(USUAL_FILE);
-        let file = match &self.credentials_file {
-            None if nothing => credentials::read(&usual)?,
+    fn gathered(&self, who: Who, secret: Option<String>) -> Result<Settings> {
+        let (url, given_id) = (self.get(|it| &it.url), self.find(|it| &it.client_id));
+        let (file_origin, path) = self.find(|it| &it.credentials_file).unzip();
+        let file = match path {
+            None if url.is_none() && given_id.is_none() => credentials::read(Path::new(USUAL_FILE))?,
             None => None,
-            Some(path) => Some(credentials::read(path)?.with_context(|| {
+            Some(path) => Some(credentials::read(&path)?.with_context(|| {
                 format!(
                     "there is no {}; give the path of the credentials file that `storybus serve` has written, or --url and --client-id",
                     path.display()
@@ -336,44 +288,38 @@ impl BusArgs {
             Who::Consumer => f.clients.consumer.clone(),
             Who::Operator => f.clients.operator.clone(),
         });
-        let Some(url) = self
-            .url
-            .clone()
-            .or_else(|| file.as_ref().map(|f| f.base_url.clone()))
-        else {
+        let Some(url) = url.or_else(|| file.as_ref().map(|f| f.base_url.clone())) else {
             bail!("which bus? Give --url, STORYBUS_URL, --credentials-file or STORYBUS_CREDENTIALS");
         };
-        let Some(client_id) = self
-            .client_id
-            .clone()
-            .or_else(|| known.as_ref().map(|k| k.client_id.clone()))
-        else {
+        let (id_origin, given_id) = given_id.unzip();
+        let Some(client_id) = given_id.or_else(|| known.as_ref().map(|k| k.client_id.clone())) else {
             let name = who.name();
             bail!(
                 "as whom? Give the {name}'s --client-id, STORYBUS_CLIENT_ID, or a --credentials-file that has the {name}"
             );
         };
-        let of_variable = secret.map(|s| s.trim().to_owned()).filter(|s| !s.is_empty());
+        let of_variable = secret
+            .map(|s| s.trim().to_owned())
+            .filter(|s| !s.is_empty() && file_origin != Some(Origin::Profile));
+        // The variable's secret goes before the file's only for a client that was named with it.
+        let paired = id_origin.is_some()
+            && file_origin != Some(Origin::Flag)
+            && variable("STORYBUS_CLIENT_ID").is_none_or(|id| id == client_id);
         // The file's secret belongs to the file's client alone.
         let of_credentials = known
             .filter(|k| k.client_id == client_id)
             .and_then(|k| k.client_secret);
-        let (secret, of_file) = match &self.client_secret_file {
+        let (secret, of_file) = match &self.get(|it| &it.client_secret_file) {
             Some(path) => (Some(secret_in(path)?), true),
-            None if of_credentials.is_none()
-                || (paired && self.client_id.is_some() && of_variable.is_some()) =>
-            {
-                (of_variable, false)
-            }
+            None if of_credentials.is_none() || (paired && of_variable.is_some()) => (of_variable, false),
             None => (of_credentials, true),
         };
         let Some(client_secret) = secret else {
-            let from = if self.client_id.is_none() {
-                "the credentials file"
-            } else if variable("STORYBUS_CLIENT_ID").as_ref() == Some(&client_id) {
-                "STORYBUS_CLIENT_ID"
-            } else {
-                by
+            let from = match id_origin {
+                None => "the credentials file",
+                Some(Origin::Flag) => "--client-id",
+                Some(Origin::Profile) => "the profile",
+                Some(Origin::Variable) => "STORYBUS_CLIENT_ID",
             };
             bail!(
                 "the secret of {client_id} is missing (the client id is from {from}): set STORYBUS_CLIENT_SECRET or give --client-secret-file. A credentials file that was asked for holds secrets only from the start that made them"
@@ -384,7 +330,9 @@ impl BusArgs {
             client_id,
             client_secret,
             of_file,
-            workspace: file.and_then(|f| f.clients.tenant),
+            workspace: self
+                .get(|it| &it.workspace)
+                .or(file.and_then(|f| f.clients.tenant)),
         })
     }
 }
@@ -438,6 +386,11 @@ pub(crate) fn console_url(base_url: &str) -> String {
 mod tests {
     use super::*;
 
+    fn flag<T>(value: T) -> Option<Given<T>> {
+        let source = clap::parser::ValueSource::CommandLine;
+        Some(Given { value, source })
+    }
+
     fn args() -> BusArgs {
         BusArgs::default()
     }
@@ -464,7 +417,7 @@ mod tests {
         )
         .unwrap();
         let with_file = BusArgs {
-            credentials_file: Some(path),
+            credentials_file: flag(path),
             ..args()
         };
         let s = with_file.settings(Who::Producer, None).unwrap();
@@ -479,7 +432,7 @@ mod tests {
             .unwrap();
         assert_eq!(no_secret.client_secret, "s2");
         let other = BusArgs {
-            client_id: Some("p2".to_owned()),
+            client_id: flag("p2".to_owned()),
             ..with_file.clone()
         };
         assert!(other.settings(Who::Producer, None).is_err());
@@ -506,8 +459,8 @@ mod tests {
         )
         .unwrap();
         let with = |profile: &str| BusArgs {
-            profile: Some(profile.to_owned()),
-            config: Some(config.clone()),
+            profile: flag(profile.to_owned()),
+            config: flag(config.clone()),
             ..args()
         };
         let given = || Some("of the environment".to_owned());
@@ -520,7 +473,7 @@ mod tests {
         let s = with("b").settings(Who::Operator, given()).unwrap();
         assert_eq!(s.client_secret, "of the environment");
         let other = BusArgs {
-            client_id: Some("o3".to_owned()),
+            client_id: flag("o3".to_owned()),
             ..with("a")
         };
         assert!(other.settings(Who::Operator, None).is_err());
@@ -539,7 +492,7 @@ mod tests {
             std::fs::write(&path, text).unwrap();
         };
         let args = BusArgs {
-            credentials_file: Some(path.clone()),
+            credentials_file: flag(path.clone()),
             ..BusArgs::default()
         };
         let kept = Kept {

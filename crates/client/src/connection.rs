@@ -11,8 +11,8 @@ use storybus_protocol::rule;
 use crate::answer::{About, Left};
 use crate::config::{BusConfig, BusConfigError};
 use crate::error::{Error, Rejection};
-use crate::http::{Http, NoReply, NoReplyKind, Options, Reply, seconds, within};
-use crate::ports::{Clock, Random, fraction};
+use crate::http::{Authorities, Http, NoReply, NoReplyKind, Options, Reply, seconds, within};
+use crate::ports::{Clock, Random, SystemClock, SystemRandom, fraction};
 use crate::retry::{Limits, is_temporary};
 use crate::signer::Signer;
 use crate::text::without;
@@ -136,9 +136,33 @@ pub(crate) struct Failed {
     pub(crate) done: bool,
 }
 
+impl crate::Operator {
+    /// The same as [`with_signer`](Self::with_signer), and trusts these authorities for this bus.
+    pub fn with_signer_and_authorities(
+        url: &str,
+        client_id: &str,
+        signer: Arc<dyn Signer>,
+        authorities: &Authorities,
+    ) -> Result<Self, BusConfigError> {
+        let config = BusConfig::new(url, client_id, crate::Secret::new(""));
+        let (clock, random) = (Arc::new(SystemClock), Arc::new(SystemRandom));
+        Connection::trusting(&config, authorities, Some(signer), clock, random).map(Self::from)
+    }
+}
+
 impl Connection {
     pub(crate) fn new(
         config: &BusConfig,
+        signer: Option<Arc<dyn Signer>>,
+        clock: Arc<dyn Clock>,
+        random: Arc<dyn Random>,
+    ) -> Result<Self, BusConfigError> {
+        Self::trusting(config, &Authorities::default(), signer, clock, random)
+    }
+
+    pub(crate) fn trusting(
+        config: &BusConfig,
+        authorities: &Authorities,
         signer: Option<Arc<dyn Signer>>,
         clock: Arc<dyn Clock>,
         random: Arc<dyn Random>,
@@ -148,7 +172,7 @@ impl Connection {
             connect_timeout: config.connect_timeout,
             idle_connections: config.idle_connections,
         };
-        let http = Http::for_origin(&base, options, clock).map_err(BusConfigError::Client)?;
+        let http = Http::for_bus(&base, authorities, options, clock).map_err(BusConfigError::Client)?;
         let tokens = base.join(if signer.is_some() {
             "iam/token"
         } else {
@@ -314,6 +338,8 @@ impl Connection {
             _ => format!("{url} cannot be reached: {}", no_reply.detail),
         };
         let no_tls = no_reply.kind == NoReplyKind::NoTls;
+        // At the first contact this is a missing setting. Later it may be a renewal that gets undone.
+        let untrusted = no_reply.kind == NoReplyKind::Untrusted && !self.http.has_had_answer();
         Failed {
             error: if no_tls {
                 Error::NoTls { url: url.to_string() }
@@ -324,7 +350,7 @@ impl Connection {
                 }
             },
             reason,
-            temporary: !no_tls,
+            temporary: !no_tls && !untrusted,
             retry_after: None,
             sent,
             done: sent,
@@ -491,6 +517,17 @@ macro_rules! settings {
                     std::sync::Arc::new($crate::ports::SystemClock),
                     std::sync::Arc::new($crate::ports::SystemRandom),
                 )
+            }
+
+            /// The same, and trusts these authorities for this bus.
+            pub fn with_authorities(
+                config: $crate::BusConfig,
+                authorities: &$crate::http::Authorities,
+            ) -> Result<Self, $crate::BusConfigError> {
+                let clock = std::sync::Arc::new($crate::ports::SystemClock);
+                let random = std::sync::Arc::new($crate::ports::SystemRandom);
+                $crate::connection::Connection::trusting(&config, authorities, None, clock, random)
+                    .map(Self::from)
             }
 
             /// The same with another clock and other randomness, for tests.

@@ -3,6 +3,7 @@
 //! For programs with transports of their own. [`Producer`](crate::Producer),
 //! [`Consumer`](crate::Consumer) and [`Operator`](crate::Operator) do the rest for a bus.
 
+mod proxy;
 mod tls;
 
 use std::error::Error;
@@ -20,7 +21,7 @@ use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::ports::Clock;
 use crate::{retry_after, text};
 
-pub use self::tls::Tls;
+pub use self::tls::{Authorities, Tls};
 pub use crate::retry_after::LONGEST as LONGEST_WAIT;
 pub use reqwest::{Request, RequestBuilder, dns};
 
@@ -54,6 +55,9 @@ const CERTIFICATES: Duration = Duration::from_secs(60);
 pub struct Http {
     client: reqwest::Client,
     clock: Arc<dyn Clock>,
+    /// Whether it talks to a bus, whose authority has a setting of its own.
+    is_for_bus: bool,
+    answered: Arc<AtomicBool>,
 }
 
 /// An answer.
@@ -79,6 +83,8 @@ pub enum NoReplyKind {
     NoTls,
     /// Another reason.
     Other,
+    /// No trusted authority has issued the server's certificate.
+    Untrusted,
 }
 
 /// There is no complete answer.
@@ -134,13 +140,30 @@ impl Http {
         Self::with_tls(url, options, clock, tls)
     }
 
-    /// The same for requests that never leave the URL's origin. Plain HTTP on this machine then
-    /// needs no certificates, which saves each command the time to read them.
-    pub(crate) fn for_origin(url: &Url, options: Options, clock: Arc<dyn Clock>) -> Result<Self, String> {
-        if url.scheme() == "http" && is_loopback(url) {
-            return Self::with_tls(url, options, clock, tls_without_certificates());
-        }
-        Self::new(url, options, clock)
+    /// The same for a bus, whose certificate may also be from one of `authorities`. Requests must
+    /// not leave the URL's origin: plain HTTP on this machine saves the time to read certificates.
+    pub fn for_bus(
+        url: &Url,
+        authorities: &Authorities,
+        options: Options,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, String> {
+        let http = if url.scheme() == "http" && is_loopback(url) {
+            Self::with_tls(url, options, clock, tls_without_certificates())
+        } else if authorities.0.is_empty() {
+            Self::new(url, options, clock)
+        } else {
+            Self::with_tls(url, options, clock, tls_trusting(authorities))
+        };
+        Ok(Self {
+            is_for_bus: true,
+            ..http?
+        })
+    }
+
+    /// Whether a request of this client or of a clone has had an answer.
+    pub(crate) fn has_had_answer(&self) -> bool {
+        self.answered.load(Ordering::Relaxed)
     }
 
     /// A client for any host, with TLS or without. It uses no proxy, so it connects only to the
@@ -169,6 +192,8 @@ impl Http {
         let mut builder = reqwest::Client::builder();
         if is_loopback(url) {
             builder = builder.no_proxy();
+        } else if let Some(proxy) = proxy::with_patterns() {
+            builder = builder.proxy(proxy);
         }
         Self::build(builder, options, clock, tls)
     }
@@ -195,6 +220,8 @@ impl Http {
         Ok(Self {
             client: builder.build().map_err(|error| error.to_string())?,
             clock,
+            is_for_bus: false,
+            answered: Arc::default(),
         })
     }
 
@@ -206,7 +233,14 @@ impl Http {
 
     /// Sends the request and reads its answer, at most `most` bytes of the body.
     pub async fn exchange(&self, request: Request, most: usize) -> Result<Reply, NoReply> {
-        let mut response = self.client.execute(request).await?;
+        let mut response = self.client.execute(request).await.map_err(|error| {
+            let mut failed = no_reply(&error);
+            if self.is_for_bus && failed.kind == NoReplyKind::Untrusted {
+                failed.detail += "; name its authority with --ca-file (in Rust: with_authorities)";
+            }
+            failed
+        })?;
+        self.answered.store(true, Ordering::Relaxed);
         let status = response.status().as_u16();
         let mut body = Vec::new();
         while body.len() < most {
@@ -249,15 +283,22 @@ fn tls(clock: &dyn Clock) -> Result<rustls::ClientConfig, rustls::Error> {
     {
         return Ok(config.clone());
     }
+    let config = tls_trusting(&Authorities::default())?;
+    *read = Some((now, config.clone()));
+    Ok(config)
+}
+
+/// TLS with the certificates that this machine trusts, and these.
+fn tls_trusting(Authorities(further): &Authorities) -> Result<rustls::ClientConfig, rustls::Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = rustls_platform_verifier::Verifier::new(Arc::clone(&provider))?;
+    let verifier =
+        rustls_platform_verifier::Verifier::new_with_extra_roots(further.clone(), Arc::clone(&provider))?;
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(tls::with_self_signed(Arc::new(verifier), Vec::new()))
+        .with_custom_certificate_verifier(tls::with_self_signed(Arc::new(verifier), further.clone()))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    *read = Some((now, config.clone()));
     Ok(config)
 }
 
@@ -312,6 +353,8 @@ fn no_reply(error: &reqwest::Error) -> NoReply {
         (ConnectionRefused, detail.to_owned())
     } else if error.is_timeout() {
         (Other, "no connection: the host does not answer".to_owned())
+    } else if let Some((kind, why)) = tls::refused_certificate(error) {
+        (kind, format!("no connection: {why}"))
     } else if root.to_string().contains("InvalidContentType") {
         let detail = "no connection: the server does not use TLS; try http:// instead of https://";
         (NoTls, detail.to_owned())

@@ -1,11 +1,13 @@
-//! Serves an axum router over HTTP/1.1: connections, their limits, and an end in good order.
+//! Serves an axum router over HTTP/1.1, with TLS or without: connections, their limits, and an end in good order.
 //!
 //! hyper reads and writes HTTP. Here is what keeps one client from taking the others' share: every phase of a connection
 //! has a time limit, and when there is no room, the connection that is the least use makes room for the next one.
 
+mod certificate;
 mod client;
 mod connection;
 mod unfold;
+mod wire;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,11 +20,32 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_rustls::TlsAcceptor;
 
+pub use self::certificate::{Certificate, CertificateError};
 #[cfg(test)]
 pub(crate) use self::client::tests;
 pub use self::client::{Client, client_left};
+use self::wire::Wire;
 use crate::refusals;
+
+/// Where a listener accepts connections.
+#[derive(Debug)]
+pub struct Socket {
+    /// The bound socket.
+    pub tcp: TcpListener,
+    /// With a certificate the listener serves HTTPS, and nothing else.
+    pub certificate: Option<Certificate>,
+}
+
+impl From<TcpListener> for Socket {
+    fn from(tcp: TcpListener) -> Self {
+        Self {
+            tcp,
+            certificate: None,
+        }
+    }
+}
 
 /// What a connection may take, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +55,8 @@ pub struct Limits {
     pub connections: usize,
     /// Bytes of a request's line and headers: 16 KiB, else `431`. Their number: 100, by hyper's own limit.
     pub head_bytes: usize,
-    /// How long a head may take to come once its first byte is there: 10 s, else `408`.
+    /// How long a head may take to come once its first byte is there: 10 s, else `408`. A TLS handshake has
+    /// the same time.
     pub head_time: Duration,
     /// How long a connection may be idle between two requests: 75 s.
     pub idle_time: Duration,
@@ -77,6 +101,8 @@ pub struct Counts {
 
 /// How many clients get a `503` at the same time when there is no room. More are closed without an answer.
 const REFUSED_AT_ONCE: usize = 32;
+/// How long their TLS handshake may take.
+const REFUSED_HANDSHAKE: Duration = Duration::from_secs(2);
 /// How long to wait when the operating system has no more file descriptors or memory, and how long when a connection is
 /// just being closed for that.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -106,7 +132,7 @@ impl Listener {
     /// `stopping` is for those who must know early that the listener stops, such as receives that wait.
     #[must_use]
     pub fn start(
-        socket: TcpListener,
+        socket: impl Into<Socket>,
         router: Router,
         limits: Limits,
         counts: Counts,
@@ -118,7 +144,18 @@ impl Listener {
             limits,
             counts,
         });
-        let accepting = tokio::spawn(accept(socket, router, connections.clone(), stopping.subscribe()));
+        let socket = socket.into();
+        let certificate = socket.certificate.clone();
+        let accepting = accept(socket, router, connections.clone(), stopping.subscribe());
+        let accepting = tokio::spawn(async move {
+            let Some(certificate) = certificate else {
+                return accepting.await;
+            };
+            tokio::select! {
+                () = accepting => {}
+                () = certificate.follow_renewals() => {}
+            }
+        });
         Self {
             connections,
             stopping,
@@ -145,7 +182,7 @@ impl Listener {
 
 /// Takes connections until the listener stops.
 async fn accept(
-    socket: TcpListener,
+    socket: Socket,
     router: Router,
     connections: Arc<Connections>,
     mut stopping: watch::Receiver<bool>,
@@ -158,7 +195,7 @@ async fn accept(
         let accepted = tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => return,
-            accepted = socket.accept() => accepted,
+            accepted = socket.tcp.accept() => accepted,
         };
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
@@ -182,16 +219,18 @@ async fn accept(
         };
         // Answers are written at once and whole: nothing is gained by waiting for more.
         let _ = stream.set_nodelay(true);
+        let tls = socket.certificate.as_ref().map(Certificate::acceptor);
         if !connections.make_room() {
-            refuse(stream, &refused);
+            refuse(stream, tls, &refused);
             continue;
         }
         let client = Client::new(address, connections.limits, connections.tasks.clone());
         let client = Arc::new(client);
         let serve = connection::serve(
             stream,
+            tls,
             http1.clone(),
-            connections.limits.folded_headers,
+            connections.limits,
             client.clone(),
             router.clone(),
             stopped.clone(),
@@ -210,10 +249,12 @@ fn is_shortage(error: &std::io::Error) -> bool {
 }
 
 /// Answers that there is no room, unless too many clients are just getting that answer.
-fn refuse(stream: TcpStream, refused: &Arc<Semaphore>) {
+fn refuse(stream: TcpStream, tls: Option<TlsAcceptor>, refused: &Arc<Semaphore>) {
     if let Ok(permit) = refused.clone().try_acquire_owned() {
         tokio::spawn(async move {
-            connection::last_answer(stream, refusals::too_many_connections()).await;
+            if let Some(wire) = Wire::open(stream, tls, REFUSED_HANDSHAKE).await {
+                connection::last_answer(wire, refusals::too_many_connections()).await;
+            }
             drop(permit);
         });
     }

@@ -16,11 +16,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use storybus_edi::Partner;
 use storybus_sender::ports::SystemClock;
-use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::listener::{Counts, Limits, Listener};
+use crate::listener::{Counts, Limits, Listener, Socket};
 
 /// Leaves room for files and the database within the usual 1,024 file descriptors.
 const CONNECTIONS: usize = 256;
@@ -30,7 +29,7 @@ const BODY_TIME: Duration = Duration::from_secs(600);
 /// How many of the largest bodies fit into memory at once.
 const LARGEST_AT_ONCE: usize = 8;
 
-pub(crate) fn serve(socket: TcpListener, router: Router) -> Listener {
+pub(crate) fn serve(socket: impl Into<Socket>, router: Router) -> Listener {
     let limits = Limits {
         connections: CONNECTIONS,
         folded_headers: true,

@@ -83,6 +83,11 @@ pub(crate) fn unreadable(status: StatusCode) -> Refused {
     .status(status)
 }
 
+/// Plain HTTP at a port that serves HTTPS.
+pub(crate) fn plain_http() -> Refused {
+    Refused::invalid("this port serves HTTPS; nothing was done: use https:// instead of http://")
+}
+
 /// A request without a host, or with several.
 pub(crate) fn no_host() -> Refused {
     Refused::invalid(

@@ -9,6 +9,8 @@ use std::io::{self, Read};
 use std::path::Path;
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+/// A text up to this size needs no memory reserved.
+const SMALL: u64 = 1024 * 1024;
 /// Far more than any secret.
 const LONGEST_SECRET: usize = 64 * 1024;
 
@@ -86,6 +88,12 @@ pub enum TextError {
     Utf16,
 }
 
+impl From<io::Error> for TextError {
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(Self::Io)
+    }
+}
+
 impl TextError {
     /// The error with the name of its file.
     #[must_use]
@@ -97,38 +105,111 @@ impl TextError {
     }
 }
 
-/// Reads a text file of at most `most` bytes of UTF-8. A longer one is not read to its end.
+/// Reads a text file of at most `most` bytes of UTF-8. A longer one is refused by its size.
 ///
 /// # Errors
 ///
 /// The file cannot be read, is empty or too long, or is neither UTF-8 nor UTF-16.
 pub fn read(path: &Path, most: usize) -> Result<Text, TextError> {
-    read_from(File::open(path).map_err(TextError::Io)?, most)
+    let file = File::open(path)?;
+    let size = file.metadata()?.len();
+    read_sized(file, size, most)
 }
 
-/// The same from a reader, such as the standard input.
+/// The same from a reader, such as the standard input. It holds no more than `most` bytes in memory.
 ///
 /// # Errors
 ///
 /// As [`read`].
 pub fn read_from(reader: impl Read, most: usize) -> Result<Text, TextError> {
-    // UTF-16 has twice the bytes for ASCII, and a mark.
-    let longest = u64::try_from(most).unwrap_or(u64::MAX).saturating_mul(2);
-    let mut bytes = Vec::new();
-    reader
-        .take(longest.saturating_add(3))
-        .read_to_end(&mut bytes)
-        .map_err(TextError::Io)?;
-    let read = bytes.len() as u64;
-    let text = match decode(bytes) {
-        // Cut off in a character.
-        Err(_) if read > longest => return Err(TextError::TooLarge { most }),
-        text => text?,
+    read_sized(reader, 0, most)
+}
+
+/// `size` is 0 if it is unknown.
+fn read_sized(reader: impl Read, size: u64, most: usize) -> Result<Text, TextError> {
+    let mut reader = Utf8Reader::new(reader)?;
+    let (recoded, limit) = (reader.recoded, most as u64);
+    let shortest = match recoded {
+        None => size,
+        Some(Recoded::Marked) => size.saturating_sub(UTF8_MARK.len() as u64),
+        // Two bytes become at least one, except for the mark.
+        Some(Recoded::Utf16 { .. }) => (size / 2).saturating_sub(1),
     };
-    match text.text.len() {
+    if shortest > limit {
+        return Err(TextError::TooLarge { most });
+    }
+    let (mut bytes, mut reader) = (Vec::new(), reader.by_ref().take(limit.saturating_add(1)));
+    if reader.by_ref().take(SMALL).read_to_end(&mut bytes)? as u64 == SMALL {
+        // A growing buffer is copied, which doubles its memory. Reserved pages cost none until used.
+        let _ = bytes.try_reserve_exact(most);
+        reader.read_to_end(&mut bytes)?;
+    }
+    match bytes.len() {
         0 => Err(TextError::Empty),
         length if length > most => Err(TextError::TooLarge { most }),
-        _ => Ok(text),
+        _ => Ok(Text {
+            text: from_utf8(bytes)?,
+            recoded,
+        }),
+    }
+}
+
+/// Drops a byte-order mark and converts UTF-16, piece by piece. Other bytes pass unchecked.
+#[derive(Debug)]
+pub struct Utf8Reader<R> {
+    /// What differs from plain UTF-8.
+    pub recoded: Option<Recoded>,
+    source: io::Chain<io::Cursor<Vec<u8>>, R>,
+    /// UTF-16 that is not a whole character yet.
+    incomplete: Vec<u8>,
+    converted: io::Cursor<String>,
+}
+
+impl<R: Read> Utf8Reader<R> {
+    /// Reads the first bytes, which show the encoding.
+    ///
+    /// # Errors
+    ///
+    /// They cannot be read.
+    pub fn new(mut source: R) -> io::Result<Self> {
+        let mut start = Vec::new();
+        source.by_ref().take(3).read_to_end(&mut start)?;
+        let recoded = Recoded::of(&start);
+        let marks: [&[u8]; 3] = [UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
+        let mark = marks.into_iter().find(|mark| start.starts_with(mark));
+        start.drain(..mark.map_or(0, <[u8]>::len));
+        Ok(Self {
+            recoded,
+            source: io::Cursor::new(start).chain(source),
+            incomplete: Vec::new(),
+            converted: io::Cursor::default(),
+        })
+    }
+}
+
+impl<R: Read> Read for Utf8Reader<R> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let Some(Recoded::Utf16 { big_endian }) = self.recoded else {
+            return self.source.read(buf);
+        };
+        let damaged = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        while self.converted.position() == self.converted.get_ref().len() as u64 {
+            let mut piece = [0; 8 * 1024];
+            match self.source.read(&mut piece)? {
+                0 if self.incomplete.is_empty() => break,
+                0 => return Err(damaged(TextError::Utf16)),
+                read => self.incomplete.extend_from_slice(&piece[..read]),
+            }
+            let mut whole = self.incomplete.len() / 2 * 2;
+            // The first half of a surrogate pair waits for the second.
+            if whole > 0 && (0xd8..0xdc).contains(&self.incomplete[whole - 1 - usize::from(big_endian)]) {
+                whole -= 2;
+            }
+            let text = from_utf16(&self.incomplete[..whole], big_endian).map_err(damaged)?;
+            self.incomplete.drain(..whole);
+            self.converted = io::Cursor::new(text);
+        }
+        self.converted.read(buf)
     }
 }
 
@@ -152,7 +233,10 @@ pub fn read_secret(path: &Path) -> Result<String, TextError> {
 pub fn decode(mut bytes: Vec<u8>) -> Result<Text, TextError> {
     let recoded = Recoded::of(&bytes);
     let text = match recoded {
-        Some(Recoded::Utf16 { big_endian }) => from_utf16(&bytes, big_endian)?,
+        Some(Recoded::Utf16 { big_endian }) => {
+            let text = from_utf16(&bytes, big_endian)?;
+            text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text)
+        }
         Some(Recoded::Marked) => {
             bytes.drain(..UTF8_MARK.len());
             from_utf8(bytes)?
@@ -181,8 +265,7 @@ fn from_utf16(bytes: &[u8], big_endian: bool) -> Result<String, TextError> {
         }
     };
     let units: Vec<u16> = pairs.iter().map(unit).collect();
-    let units = units.strip_prefix(&[0xfeff]).unwrap_or(&units);
-    match String::from_utf16(units) {
+    match String::from_utf16(&units) {
         Ok(text) if rest.is_empty() => Ok(text),
         _ => Err(TextError::Utf16),
     }
@@ -239,6 +322,53 @@ mod tests {
             read_from(&mut endless, 1_000),
             Err(TextError::TooLarge { most: 1_000 })
         ));
+    }
+
+    #[test]
+    fn no_more_than_the_limit_is_read_in_any_encoding() {
+        for (start, rest, per_byte) in [
+            (&b""[..], b'x', 1),
+            (UTF8_MARK, b'x', 1),
+            (b"caf", 0xe9, 1),
+            (b"\xff\xfe", 1, 2),
+        ] {
+            let mut source = start.chain(io::repeat(rest)).take(u64::MAX);
+            let error = read_from(&mut source, 100_000).unwrap_err();
+            assert!(matches!(error, TextError::TooLarge { .. }), "{error}");
+            assert!(u64::MAX - source.limit() < 100_000 * per_byte + 10_000);
+        }
+    }
+
+    #[test]
+    fn a_file_is_refused_by_its_size_and_one_at_the_limit_is_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (saved, _) in FORMS {
+            std::fs::write(&file, saved).unwrap();
+            assert_eq!(read(file.path(), 5).unwrap().text, "aé\r\n");
+        }
+        // Reading would find this UTF-16 damaged.
+        std::fs::write(&file, b"\xff\xfe\0\xdc").unwrap();
+        file.as_file().set_len(300_000_000).unwrap();
+        assert!(matches!(
+            read(file.path(), 64 << 20),
+            Err(TextError::TooLarge { .. })
+        ));
+    }
+
+    #[test]
+    fn utf16_may_arrive_in_any_pieces() {
+        let text = "a😀é\u{feff}😀";
+        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            let saved: Vec<u8> = [0xfeff]
+                .into_iter()
+                .chain(text.encode_utf16())
+                .flat_map(to_bytes)
+                .collect();
+            for cut in 0..saved.len() {
+                let (first, second) = saved.split_at(cut);
+                assert_eq!(read_from(first.chain(second), 100).unwrap().text, text);
+            }
+        }
     }
 
     #[test]

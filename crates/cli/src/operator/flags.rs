@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::parser::ValueSource;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use storybus_client::Operator;
@@ -10,7 +11,7 @@ use storybus_client::Operator;
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::times::patience;
-use crate::settings::{BusArgs, Who, of_flag, trimmed};
+use crate::settings::{BusArgs, Given, Sourced, Sources, Who, given_by, trimmed};
 
 /// A noun with its commands, and the flags that all of them take.
 #[derive(Debug, Args)]
@@ -34,11 +35,11 @@ pub(crate) struct Common {
         short = 'w',
         global = true,
         value_name = "WORKSPACE",
-        value_parser = trimmed,
+        value_parser = Sourced(trimmed),
         env = "STORYBUS_WORKSPACE",
         help_heading = "Bus"
     )]
-    pub(super) workspace: Option<String>,
+    pub(super) workspace: Option<Given<String>>,
     /// How long to retry when the bus is unreachable or full, in seconds or as 90s, 10m or 1h30m [default: 30]
     #[arg(
         long,
@@ -77,59 +78,61 @@ pub(super) struct Target {
 
 impl Common {
     pub(super) fn target(&self) -> Result<Target, Failure> {
-        let aws_login = self.bus.aws_login(self.aws_identity);
-        let (url, operator, of_settings) =
-            match aws_login.map_err(|error| Failure::new(exit::UNUSABLE, error))? {
-                Some(login) => {
-                    let operator = Operator::with_signer(&login.url, &login.client_id, crate::aws::signer()?);
-                    (login.url, operator, login.workspace)
-                }
-                None => {
-                    let (config, workspace) = self.bus.config_and_workspace(Who::Operator)?;
-                    (config.url.clone(), Operator::new(config), workspace)
-                }
-            };
-        let named = self.workspace.clone().filter(|w| !w.is_empty());
-        let named = if self.bus.profile.is_some() {
-            of_flag(named, "STORYBUS_WORKSPACE")
-        } else {
-            named
+        let unusable = |error| Failure::new(exit::UNUSABLE, error);
+        let mut bus = self.bus.clone();
+        // An AWS identity reads no credentials file, so the file must not hide other sources.
+        bus.credentials_file.take_if(|_| self.aws_identity);
+        let sources = Sources::new(&bus, &self.workspace).map_err(unusable)?;
+        let authorities = sources.authorities().map_err(unusable)?;
+        let (url, operator, workspace) = match sources.aws_login(self.aws_identity).map_err(unusable)? {
+            Some(login) => {
+                let signer = crate::aws::signer()?;
+                let operator =
+                    Operator::with_signer_and_authorities(&login.url, &login.client_id, signer, &authorities);
+                (login.url, operator, login.workspace)
+            }
+            None => {
+                let (config, workspace) = bus.config_and_workspace(&sources, Who::Operator)?;
+                (
+                    config.url.clone(),
+                    Operator::with_authorities(config, &authorities),
+                    workspace,
+                )
+            }
         };
+        let named = sources.named_workspace();
         Ok(Target {
             url,
             operator: operator.map_err(|error| Failure::new(exit::UNUSABLE, error))?,
             narrowed: named.is_some(),
             carried: self.carried(named.as_deref()),
-            workspace: named.or(of_settings),
+            workspace,
         })
     }
 
     /// Whether the command line itself names a workspace.
     pub(super) fn has_workspace_flag(&self) -> bool {
-        of_flag(self.workspace.clone(), "STORYBUS_WORKSPACE").is_some()
+        self.workspace.as_ref().is_some_and(Given::is_flag)
     }
 
     /// The flags that say which bus, as whom and which workspace, for a command that is to go on from this one. Values from
     /// variables are left out: the next command has them too. The workspace is what the caller says.
     pub(super) fn carried(&self, workspace: Option<&str>) -> String {
-        let path = |p: &Option<PathBuf>| p.as_ref().map(|p| p.display().to_string());
-        let own = |value: Option<String>, name| of_flag(value, name);
+        let shown = |path: Option<PathBuf>| path.map(|path| path.display().to_string());
+        let text = |given| given_by::<String>(ValueSource::CommandLine, given);
+        let path = |given| shown(given_by(ValueSource::CommandLine, given));
         let bus = &self.bus;
         let flags = [
-            ("--url", own(bus.url.clone(), "STORYBUS_URL")),
-            ("--client-id", own(bus.client_id.clone(), "STORYBUS_CLIENT_ID")),
-            ("--client-secret-file", path(&bus.client_secret_file)),
-            (
-                "--credentials-file",
-                own(path(&bus.credentials_file), "STORYBUS_CREDENTIALS"),
-            ),
-            ("--config", own(path(&bus.config), "STORYBUS_CONFIG")),
-            ("--profile", own(bus.profile.clone(), "STORYBUS_PROFILE")),
+            ("--url", text(&bus.url)),
+            ("--client-id", text(&bus.client_id)),
+            ("--client-secret-file", shown(bus.client_secret_file.clone())),
+            ("--credentials-file", path(&bus.credentials_file)),
+            ("--ca-file", path(&bus.ca_file)),
+            ("--config", path(&bus.config)),
+            ("--profile", text(&bus.profile)),
             (
                 "-w",
-                workspace
-                    .map(str::to_owned)
-                    .or_else(|| own(self.workspace.clone(), "STORYBUS_WORKSPACE")),
+                workspace.map(str::to_owned).or_else(|| text(&self.workspace)),
             ),
         ];
         let mut text = String::new();

@@ -14,6 +14,7 @@ const HELP: &str = "Profiles are in storybus/config.toml in $XDG_CONFIG_HOME or 
   client_id = \"o4fq0w9\"
   client_secret_file = \"prod.secret\"     # contains only the secret, mode 600; relative to this file
   workspace = \"Harbour News\"
+  ca_file = \"company-ca.pem\"             # if the system does not trust the bus's authority
 
   [profiles.laptop]
   credentials_file = \"~/bus/storybus-data/credentials.json\"

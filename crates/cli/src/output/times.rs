@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::Clock;
+use storybus_sender::transport::rest;
 
 use crate::ports::SystemClock;
 
@@ -17,6 +18,8 @@ pub(crate) enum Time {
     Utc(String),
     /// This long after midnight (UTC), today.
     Today(Duration),
+    /// This long after midnight (UTC), yesterday.
+    Yesterday(Duration),
     /// This long ago.
     Ago(Span),
 }
@@ -25,10 +28,14 @@ impl FromStr for Time {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "give a time such as 2026-09-11T10:30:00Z, \"2026-09-11 10:30\", 10:30 (today, UTC) or \"90m ago\"";
+        const WRONG: &str = "give a time such as 2026-09-11T10:30:00Z, \"2026-09-11 10:30\", 10:30 (today, UTC), \"yesterday 10:30\", now or \"90m ago\"";
         let text = text.trim();
-        if let Some(span) = text.strip_suffix("ago") {
-            return span.trim().parse().map(Self::Ago).map_err(|_| WRONG);
+        let words = text.to_ascii_lowercase();
+        if words == "now" {
+            return Ok(Self::Ago(Span(0)));
+        }
+        if let Some(span) = words.strip_suffix("ago") {
+            return text[..span.len()].parse().map(Self::Ago);
         }
         if text.is_ascii()
             && text.len() >= 10
@@ -36,23 +43,23 @@ impl FromStr for Time {
         {
             return Ok(dated(text));
         }
-        let mut parts = text.split(':');
-        let mut part = |most: u64| {
-            let digits = parts.next()?;
-            let two = digits.len() == 2 && digits.bytes().all(|b| b.is_ascii_digit());
-            digits.parse().ok().filter(|n| two && *n < most)
+        let time = match words.split_whitespace().collect::<Vec<_>>()[..] {
+            ["today"] => Some(Self::Today(Duration::ZERO)),
+            ["yesterday"] => Some(Self::Yesterday(Duration::ZERO)),
+            [time] | ["today", time] | ["today", "at", time] => time_of_day(time).map(Self::Today),
+            ["yesterday", time] | ["yesterday", "at", time] => time_of_day(time).map(Self::Yesterday),
+            _ => None,
         };
-        let (Some(hour), Some(minute)) = (part(24), part(60)) else {
-            return Err(WRONG);
-        };
-        let second = if text.len() > 5 { part(60).ok_or(WRONG)? } else { 0 };
-        if parts.next().is_some() {
-            return Err(WRONG);
-        }
-        Ok(Self::Today(Duration::from_secs(
-            hour * 3600 + minute * 60 + second,
-        )))
+        time.ok_or(WRONG)
     }
+}
+
+/// `HH:MM` or `HH:MM:SS`. An hour of one digit may mean the morning or the afternoon.
+fn time_of_day(text: &str) -> Option<Duration> {
+    let has_form =
+        matches!(text.len(), 5 | 8) && text.bytes().zip(*b"00:00:00").all(|(b, form)| like(b, form));
+    let time: jiff::civil::Time = text.parse().ok().filter(|_| has_form)?;
+    time.duration_since(jiff::civil::Time::midnight()).try_into().ok()
 }
 
 /// Whether a byte has the place that it has in a form, in which 0 is any digit.
@@ -96,6 +103,7 @@ impl Time {
             Self::Today(since) => Millis(now.0 - now.0.rem_euclid(86_400_000))
                 .plus(*since)
                 .to_rfc3339(),
+            Self::Yesterday(since) => Self::Today(*since).rfc3339(Millis(now.0 - 86_400_000)),
             Self::Ago(span) => span.before(now),
         }
     }
@@ -133,7 +141,7 @@ pub(crate) fn clock(now: Millis) -> String {
 /// A century: far more than any archive, and far from where arithmetic ends.
 const LONGEST: u64 = 36_525 * 86_400;
 
-/// A length of time: `30s`, `15m`, `2h`, `7d`, `1h30m`.
+/// A length of time: whole seconds, written as a [`rest::Span`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span(u64);
 
@@ -141,26 +149,10 @@ impl FromStr for Span {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "give a number and s, m, h or d, such as 90m or 1h30m";
-        let (mut total, mut rest) = (0_u64, text.trim());
-        while !rest.is_empty() {
-            let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-            let number: u64 = rest[..digits].parse().map_err(|_| WRONG)?;
-            rest = rest[digits..].trim_start();
-            let unit = match rest.as_bytes().first() {
-                Some(b's') => 1,
-                Some(b'm') => 60,
-                Some(b'h') => 3600,
-                Some(b'd') => 86_400,
-                _ => return Err(WRONG),
-            };
-            rest = rest[1..].trim_start();
-            total = total.saturating_add(number.saturating_mul(unit));
-        }
-        if (1..=LONGEST).contains(&total) {
-            Ok(Self(total))
-        } else {
-            Err(WRONG)
+        let rest::Span(span) = text.parse()?;
+        match span.as_secs() {
+            seconds @ 1..=LONGEST if span.subsec_nanos() == 0 => Ok(Self(seconds)),
+            _ => Err("give whole seconds, from one second to a hundred years, such as 90m"),
         }
     }
 }
@@ -230,13 +222,21 @@ mod tests {
             ("2026-09-11 10:30", "2026-09-11T10:30:00Z"),
             ("2026-09-11T10:30Z", "2026-09-11T10:30:00Z"),
             ("2026-09-11 10:30 +0200", "2026-09-11T10:30:00+02:00"),
+            ("2 hours ago", "2026-09-11T14:41:00.000Z"),
+            ("1.5 Days Ago", "2026-09-10T04:41:00.000Z"),
+            ("now", "2026-09-11T16:41:00.000Z"),
+            ("Today", "2026-09-11T00:00:00.000Z"),
+            ("today 10:30", "2026-09-11T10:30:00.000Z"),
+            ("yesterday", "2026-09-10T00:00:00.000Z"),
+            ("yesterday at 23:30", "2026-09-10T23:30:00.000Z"),
             ("2026-09-11", "2026-09-11T00:00:00Z"),
         ] {
             assert_eq!(text.parse::<Time>().unwrap().rfc3339(NOW), expected, "{text}");
         }
         for bad in [
             "",
-            "now",
+            "1 month ago",
+            "1M ago",
             "10",
             "24:00",
             "10:60",
@@ -245,7 +245,7 @@ mod tests {
             "10:30:1",
             "10:30:00:00",
             "h ago",
-            "yesterday",
+            "yesterday 10",
             "+1:30",
             "é0:30",
             "2026-09-11 10:30+€1",
@@ -289,6 +289,9 @@ mod tests {
         for (text, seconds) in [
             ("1h30m", 5400),
             ("1h 30m", 5400),
+            ("90min", 5400),
+            ("30m1h", 5400),
+            ("PT90M", 5400),
             ("2 d", 172_800),
             ("1d1h1m1s", 90_061),
         ] {
@@ -304,13 +307,13 @@ mod tests {
             "1",
             "-1h",
             "+1h",
-            "1w",
+            "1mo",
             "0s",
             "99999999999999999999d",
             "1é",
             "1h30",
             "h1",
-            "1.5h",
+            "1.5s",
         ] {
             assert!(bad.parse::<Span>().is_err(), "{bad}");
         }

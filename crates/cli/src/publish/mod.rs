@@ -72,9 +72,10 @@ pub fn publish(args: &PublishArgs) -> Result<u8, Failure> {
 }
 
 fn run(args: &PublishArgs) -> Result<u8, Failure> {
-    let config = args.bus.config(Who::Producer)?;
+    let (config, authorities) = args.bus.config(Who::Producer)?;
     let files = input::check(&args.files).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
-    let producer = Producer::new(config).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
+    let producer =
+        Producer::with_authorities(config, &authorities).map_err(|e| Failure::new(exit::UNUSABLE, e))?;
     block_on(publish_all(args, &producer.patience(args.patience), files))
 }
 

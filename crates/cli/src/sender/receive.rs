@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::StringValueParser;
 use storybus_edi::Store;
+use storybus_server::listener::Socket;
 use storybus_server::receive::{self, Options};
 
 use super::partners::Partners;
@@ -16,6 +18,8 @@ use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs};
 use crate::output::times::Span;
 use crate::runtime::block_on;
+use crate::serve::TlsArgs;
+use crate::settings::{Given, Sourced};
 
 /// `storybus receive`.
 #[derive(Debug, Args)]
@@ -26,11 +30,11 @@ delete them when you have read them. Keep DIR/.storybus, which remembers the mes
 DIR/.origin says who has sent each file. DIR/.held has those whose control number has come before with
 other content. SIGHUP reads the partners and their certificates again.
 
-It speaks plain HTTP at every path. Put a proxy with TLS in front of it.
+It answers at every path. For HTTPS give --tls-cert and --tls-key, or put a proxy in front of it.
 
 Exit codes:
   0  stopped by a signal
-  2  could not start: partners, directory, address or outbox
+  2  could not start: partners, directory, address, certificate or outbox
 
 Example:
   storybus receive --partners partners.toml --into inbox")]
@@ -44,6 +48,11 @@ pub struct ReceiveArgs {
     /// Listen at this address; port 0 lets the system choose one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:4080", value_parser = parse_addr)]
     listen: SocketAddr,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Do not warn of plain HTTP, because a reverse proxy with TLS is in front
+    #[arg(long)]
+    proxy: bool,
     /// Serve /metrics at this address, without a log-in
     #[arg(long, value_name = "ADDR", value_parser = parse_addr)]
     metrics_listen: Option<SocketAddr>,
@@ -51,8 +60,8 @@ pub struct ReceiveArgs {
     #[arg(long, value_name = "SPAN", default_value = "90d")]
     memory: Span,
     /// Match incoming CONTRL, APERAK, 997, 999 and TA1 to the messages of this outbox
-    #[arg(long, value_name = "ADDRESS", env = OUTBOX, hide_env_values = true)]
-    outbox: Option<String>,
+    #[arg(long, value_name = "ADDRESS", env = OUTBOX, hide_env_values = true, value_parser = Sourced(StringValueParser::new()))]
+    outbox: Option<Given<String>>,
     #[command(flatten)]
     log: LogArgs,
 }
@@ -95,7 +104,10 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
         reloads,
         metrics_listener,
         directory: args.into.clone(),
-        listener: edi::listen("--listen", args.listen).await?,
+        listener: Socket {
+            certificate: args.tls.certificate(args.listen, args.proxy)?,
+            tcp: edi::listen("--listen", args.listen).await?,
+        },
         memory: args.memory.duration(),
         store,
     };

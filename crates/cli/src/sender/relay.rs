@@ -17,6 +17,7 @@ use storybus_sender::relay::{OnNo, Policy, Relay, Rounds};
 use storybus_sender::transport::Transport;
 use tokio::net::TcpListener;
 
+use storybus_server::listener::Socket;
 use storybus_server::relay::{self, Options, RelayError, Setup};
 
 use super::partners::Partners;
@@ -26,6 +27,7 @@ use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs, NonBlockingWriter};
 use crate::output::times::{Span, patience_span};
 use crate::runtime::block_on;
+use crate::serve::TlsArgs;
 use crate::settings::BusArgs;
 
 /// Between a message's rounds.
@@ -33,7 +35,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// `storybus relay`.
 #[derive(Debug, Args)]
-#[command(after_help = HELP)]
+#[command(after_help = HELP, mut_arg("tls_cert", |arg| arg.requires("receipts_listen").help(TLS_CERT)))]
 pub struct RelayArgs {
     /// Send up to this many messages at once to each target, each of another order group
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -65,9 +67,14 @@ pub struct RelayArgs {
     /// Also send to the REST, AS2 and AS4 partners in this TOML file: [partners.NAME] with url, headers…
     #[arg(long, value_name = "FILE")]
     partners: Option<PathBuf>,
-    /// Receive the asynchronous MDNs of AS2 partners at this address, over plain HTTP
+    /// Receive the asynchronous MDNs of AS2 partners at this address
     #[arg(long, value_name = "ADDR", requires = "partners", value_parser = parse_addr)]
     receipts_listen: Option<SocketAddr>,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Do not warn of plain HTTP at --receipts-listen, because a reverse proxy with TLS is in front
+    #[arg(long, requires = "receipts_listen")]
+    proxy: bool,
     /// Send to the partners only, and leave messages for the bus to another relay
     #[arg(long, requires = "partners", conflicts_with = "spool")]
     no_bus: bool,
@@ -97,6 +104,8 @@ pub(super) fn parse_addr(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| "give IP:PORT, such as 127.0.0.1:9464")
 }
 
+const TLS_CERT: &str = "Serve HTTPS at --receipts-listen with this PEM file: the certificate, then its chain. A renewal needs no restart";
+
 const HELP: &str = "\
 Several relays may work on one outbox: on PostgreSQL from any machine, on SQLite from the machine
 that has the file. SIGTERM and SIGINT stop a relay after the attempts under way. When it is killed,
@@ -108,8 +117,9 @@ answers 503 meanwhile. It also answers 503 while the bus rejects the credentials
 refused, and one is tried every 30 s. A secret in a file is read again before each of these attempts;
 one in a variable needs a restart.
 
-Spool: write a file under a name that begins with a dot or ends in .tmp, .part or .filepart, then
-rename it into DIR. Files are taken in the order of their time of change, then of their names. A
+Spool: write a file under a name that begins with a dot or ends in .tmp or .part, then rename it into
+DIR. The relay also leaves the unfinished files of browsers, WinSCP, rclone and rsync alone, in upper
+or lower case. Files are taken in the order of their time of change, then of their names. A
 file lies in DIR/sending/MESSAGE_ID/ while its message is pending or parked, then in DIR/done/ or
 DIR/failed/ next to NAME.answer.json.
 
@@ -130,7 +140,6 @@ pub fn run(args: &RelayArgs) -> Result<u8, Failure> {
 
 async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     let stop = stop()?;
-    let clock = SystemClock;
     let outbox = args.outbox.place(|warning| tracing::warn!("{warning}"))?;
     let store = Store::new(outbox.clone());
     let factory = Factory {
@@ -141,7 +150,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         concurrency: usize::from(args.concurrency),
         bus: match args.no_bus {
             true => None,
-            false => Some((settings::target(BUS)?, Arc::new(settings::bus(&args.bus, clock)?))),
+            false => Some((settings::target(BUS)?, Arc::new(settings::bus(&args.bus)?))),
         },
     };
     let again = factory.clone();
@@ -252,7 +261,7 @@ async fn prepare_edi(
     outbox: &Outbox,
     store: &Store,
     partners: &[Arc<Partner>],
-) -> Result<Option<TcpListener>, Failure> {
+) -> Result<Option<Socket>, Failure> {
     if args.receipts_listen.is_some() && !partners.iter().any(|partner| partner.protocol() == "as2") {
         return Err(Failure::unusable(
             "--receipts-listen needs an AS2 partner in the file of --partners",
@@ -266,9 +275,10 @@ async fn prepare_edi(
     }
     let mut receipts = None;
     if let Some(address) = args.receipts_listen {
-        let socket = edi::listen("--receipts-listen", address).await?;
-        tracing::info!(address = %socket.local_addr().unwrap_or(address), "listening for receipts");
-        receipts = Some(socket);
+        let certificate = args.tls.certificate(address, args.proxy)?;
+        let tcp = edi::listen("--receipts-listen", address).await?;
+        tracing::info!(address = %tcp.local_addr().unwrap_or(address), "listening for receipts");
+        receipts = Some(Socket { tcp, certificate });
     } else if partners.iter().any(|partner| partner.sends_receipts_later()) {
         tracing::warn!("a partner sends asynchronous MDNs: give --receipts-listen to this relay or another");
     }

@@ -3,15 +3,15 @@
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::Args;
+use clap::builder::StringValueParser;
+use storybus_client::Producer;
 use storybus_sender::call::Limits;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{EnqueueError, Migrated, OperatorError, Outbox, OutboxError};
-use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::BusTransport;
 pub(super) use storybus_server::relay::BUS;
 
@@ -19,7 +19,7 @@ use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::json::plain;
 use crate::output::quoted;
-use crate::settings::{BusArgs, Who, variable};
+use crate::settings::{BusArgs, Given, Sourced, Who, variable};
 
 /// The variable of the outbox's address.
 pub(super) const OUTBOX: &str = "STORYBUS_OUTBOX";
@@ -40,9 +40,10 @@ pub(crate) struct OutboxArgs {
         value_name = "ADDRESS",
         env = OUTBOX,
         hide_env_values = true,
-        default_value = FILE
+        default_value = FILE,
+        value_parser = Sourced(StringValueParser::new())
     )]
-    pub(super) outbox: String,
+    pub(super) outbox: Given<String>,
 }
 
 /// What a verb does with an outbox that is not there.
@@ -57,11 +58,12 @@ pub(super) enum Missing {
 impl OutboxArgs {
     /// The flag for a command that is to go on from this one, unless that command finds the outbox by itself.
     pub(super) fn carried(&self) -> String {
-        let found = self.outbox == FILE || variable(OUTBOX).as_ref() == Some(&self.outbox);
-        if found || holds_password(&self.outbox) {
+        let address = &self.outbox.value;
+        let found = !self.outbox.is_flag() || (address == FILE && variable(OUTBOX).is_none());
+        if found || holds_password(address) {
             return String::new();
         }
-        format!(" --outbox {}", quoted(&self.outbox))
+        format!(" --outbox {}", quoted(address))
     }
 
     /// The outbox, which has to be there.
@@ -88,13 +90,12 @@ impl OutboxArgs {
 
     /// Where the outbox is, whether or not there is one. `tell` hears what is wrong with the address without keeping it from working.
     pub(super) fn place(&self, tell: impl Fn(&str)) -> Result<Outbox, Failure> {
-        let by_flag = variable(OUTBOX).as_ref() != Some(&self.outbox);
-        if by_flag && holds_password(&self.outbox) {
+        if self.outbox.is_flag() && holds_password(&self.outbox.value) {
             tell(
                 "other users of this machine can see the password on the command line: put it into PGPASSWORD, ~/.pgpass or STORYBUS_OUTBOX",
             );
         }
-        let outbox = Outbox::open(&self.outbox).map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+        let outbox = Outbox::open(&self.outbox.value).map_err(|error| Failure::new(exit::UNUSABLE, error))?;
         outbox.warnings().iter().for_each(|warning| tell(&plain(warning)));
         Ok(outbox)
     }
@@ -234,11 +235,13 @@ pub(super) fn target(name: &str) -> Result<Target, Failure> {
 }
 
 /// The transport to the bus.
-pub(super) fn bus(args: &BusArgs, clock: SystemClock) -> Result<BusTransport, Failure> {
-    let mut config = args.config(Who::Producer)?;
+pub(super) fn bus(args: &BusArgs) -> Result<BusTransport, Failure> {
+    let (mut config, authorities) = args.config(Who::Producer)?;
     // The outbox keeps the message, so a slow attempt is better made again.
     config.connect_timeout = CONNECT_TIMEOUT;
-    BusTransport::new(config, Arc::new(clock)).map_err(|error| Failure::new(exit::UNUSABLE, error))
+    Producer::with_authorities(config, &authorities)
+        .map(BusTransport::from)
+        .map_err(|error| Failure::new(exit::UNUSABLE, error))
 }
 
 #[cfg(test)]

@@ -18,7 +18,13 @@ pub(super) fn program() -> String {
 }
 
 /// What `serve --demo` prints; `program` is how to call this one. It holds no client secrets: they are in the file.
-pub(super) fn demo(program: &str, credentials: &Credentials, file: &Path, ticket: Option<&str>) -> String {
+pub(super) fn demo(
+    program: &str,
+    credentials: &Credentials,
+    file: &Path,
+    ticket: Option<&str>,
+    ca_file: Option<&Path>,
+) -> String {
     let clients = &credentials.clients;
     let id = |client: &Option<Client>| client.as_ref().map_or("-", |c| c.client_id.as_str()).to_owned();
     let mut text = format!("storybus is running at {}\n\n", credentials.base_url);
@@ -47,11 +53,14 @@ pub(super) fn demo(program: &str, credentials: &Credentials, file: &Path, ticket
     }
     text += "\nCtrl-C stops the bus. Accepted messages are kept.\n\n";
     let ready = |client: &Option<Client>| client.as_ref().is_some_and(|c| c.client_secret.is_some());
-    let given = if file == Path::new(USUAL_FILE) {
+    let mut given = if file == Path::new(USUAL_FILE) {
         String::new()
     } else {
         format!(" --credentials-file {}", quoted(&file.display().to_string()))
     };
+    if let Some(file) = ca_file {
+        let _ = write!(given, " --ca-file {}", quoted(&file.display().to_string()));
+    }
     text + &if ready(&clients.producer) && ready(&clients.consumer) {
         format!(
             "Publish a message and receive it, in another terminal in this directory:\n\n  \
@@ -103,7 +112,7 @@ mod tests {
 
     #[test]
     fn it_ends_with_two_commands_and_shows_no_secret() {
-        let text = demo("bin/storybus", &credentials(), Path::new(USUAL_FILE), None);
+        let text = demo("bin/storybus", &credentials(), Path::new(USUAL_FILE), None, None);
         assert!(
             text.ends_with(
                 "\n\n  bin/storybus example story.context | bin/storybus publish -\n  bin/storybus pull\n"
@@ -115,7 +124,13 @@ mod tests {
             "{text}"
         );
         assert!(!text.contains("hush"), "{text}");
-        let text = demo("storybus", &credentials(), Path::new("my data/c.json"), None);
+        let text = demo(
+            "storybus",
+            &credentials(),
+            Path::new("my data/c.json"),
+            None,
+            None,
+        );
         assert!(
             text.ends_with("storybus pull --credentials-file 'my data/c.json'\n"),
             "{text}"
@@ -126,7 +141,7 @@ mod tests {
     fn without_secrets_it_says_how_to_create_them() {
         let mut credentials = credentials();
         credentials.clients = credentials.clients.shut();
-        let text = demo("storybus", &credentials, Path::new(USUAL_FILE), None);
+        let text = demo("storybus", &credentials, Path::new(USUAL_FILE), None, None);
         assert!(
             text.contains("--new-operator") && text.ends_with("storybus secrets create c1\n"),
             "{text}"

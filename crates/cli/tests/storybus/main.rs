@@ -16,11 +16,13 @@ mod example;
 #[cfg(feature = "faults")]
 mod faults;
 mod files;
+mod https;
 mod jobs;
 mod library;
 mod log;
 mod operator;
 mod sender;
+mod sources;
 mod start;
 mod stop;
 mod verbs;

@@ -1,17 +1,101 @@
-//! TLS with one partner: its pinned certificates, and our client certificate.
+//! Whom TLS trusts apart from this machine's authorities, and our client certificate for a partner.
 
 use std::fmt;
+use std::io::{self, Read as _};
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
+use super::NoReplyKind;
 use crate::ports::Clock;
+
+/// Far more than all public authorities together.
+const LONGEST_FILE: u64 = 4 * 1024 * 1024;
+
+/// Authorities that a client trusts for one bus, in addition to those of this machine. A bus's
+/// self-signed certificate is its own authority.
+///
+/// ```no_run
+/// use storybus_client::{BusConfig, Producer, http::Authorities};
+///
+/// let authorities = Authorities::from_file("ca.pem")?;
+/// let producer = Producer::with_authorities(BusConfig::from_env()?, &authorities)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Clone, Default)]
+pub struct Authorities(pub(super) Vec<CertificateDer<'static>>);
+
+impl Authorities {
+    /// Reads one or more certificates in PEM.
+    pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
+        let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
+            .collect::<Result<_, _>>()
+            .map_err(|_| "its PEM is damaged or incomplete")?;
+        match rustls::RootCertStore::empty().add_parsable_certificates(certificates.clone()) {
+            (0, 0) => Err("it has no certificate in PEM (BEGIN CERTIFICATE)".to_owned()),
+            (_, 0) => Ok(Self(certificates)),
+            _ => Err("it has an invalid certificate".to_owned()),
+        }
+    }
+
+    /// Reads them from a file.
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, String> {
+        let (path, mut pem) = (path.as_ref(), Vec::new());
+        match std::fs::File::open(path).and_then(|file| file.take(LONGEST_FILE).read_to_end(&mut pem)) {
+            Ok(read) if read as u64 == LONGEST_FILE => Err("it is too large for certificates".to_owned()),
+            Ok(_) => Self::from_pem(&pem),
+            Err(error) => Err(error.to_string()),
+        }
+        .map_err(|why| format!("cannot use {}: {why}", path.display()))
+    }
+}
+
+/// Why the server's certificate was refused, if that is the cause of this error.
+pub(super) fn refused_certificate(
+    mut error: &(dyn std::error::Error + 'static),
+) -> Option<(NoReplyKind, String)> {
+    use CertificateError as Why;
+    let why = loop {
+        if let Some(Error::InvalidCertificate(why)) = error.downcast_ref() {
+            break why;
+        }
+        // The `source` of an I/O error skips the error that it wraps.
+        error = match error.downcast_ref::<io::Error>() {
+            Some(io) => io.get_ref()?,
+            None => error.source()?,
+        };
+    };
+    let (kind, why) = match why {
+        // A renewed self-signed certificate has the name of the trusted one, and another key.
+        Why::UnknownIssuer | Why::BadSignature => (
+            NoReplyKind::Untrusted,
+            "is not from a trusted authority".to_owned(),
+        ),
+        Why::Expired | Why::ExpiredContext { .. } => (NoReplyKind::Other, "has expired".to_owned()),
+        Why::NotValidYet | Why::NotValidYetContext { .. } => (
+            NoReplyKind::Other,
+            "is not valid yet; check this machine's clock".to_owned(),
+        ),
+        Why::NotValidForNameContext { expected, .. } => (
+            NoReplyKind::Other,
+            format!(
+                "is not valid for {}; use one of its subjectAltNames in the URL",
+                expected.to_str()
+            ),
+        ),
+        _ => return None,
+    };
+    Some((kind, format!("the server's certificate {why}")))
+}
 
 /// What a partner's TLS needs apart from the authorities that this machine trusts.
 #[derive(Clone, Default)]
@@ -130,7 +214,15 @@ impl ServerCertVerifier for Verifier {
                 {
                     return Err(CertificateError::UnknownIssuer.into());
                 }
-                verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+                match verify_server_name(&ParsedCertificate::try_from(own)?, name) {
+                    // By default it has no subjectAltName. As an authority that the user has named,
+                    // it could issue a certificate for any name anyway.
+                    Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+                        presented,
+                        ..
+                    })) if presented.is_empty() && further.iter().any(is_own) => {}
+                    named => named?,
+                }
                 Ok(ServerCertVerified::assertion())
             }
             verified => verified,

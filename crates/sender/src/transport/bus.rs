@@ -28,8 +28,14 @@ pub struct BusTransport(Producer, Batches);
 impl BusTransport {
     /// A transport to this bus. Nothing is sent before the first attempt.
     pub fn new(config: BusConfig, clock: Arc<dyn Clock>) -> Result<Self, BusConfigError> {
-        Producer::with_ports(config, clock, Arc::new(SystemRandom))
-            .map(|producer| Self(producer, Batches::default()))
+        Producer::with_ports(config, clock, Arc::new(SystemRandom)).map(Self::from)
+    }
+}
+
+/// A transport with the settings of a producer, such as [`Producer::with_authorities`].
+impl From<Producer> for BusTransport {
+    fn from(producer: Producer) -> Self {
+        Self(producer, Batches::default())
     }
 }
 

@@ -21,7 +21,7 @@ use axum::extract::{Extension, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use http::header::HOST;
-use http::{HeaderMap, Method, Uri, Version};
+use http::{HeaderMap, HeaderValue, Method, Uri, Version};
 use http_body_util::{BodyExt as _, Collected};
 use prometheus_client::metrics::gauge::Gauge;
 use storybus_api::{Context, Iam, Outcome, ReceiveLimit, ReceivePlace};
@@ -119,9 +119,14 @@ async fn outer_layers(
 async fn record<F: Future<Output = Response>>(
     shared: &Shared,
     client: &Arc<Client>,
-    request: Request,
+    mut request: Request,
     next: impl FnOnce(Request, String) -> F,
 ) -> Response {
+    if client.has_tls() {
+        // The routes learn the scheme in one way, whether the listener or a proxy ends TLS.
+        let https = HeaderValue::from_static("https");
+        request.headers_mut().insert("x-forwarded-proto", https);
+    }
     let Options { metrics, proxies, .. } = &shared.options;
     let _in_flight = InFlight::new(&metrics.in_flight);
     let method = request.method().clone();

@@ -52,7 +52,7 @@ use self::push::ReportingConnections;
 use crate::credentials::{Clients, Credentials, Handover};
 use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS};
 use crate::definitions::Definitions;
-use crate::listener::{Counts, Limits, Listener, Stopped};
+use crate::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped};
 use crate::{private_file, process};
 
 /// How long the store may take to close.
@@ -65,6 +65,8 @@ const LAST_ANSWERS: Duration = Duration::from_millis(500);
 pub struct Options {
     /// Where it listens; port 0 is any free port.
     pub address: SocketAddr,
+    /// With a certificate it serves HTTPS.
+    pub certificate: Option<Certificate>,
     /// The data directory, which is made when it is missing.
     pub data: PathBuf,
     /// Where the credentials go, if not into the data directory.
@@ -249,8 +251,12 @@ pub async fn prepare_on(
     };
     let socket = TcpListener::bind(options.address).await.map_err(not_listening)?;
     let address = socket.local_addr().map_err(not_listening)?;
-    let own_url = format!("http://{}/v1/", reachable(address));
-    let base_url = options.public_url.clone().unwrap_or(own_url);
+    let socket = Socket {
+        tcp: socket,
+        certificate: options.certificate.clone(),
+    };
+    let base_url =
+        (options.public_url.clone()).unwrap_or_else(|| own_url(address, options.certificate.as_ref()));
     let clock = Arc::new(SystemClock::new());
     let store = open(&options.data, clock.clone()).await?;
     clock.not_before(store.last_time());
@@ -475,6 +481,24 @@ async fn open(data: &Path, clock: Arc<SystemClock>) -> Result<Store, StartError>
             data: data.to_owned(),
             source,
         })
+}
+
+/// The base URL for a client on this machine.
+fn own_url(address: SocketAddr, certificate: Option<&Certificate>) -> String {
+    let address = reachable(address);
+    let Some(certificate) = certificate else {
+        return format!("http://{address}/v1/");
+    };
+    if !certificate.is_for(&address.ip().to_string()) {
+        if address.ip() == std::net::Ipv4Addr::LOCALHOST && certificate.is_for("localhost") {
+            return format!("https://localhost:{}/v1/", address.port());
+        }
+        tracing::warn!(
+            "the credentials name {}, which is not a subjectAltName of the TLS certificate: give --public-url",
+            address.ip()
+        );
+    }
+    format!("https://{address}/v1/")
 }
 
 /// An address that a client on this machine can use: one that means *any* is reached at the loopback.

@@ -47,6 +47,8 @@ struct State {
     reads: bool,
     /// Whether the client may still be sending bytes that are not read.
     unread: bool,
+    /// Whether the connection has TLS.
+    tls: bool,
     /// When the listener began to stop.
     stopped: Option<Instant>,
 }
@@ -103,6 +105,12 @@ impl Client {
         self.address
     }
 
+    /// Whether it connects with TLS.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.state().tls
+    }
+
     /// When its request was complete. Before that: when the request's head was.
     #[must_use]
     pub fn asked_at(&self) -> Instant {
@@ -151,6 +159,7 @@ impl Client {
             served: false,
             reads: false,
             unread: false,
+            tls: false,
             stopped: None,
         };
         Self {
@@ -176,6 +185,12 @@ impl Client {
         let mut state = self.state();
         state.phase = phase;
         state.since = Instant::now();
+    }
+
+    /// The TLS handshake is complete. The time for the first request begins now.
+    pub(super) fn shook_hands(&self) {
+        self.state().tls = true;
+        self.enter(Phase::Idle);
     }
 
     /// Bytes came.

@@ -20,11 +20,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
 use super::Limits;
 use super::client::Client;
 use super::unfold::Unfolding;
+use super::wire::Wire;
 use crate::refusals::{self, Refused};
 
 /// How long a connection lasts for the few bytes of an answer that hyper does not write.
@@ -51,15 +53,28 @@ pub(super) fn protocol(limits: &Limits) -> http1::Builder {
 /// Serves a connection until it ends, is late, or is aborted. `stopping` becomes true when the listener stops.
 pub(super) async fn serve(
     stream: TcpStream,
+    tls: Option<TlsAcceptor>,
     http1: http1::Builder,
-    unfolds: bool,
+    limits: Limits,
     client: Arc<Client>,
     router: Router,
     mut stopping: watch::Receiver<bool>,
 ) {
+    let opened = tokio::select! {
+        biased;
+        opened = Wire::open(stream, tls, limits.head_time) => opened,
+        _ = stopping.wait_for(|stopping| *stopping) => None,
+    };
+    let Some(stream) = opened else { return };
+    if matches!(stream, Wire::Tls(_)) {
+        client.shook_hands();
+    }
     let service = service_fn(|request| answer(&client, &router, request));
     let stream = Stream::new(stream, client.clone());
-    let mut connection = http1.serve_connection(TokioIo::new(Unfolding::new(stream, unfolds)), service);
+    let mut connection = http1.serve_connection(
+        TokioIo::new(Unfolding::new(stream, limits.folded_headers)),
+        service,
+    );
     let is_slow = {
         let mut late = pin!(is_late(&client));
         let mut stop = pin!(async {
@@ -176,7 +191,7 @@ async fn is_late(client: &Client) {
 
 /// Writes an answer without hyper, and closes. Until the client does the same, this reads what it still sends: the operating
 /// system would answer that with a reset, and the client would not see the answer.
-pub(super) async fn last_answer(mut stream: TcpStream, refused: Refused) {
+pub(super) async fn last_answer(mut stream: Wire, refused: Refused) {
     let bytes = raw(&refused.answer_unread());
     let _ = timeout(LAST_ANSWER, async {
         stream.write_all(&bytes).await?;
@@ -216,7 +231,7 @@ fn raw(response: &Response<Bytes>) -> Bytes {
 ///   client may be gone.
 /// - At the end it reads for a moment what the client still sends, if there may be such a rest (see [`Client::linger`]).
 struct Stream {
-    stream: TcpStream,
+    stream: Wire,
     client: Arc<Client>,
     /// The rest of an answer that hyper does not write.
     answer: Bytes,
@@ -226,7 +241,7 @@ struct Stream {
 }
 
 impl Stream {
-    fn new(stream: TcpStream, client: Arc<Client>) -> Self {
+    fn new(stream: Wire, client: Arc<Client>) -> Self {
         Self {
             stream,
             client,

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 use self::directory::Directory;
 use self::metrics::{Metrics, Outcome};
-use crate::listener::Client;
+use crate::listener::{Client, Socket};
 use crate::partner_endpoint::{self, Bodies, text, unavailable};
 use crate::signals::Stop;
 
@@ -42,7 +42,7 @@ pub struct Options {
     /// Where the files appear.
     pub directory: PathBuf,
     /// Where partners connect.
-    pub listener: TcpListener,
+    pub listener: Socket,
     /// How long it remembers a message's id.
     pub memory: Duration,
     /// The outbox whose messages incoming acknowledgments are matched to.
@@ -69,7 +69,7 @@ pub async fn run(mut options: Options, stop: &Stop) -> Result<()> {
     let directory = Directory::open(&options.directory)
         .await
         .with_context(|| format!("cannot receive into {path}"))?;
-    tracing::info!(address = %options.listener.local_addr()?, directory = %path, partners = options.partners.len(), "receiving");
+    tracing::info!(address = %options.listener.tcp.local_addr()?, directory = %path, partners = options.partners.len(), "receiving");
     let endpoint = Arc::new(Endpoint {
         receiver: watch::Sender::new(Arc::new(receiver)),
         directory: Arc::new(directory),

@@ -33,6 +33,7 @@ use self::monitoring::Monitoring;
 use self::observer::RelayObserver;
 use self::replaced::OpenFile;
 use self::spool::Spool;
+use crate::listener::Socket;
 use crate::logging::NonBlockingWriter;
 use crate::signals::Stop;
 
@@ -56,7 +57,7 @@ pub struct Options {
     /// The EDI tables of the outbox.
     pub store: Store,
     /// Where asynchronous MDNs arrive.
-    pub receipts_listener: Option<TcpListener>,
+    pub receipts_listener: Option<Socket>,
 }
 
 /// What follows from the file of partners.

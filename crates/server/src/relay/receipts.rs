@@ -9,11 +9,10 @@ use axum::{Extension, Router};
 use http::StatusCode;
 use storybus_edi::{Applied, Error, MAX_MDN, Receipts, rule};
 use storybus_sender::outbox;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::metrics::Metrics;
-use crate::listener::{Client, Listener};
+use crate::listener::{Client, Listener, Socket};
 use crate::partner_endpoint::{self, Bodies, text, unavailable};
 
 struct Endpoint {
@@ -24,7 +23,7 @@ struct Endpoint {
 
 /// Takes them at every path, since a proxy may or may not rewrite it.
 pub(super) fn serve(
-    socket: TcpListener,
+    socket: Socket,
     receipts: watch::Receiver<Arc<Receipts>>,
     metrics: Arc<Metrics>,
 ) -> Listener {

@@ -20,7 +20,7 @@ use storybus_server::bus::layers::{self, Disk, Options};
 use storybus_server::bus::limits::Limits as RequestLimits;
 use storybus_server::bus::metrics::Metrics;
 use storybus_server::bus::ports::SystemClock;
-use storybus_server::listener::{Counts, Limits, Listener, Stopped, client_left};
+use storybus_server::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped, client_left};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -184,9 +184,19 @@ impl Running {
     }
 
     pub(crate) async fn with(limits: Limits, requests: RequestLimits, proxies: Vec<IpAddr>) -> Self {
+        Self::with_certificate(limits, requests, proxies, None).await
+    }
+
+    pub(crate) async fn with_certificate(
+        limits: Limits,
+        requests: RequestLimits,
+        proxies: Vec<IpAddr>,
+        certificate: Option<Certificate>,
+    ) -> Self {
         let_time_pass();
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = socket.local_addr().unwrap();
+        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = tcp.local_addr().unwrap();
+        let socket = Socket { tcp, certificate };
         let stopping = watch::Sender::new(false);
         let backend = Arc::new(Backend {
             stopping: stopping.subscribe(),

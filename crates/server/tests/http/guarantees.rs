@@ -49,6 +49,7 @@ async fn serve() -> Served {
     let folder = tempfile::tempdir().unwrap();
     let options = Options {
         address: "127.0.0.1:0".parse().unwrap(),
+        certificate: None,
         data: folder.path().join("data"),
         credentials_file: None,
         demo: false,

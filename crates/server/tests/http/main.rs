@@ -13,4 +13,5 @@ mod guarantees;
 mod hostile;
 mod limits;
 mod stop;
+mod tls;
 mod well_behaved;

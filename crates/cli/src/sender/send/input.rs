@@ -14,7 +14,7 @@ use super::maker::Maker;
 use super::printer::Printer;
 use super::{SendArgs, unusable};
 use crate::exit::Failure;
-use crate::text_file::{self, Recoded, TextError};
+use crate::text_file::{self, Recoded, TextError, Utf8Reader};
 
 /// How many bytes of messages a portion has at most, and how many messages.
 const PORTION_BYTES: usize = 4 * 1024 * 1024;
@@ -229,30 +229,21 @@ fn limit(most: usize) -> u64 {
 const NAME: &str = "standard input";
 /// A byte-order mark in UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
-/// How much of UTF-16 is read: it is recoded as a whole.
-const RECODED: usize = 256 * 1024 * 1024;
 
 fn standard_input(
     maker: &Maker,
     printer: &Printer,
     hand_on: impl FnMut(Portion) -> bool,
 ) -> Result<(), Failure> {
-    let mut reader = BufReader::new(io::stdin().lock());
-    // What cannot be read fails below.
-    let recoded = match reader.fill_buf() {
-        Ok(start) if maker.is_for_bus() => Recoded::of(start),
-        _ => None,
-    };
-    if let Some(recoded) = recoded {
+    let input = io::stdin().lock();
+    if !maker.is_for_bus() {
+        return lines(input, maker, hand_on);
+    }
+    let reader = Utf8Reader::new(input).map_err(|error| unusable(NAME, TextError::from(error)))?;
+    if let Some(recoded) = reader.recoded {
         printer.note(&format!("{NAME}: {recoded}"));
     }
-    match recoded {
-        Some(Recoded::Utf16 { .. }) => {
-            let text = text_file::read_from(reader, RECODED).map_err(|error| unusable(NAME, error))?;
-            lines(text.text.as_bytes(), maker, hand_on)
-        }
-        _ => lines(reader, maker, hand_on),
-    }
+    lines(BufReader::new(reader), maker, hand_on)
 }
 
 /// Reads one message, or one a line, and hands them on in portions until nobody takes them.
@@ -261,7 +252,7 @@ fn lines(
     maker: &Maker,
     mut hand_on: impl FnMut(Portion) -> bool,
 ) -> Result<(), Failure> {
-    let broken = |error: io::Error| unusable(NAME, format_args!("cannot read it: {error}"));
+    let broken = |error: io::Error| unusable(NAME, TextError::from(error));
     let mut portion = Portion::default();
     // Of a message that stands there alone, the empty lines before it are a part.
     let mut before = Vec::new();

@@ -31,7 +31,7 @@ impl Route {
                 printer.note("--partners has no effect here: --target names the partner to send to");
             }
             return Ok(Self {
-                transport: Arc::new(settings::bus(&args.bus, SystemClock)?),
+                transport: Arc::new(settings::bus(&args.bus)?),
                 edi: None,
             });
         }

@@ -158,8 +158,8 @@ fn a_replay_up_to_now_is_up_to_now_by_the_clock_of_the_bus() {
     for (words, why) in [
         (&["replay", "c1"][..], "--last"),
         (&["replay", "c1", "--last", "-5m"], "s, m, h or d"),
-        (&["replay", "c1", "--from", "yesterday"], "90m ago"),
-        (&["replay", "c1", "--last", "1 week"], "s, m, h or d"),
+        (&["replay", "c1", "--from", "last Friday"], "90m ago"),
+        (&["replay", "c1", "--last", "1 month"], "s, m, h or d"),
         (
             &["replay", "c1", "--last", "1h", "--to", "10:30"],
             "cannot be used",

@@ -18,8 +18,29 @@ use storybus_sender::envelope::MAX_BUS_MESSAGE;
 pub(super) const ANSWER: &str = ".answer.json";
 /// The longest name of a file. The temporary name of its answer, which adds a key, must still be a valid name.
 const LONGEST: usize = 180;
-/// What a file's name ends in while its program, or an upload, still writes it. WinSCP calls it `.filepart`.
-const UNFINISHED: [&[u8]; 3] = [b".tmp", b".part", b".filepart"];
+/// What a file's name ends in, in any case, while a program still writes it.
+const UNFINISHED: &[&str] = &[
+    ".tmp",        // Windows, Office, Syncthing
+    ".temp",       // scripts
+    ".part",       // Firefox, Nextcloud
+    ".partial",    // rclone
+    ".filepart",   // WinSCP
+    ".crdownload", // Chrome, Edge
+    ".crswap",     // web applications in Chrome
+    ".opdownload", // Opera
+    ".download",   // Safari
+    ".inprogress", // Camel, Flink
+    ".camellock",  // Camel
+    ".!sync",      // Resilio
+    ARIA2,
+    "~", // an editor's backup
+];
+/// aria2 writes a file under its final name, and keeps one with this ending next to it until then.
+const ARIA2: &str = ".aria2";
+/// What such a name begins with: rsync, ProFTPD and Pure-FTPd hide the file, and Office marks its locks.
+const HIDDEN: [&str; 2] = [".", "~$"];
+/// What Windows leaves in a shared directory.
+const OF_WINDOWS: [&str; 2] = ["thumbs.db", "desktop.ini"];
 /// How many files are taken at once, and how many are looked for.
 const BATCH: usize = 500;
 const FOUND: usize = 2_000;
@@ -308,10 +329,20 @@ enum Kind {
     Odd(&'static str),
 }
 
+fn is_unfinished(entry: &DirEntry) -> bool {
+    let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
+    let mut control_file = entry.path().into_os_string();
+    control_file.push(ARIA2);
+    HIDDEN.iter().any(|start| name.starts_with(start))
+        || UNFINISHED.iter().any(|ending| name.ends_with(ending))
+        || OF_WINDOWS.contains(&name.as_str())
+        || Path::new(&control_file).exists()
+}
+
 fn what_is(entry: &DirEntry) -> Kind {
     let name = entry.file_name();
     let bytes = name.as_bytes();
-    if bytes.starts_with(b".") || UNFINISHED.iter().any(|ending| bytes.ends_with(ending)) {
+    if is_unfinished(entry) {
         return Kind::Ours;
     }
     if [b"taking".as_slice(), b"sending", b"done", b"failed"].contains(&bytes) {

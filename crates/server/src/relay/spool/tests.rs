@@ -63,6 +63,34 @@ fn files_are_taken_by_time_then_by_name_and_others_are_left_alone() {
 }
 
 #[test]
+fn unfinished_files_wait_in_any_case_until_they_have_their_name() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    for name in [
+        "UPLOAD.TMP",
+        "a.json.FilePart",
+        "Unconfirmed 1.crdownload",
+        "a.json.1f2e3d4c.partial",
+        "~syncthing~a.json.tmp",
+        ".in.a.json.",
+        "~$a.json",
+        "a.json~",
+        "Thumbs.db",
+        "b.json",
+        "b.json.aria2",
+        "tmp.part.json",
+    ] {
+        put(root, name, 0);
+    }
+    let mut folder = Folder::open(root).unwrap();
+    assert_eq!(names(&folder.take().unwrap()), ["tmp.part.json"]);
+    fs::remove_file(folder.taking().join("tmp.part.json")).unwrap();
+    fs::remove_file(root.join("b.json.aria2")).unwrap();
+    fs::rename(root.join("UPLOAD.TMP"), root.join("UPLOAD.JSON")).unwrap();
+    assert_eq!(names(&folder.take().unwrap()), ["UPLOAD.JSON", "b.json"]);
+}
+
+#[test]
 fn a_directory_has_one_relay() {
     let root = tempfile::tempdir().unwrap();
     let first = Folder::open(root.path()).unwrap();

@@ -1,0 +1,226 @@
+//! The listeners with a certificate, and the commands that trust it.
+
+use std::process::Command;
+
+use crate::bus::{BINARY, Bus, Home, wait_for};
+use crate::client::snapshot;
+use crate::verbs::{command, told, with_bus, write};
+
+fn fixture(name: &str) -> String {
+    format!("{}/../server/tests/http/tls/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn with_https(name: &str) -> (Home, Bus) {
+    let (chain, key) = (fixture(&format!("{name}.pem")), fixture(&format!("{name}.key")));
+    with_bus(&["--demo", "--tls-cert", &chain, "--tls-key", &key])
+}
+
+fn bare(home: &Home, words: &[&str]) -> Command {
+    let mut command = Command::new(BINARY);
+    command.args(words).current_dir(home.folder.path()).env_clear();
+    command
+}
+
+fn expect(command: &mut Command, code: i32, words: &str) {
+    let (got, out, err) = told(&command.output().unwrap());
+    assert!(
+        got == code && format!("{out}{err}").contains(words),
+        "{command:?} ended with {got}: {out}{err}"
+    );
+}
+
+#[test]
+fn commands_trust_the_named_authority_and_say_how_to_name_it() {
+    let (home, bus) = with_https("first");
+    assert!(bus.text("/base_url").starts_with("https://localhost:"));
+    wait_for("greeting", || {
+        home.read("out").contains("--ca-file").then_some(())
+    });
+    write(&home, "1.json", &snapshot("s", 1));
+    write(&home, "2.json", &snapshot("s", 2));
+    for (words, code) in [
+        (&["ping"][..], 1),
+        (&["publish", "1.json"], 4),
+        (
+            &["send", "2.json", "--max-attempts", "1", "--base-delay-ms", "0"],
+            4,
+        ),
+        (&["pull"], 4),
+        (&["consumers", "list"], 4),
+    ] {
+        let run = || {
+            let mut run = command(&home, words[0]);
+            run.args(&words[1..]);
+            run
+        };
+        if words[0] != "send" {
+            expect(
+                run().env("STORYBUS_CA_FILE", fixture("second.pem")),
+                code,
+                "--ca-file",
+            );
+        }
+        expect(run().args(["--ca-file", &fixture("first.pem")]), 0, "");
+    }
+    let profile = "[profiles.p]\ncredentials_file = 'kept.json'\nca_file = 'ca.pem'";
+    std::fs::write(home.path("c.toml"), profile).unwrap();
+    let by_profile = || bare(&home, &["status", "--config", "c.toml", "--profile", "p"]);
+    expect(&mut by_profile(), 2, "the profile's ca_file: cannot use ca.pem");
+    std::fs::copy(fixture("first.pem"), home.path("ca.pem")).unwrap();
+    expect(by_profile().env("STORYBUS_CA_FILE", "none"), 0, "demo consumer");
+    expect(by_profile().args(["--ca-file", "kept.json"]), 2, "no certificate");
+    let by_address = bus.text("/base_url").replace("localhost", "127.0.0.1");
+    expect(
+        by_profile().args(["--url", &by_address, "--patience", "0"]),
+        4,
+        "not valid for 127.0.0.1",
+    );
+    let plain = by_address.replace("https", "http");
+    expect(&mut bare(&home, &["ping", "--url", &plain]), 1, "use https://");
+}
+
+#[test]
+fn the_default_certificate_of_openssl_is_its_own_authority() {
+    let (home, _bus) = with_https("unnamed");
+    expect(
+        command(&home, "ping").args(["--ca-file", &fixture("unnamed.pem")]),
+        0,
+        "healthy",
+    );
+    expect(
+        command(&home, "ping").args(["--ca-file", &fixture("first.pem")]),
+        1,
+        "--ca-file",
+    );
+    expect(&mut command(&home, "ping"), 1, "--ca-file");
+}
+
+#[test]
+fn an_unusable_pair_prevents_the_start() {
+    let home = Home::new();
+    for (chain, key, why) in [
+        ("first.pem", "second.key", "not the key of the first certificate"),
+        ("first.key", "first.pem", "no certificate"),
+        ("first.pem", "first.pem", "no complete private key"),
+        ("none.pem", "first.key", "cannot read"),
+        ("", "first.key", "not a regular file"),
+    ] {
+        let variables = [
+            ("STORYBUS_TLS_CERT", fixture(chain)),
+            ("STORYBUS_TLS_KEY", fixture(key)),
+        ];
+        expect(
+            bare(&home, &["serve", "--addr", "127.0.0.1:0"]).envs(variables),
+            2,
+            why,
+        );
+    }
+    expect(&mut bare(&home, &["serve", "--tls-cert", "a"]), 2, "--tls-key");
+    expect(
+        &mut bare(&home, &["relay", "--tls-cert", "a", "--tls-key", "b"]),
+        2,
+        "--receipts-listen",
+    );
+    assert!(!home.path("storybus-data").exists());
+}
+
+#[test]
+fn a_broken_renewal_is_logged_once_and_the_next_one_is_served() {
+    let files = Home::new();
+    let (chain, key) = (files.path("chain"), files.path("key"));
+    let copy = |name, to| std::fs::copy(fixture(name), to).unwrap();
+    copy("first.pem", &chain);
+    copy("first.key", &key);
+    let (home, _bus) = with_bus(&[
+        "--tls-cert",
+        chain.to_str().unwrap(),
+        "--tls-key",
+        key.to_str().unwrap(),
+    ]);
+    let logged = |words| home.read("err").matches(words).count();
+    copy("second.pem", &chain);
+    wait_for("error", || (logged("the earlier one stays") > 0).then_some(()));
+    expect(
+        command(&home, "ping").args(["--ca-file", &fixture("first.pem")]),
+        0,
+        "healthy",
+    );
+    copy("second.key", &key);
+    wait_for("renewal", || (logged("loaded the new TLS") > 0).then_some(()));
+    expect(
+        command(&home, "ping").args(["--ca-file", &fixture("second.pem")]),
+        0,
+        "healthy",
+    );
+    assert_eq!(logged("the earlier one stays"), 1);
+}
+
+/// Adds an AS2 partner and an outbox, and returns the commands for both endpoints up to their address.
+fn partner_endpoints(home: &Home) -> [Vec<&'static str>; 2] {
+    let add =
+        "partners add acme --url http://127.0.0.1:9/ --from HUB --to ACME --partner-certificate HUB.crt";
+    expect(&mut bare(home, &add.split(' ').collect::<Vec<_>>()), 0, "");
+    expect(&mut bare(home, &["outbox", "migrate"]), 0, "");
+    [
+        "receive --into inbox --listen",
+        "relay --partners partners.toml --no-bus --no-listen --receipts-listen",
+    ]
+    .map(|words| words.split(' ').collect())
+}
+
+#[test]
+fn partner_endpoints_serve_https_and_every_listener_warns_of_plain_http() {
+    let home = Home::new();
+    let [receive, relay] = partner_endpoints(&home);
+    for words in [&receive, &relay] {
+        let logs = Home::new();
+        let mut command = bare(&home, words);
+        command.args([
+            "127.0.0.1:0",
+            "--tls-cert",
+            &fixture("first.pem"),
+            "--tls-key",
+            &fixture("first.key"),
+        ]);
+        logs.logged(&mut command);
+        let _running = Bus {
+            child: command.spawn().unwrap(),
+            credentials: serde_json::Value::Null,
+        };
+        let port = wait_for("address", || {
+            let log = logs.read("err");
+            Some(log.split_once("127.0.0.1:")?.1.split_once('"')?.0.to_owned())
+        });
+        // It is no bus, but its answer shows that the handshake has succeeded.
+        let url = format!("https://localhost:{port}");
+        expect(
+            &mut bare(
+                &home,
+                &["ping", "--url", &url, "--ca-file", &fixture("first.pem")],
+            ),
+            1,
+            "200",
+        );
+    }
+    for (words, proxy) in [
+        (&receive[..], &["--proxy"][..]),
+        (&relay, &["--proxy"]),
+        (&["serve", "--addr"], &["--proxy", "127.0.0.1"]),
+    ] {
+        for flags in [&[][..], proxy] {
+            // No machine has this address, so the command ends before it listens.
+            let (code, _, err) = told(
+                &bare(&home, words)
+                    .arg("192.0.2.1:0")
+                    .args(flags)
+                    .output()
+                    .unwrap(),
+            );
+            assert_eq!(
+                (code, err.contains("plain HTTP")),
+                (2, flags.is_empty()),
+                "{words:?}: {err}"
+            );
+        }
+    }
+}
