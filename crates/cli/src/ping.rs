@@ -96,12 +96,6 @@ async fn status(base: &str, authorities: &Authorities) -> Result<&'static str, S
             "reachable"
         }),
         (status @ 500.., _) => Err(format!("it answers with status {status}")),
-        (400, refusal) if refusal["violations"][0]["message"].is_string() => {
-            Err(refusal["violations"][0]["message"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned())
-        }
         (status, _) => Err(refusals::foreign(status)),
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
 use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Secret, SecretSource};
 use storybus_server::credentials::{self, Client};
@@ -18,6 +19,7 @@ use storybus_server::credentials::{self, Client};
 use self::sources::Origin;
 pub(crate) use self::sources::{Given, Sourced, Sources, given_by};
 use crate::exit::{self, Failure};
+use crate::output::quoted;
 use crate::{private_file, text_file};
 
 /// Where `storybus serve` writes the credentials by default, relative to the directory that it was started in.
@@ -219,6 +221,25 @@ impl BusArgs {
         Sources::new(self, &None).map_err(unusable)
     }
 
+    /// The flags for a command that goes on from this one. It has the same variables anyway.
+    pub(crate) fn carried(&self) -> String {
+        let shown = |path: Option<PathBuf>| path.map(|path| path.display().to_string());
+        let text = |given| given_by::<String>(ValueSource::CommandLine, given);
+        let path = |given| shown(given_by(ValueSource::CommandLine, given));
+        [
+            ("--url", text(&self.url)),
+            ("--client-id", text(&self.client_id)),
+            ("--client-secret-file", shown(self.client_secret_file.clone())),
+            ("--credentials-file", path(&self.credentials_file)),
+            ("--ca-file", path(&self.ca_file)),
+            ("--config", path(&self.config)),
+            ("--profile", text(&self.profile)),
+        ]
+        .into_iter()
+        .filter_map(|(flag, value)| Some(format!(" {flag} {}", quoted(&value?))))
+        .collect()
+    }
+
     /// See [`Sources::url`].
     pub(crate) fn url(&self) -> Result<String, Failure> {
         self.sources()?.url()
@@ -387,7 +408,7 @@ mod tests {
     use super::*;
 
     fn flag<T>(value: T) -> Option<Given<T>> {
-        let source = clap::parser::ValueSource::CommandLine;
+        let source = ValueSource::CommandLine;
         Some(Given { value, source })
     }
 

@@ -338,11 +338,14 @@ impl Connection {
             _ => format!("{url} cannot be reached: {}", no_reply.detail),
         };
         let no_tls = no_reply.kind == NoReplyKind::NoTls;
+        let needs_tls = no_reply.kind == NoReplyKind::NeedsTls;
         // At the first contact this is a missing setting. Later it may be a renewal that gets undone.
         let untrusted = no_reply.kind == NoReplyKind::Untrusted && !self.http.has_had_answer();
         Failed {
             error: if no_tls {
                 Error::NoTls { url: url.to_string() }
+            } else if needs_tls {
+                Error::Invalid(reason.clone())
             } else {
                 Error::Unavailable {
                     reason: reason.clone(),
@@ -350,7 +353,7 @@ impl Connection {
                 }
             },
             reason,
-            temporary: !no_tls && !untrusted,
+            temporary: !(no_tls || needs_tls || untrusted),
             retry_after: None,
             sent,
             done: sent,

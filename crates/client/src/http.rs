@@ -85,6 +85,8 @@ pub enum NoReplyKind {
     Other,
     /// No trusted authority has issued the server's certificate.
     Untrusted,
+    /// The bus uses TLS, and the URL begins with `http://`.
+    NeedsTls,
 }
 
 /// There is no complete answer.
@@ -240,7 +242,6 @@ impl Http {
             }
             failed
         })?;
-        self.answered.store(true, Ordering::Relaxed);
         let status = response.status().as_u16();
         let mut body = Vec::new();
         while body.len() < most {
@@ -256,6 +257,17 @@ impl Http {
                 }
             }
         }
+        // A bus, nginx and Go's servers answer plain HTTP at a TLS port with a 400 that names HTTPS.
+        // Later answers are not examined, because they may quote a message.
+        let is_first_plain = self.is_for_bus && !self.has_had_answer() && response.url().scheme() == "http";
+        if is_first_plain && status == 400 && body.windows(5).any(|word| word == b"HTTPS") {
+            return Err(NoReply {
+                kind: NoReplyKind::NeedsTls,
+                left: Left::Nothing,
+                detail: "the server uses TLS; use https:// instead of http://".to_owned(),
+            });
+        }
+        self.answered.store(true, Ordering::Relaxed);
         // Dropping the rest of the answer closes the connection.
         Ok(Reply::new(status, response.headers().clone(), body, self.clock()))
     }

@@ -1,6 +1,5 @@
 //! Flags that the operator commands share.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
@@ -118,33 +117,16 @@ impl Common {
     /// The flags that say which bus, as whom and which workspace, for a command that is to go on from this one. Values from
     /// variables are left out: the next command has them too. The workspace is what the caller says.
     pub(super) fn carried(&self, workspace: Option<&str>) -> String {
-        let shown = |path: Option<PathBuf>| path.map(|path| path.display().to_string());
-        let text = |given| given_by::<String>(ValueSource::CommandLine, given);
-        let path = |given| shown(given_by(ValueSource::CommandLine, given));
-        let bus = &self.bus;
-        let flags = [
-            ("--url", text(&bus.url)),
-            ("--client-id", text(&bus.client_id)),
-            ("--client-secret-file", shown(bus.client_secret_file.clone())),
-            ("--credentials-file", path(&bus.credentials_file)),
-            ("--ca-file", path(&bus.ca_file)),
-            ("--config", path(&bus.config)),
-            ("--profile", text(&bus.profile)),
-            (
-                "-w",
-                workspace.map(str::to_owned).or_else(|| text(&self.workspace)),
-            ),
-        ];
-        let mut text = String::new();
-        if self.aws_identity {
-            text.push_str(" --aws-identity");
-        }
-        for (flag, value) in flags {
-            if let Some(value) = value {
-                text.push_str(&format!(" {flag} {}", quoted(&value)));
-            }
-        }
-        text
+        let identity = if self.aws_identity { " --aws-identity" } else { "" };
+        let workspace = workspace
+            .map(str::to_owned)
+            .or_else(|| given_by(ValueSource::CommandLine, &self.workspace))
+            .map(|name| format!(" -w {}", quoted(&name)));
+        format!(
+            "{identity}{}{}",
+            self.bus.carried(),
+            workspace.unwrap_or_default()
+        )
     }
 }
 

@@ -1,6 +1,10 @@
 //! The listeners with a certificate, and the commands that trust it.
 
 use std::process::Command;
+use std::sync::Arc;
+
+use storybus_client::http::{Authorities, Http, Options};
+use storybus_client::ports::SystemClock;
 
 use crate::bus::{BINARY, Bus, Home, wait_for};
 use crate::client::snapshot;
@@ -77,6 +81,21 @@ fn commands_trust_the_named_authority_and_say_how_to_name_it() {
     );
     let plain = by_address.replace("https", "http");
     expect(&mut bare(&home, &["ping", "--url", &plain]), 1, "use https://");
+    expect(by_profile().args(["--url", &plain]), 2, "use https://");
+}
+
+#[tokio::test]
+async fn the_oauth_metadata_names_https() {
+    let (_home, bus) = with_https("first");
+    let base = bus.text("/base_url");
+    let url = format!("{base}.well-known/oauth-authorization-server")
+        .parse()
+        .unwrap();
+    let authorities = Authorities::from_file(fixture("first.pem")).unwrap();
+    let http = Http::for_bus(&url, &authorities, Options::default(), Arc::new(SystemClock)).unwrap();
+    let request = http.request(http::Method::GET, url).build().unwrap();
+    let body = String::from_utf8(http.exchange(request, 10_000).await.unwrap().body).unwrap();
+    assert!(body.contains(&format!("{base}oauth/token")), "{body}");
 }
 
 #[test]

@@ -23,6 +23,7 @@ fn run(home: &Home, words: &str, variables: &[(&str, &str)]) -> (i32, String) {
 fn a_flag_wins_over_the_profile_also_when_its_variable_has_the_same_value() {
     let (home, bus) = with_bus(&["--demo"]);
     let (url, id) = (bus.text("/base_url"), bus.text("/operator/client_id"));
+    let consumer = bus.text("/consumer/client_id");
     let away = "http://127.0.0.1:9";
     let profiles = format!(
         "[profiles]\nurl = {{ url = '{away}', client_id = '{id}' }}\nid = {{ url = '{url}', client_id = 'o1' }}\n\
@@ -47,15 +48,12 @@ fn a_flag_wins_over_the_profile_also_when_its_variable_has_the_same_value() {
         }
         let (code, text) = run(&home, &format!("consumers list {common}"), &variables);
         assert_ne!(code, 0, "{variable} must not count: {text}");
-        let (_, text) = run(
-            &home,
-            &format!("consumers create by-{profile} {flag} {value} {common}"),
-            &variables,
-        );
-        let next = text.split_once("Next:").unwrap_or_else(|| panic!("{text}")).1;
+        // The command that it suggests has the flag too, and no flag for a variable.
+        let words = format!("replay {consumer} --last 90min --wait {flag} {value} {common}");
+        let (_, text) = run(&home, &words, &variables);
         assert!(
-            next.contains(&format!(" {flag} ")) && !next.contains("--config"),
-            "{next}"
+            text.contains(&format!(" {flag} ")) && !text.contains("--config"),
+            "{text}"
         );
     }
     let variables = [("STORYBUS_URL", url), ("STORYBUS_CONFIG", "c.toml")];
@@ -79,7 +77,10 @@ fn the_next_command_keeps_an_outbox_that_overrides_the_variable() {
         words,
         &[("STORYBUS_OUTBOX", "other.db"), ("STORYBUS_CLIENT_SECRET", "s")],
     );
-    assert!(text.contains("outbox list --outbox storybus-outbox.db"), "{text}");
+    assert!(
+        text.contains("relay --outbox storybus-outbox.db --url "),
+        "{text}"
+    );
 }
 
 #[test]

@@ -331,7 +331,7 @@ impl Report {
 fn relay_command(args: &SendArgs, edi: Option<&Partner>) -> String {
     let outbox = args.outbox.carried();
     if args.target == BUS {
-        return format!("storybus relay{outbox}");
+        return format!("storybus relay{outbox}{}", args.bus.carried());
     }
     let file = args
         .partners
