@@ -1,7 +1,7 @@
 //! Files that only their owner reads, written whole or not at all.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -94,8 +94,13 @@ pub fn remove(path: &Path) -> io::Result<()> {
 
 /// Reads a file; `None` when there is none.
 pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(content) => Ok(Some(content)),
+    const MAX_BYTES: u64 = 1024 * 1024;
+    let mut content = Vec::new();
+    match File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut content)) {
+        Ok(length) if length as u64 > MAX_BYTES => Err(io::Error::other(
+            "it has more than 1 MiB, so it is not a file of credentials or keys",
+        )),
+        Ok(_) => Ok(Some(content)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
