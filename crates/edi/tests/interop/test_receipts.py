@@ -131,6 +131,21 @@ def test_an_mdn_that_does_not_count_but_has_our_digest_ends_the_resends(hub, pee
     assert peer.ids() == ["1"]
 
 
+def test_the_acknowledgments_of_a_held_file_wait_for_the_operator(hub, peer):
+    hub.send((DATA / "invoice.x12").read_bytes(), flags="--key bad")
+    hub.receiver()
+    rejection = (DATA / "997.x12").read_bytes()
+    about_another = rejection.replace(b"AK1*IN*31", b"AK1*IN*99")
+    assert about_another != rejection
+    for name, payload in [("m1", about_another), ("m2", rejection), ("m3", rejection)]:
+        message = peer.build(payload, name)
+        request(f"http://{hub.inbound}/", message.headers, message.content)
+    assert "rejected by an acknowledgment" not in hub.run("outbox stats")
+    [held] = hub.folder.glob("inbox/.held/*")
+    hub.run(f"outbox receipt '{held}'")
+    assert "1 rejected by an acknowledgment" in hub.run("outbox stats")
+
+
 def test_a_rejection_is_counted_listed_and_reported_until_it_is_released(hub):
     hub.send((DATA / "invoice.x12").read_bytes(), flags="--key bad")
     hub.send(ONE)

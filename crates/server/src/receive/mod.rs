@@ -185,6 +185,10 @@ impl Endpoint {
             Arrival::Conflict => Outcome::Rejected,
         };
         self.metrics.count(Some(partner), outcome);
+        let is_held = match &arrival {
+            Arrival::Repeated { location } => location.starts_with(HELD),
+            arrival => matches!(arrival, Arrival::Held { .. }),
+        };
         match arrival {
             Arrival::Held { reason } => {
                 let file = format!("{HELD}{file}");
@@ -206,8 +210,8 @@ impl Endpoint {
                 return Ok(reply);
             }
         }
-        // Also for a repetition: the first attempt may have failed here.
-        if let (Some(store), Some(_)) = (&self.store, Standard::of(&message.payload)) {
+        // Also for a repetition: the first attempt may have failed here. A held file has no effect.
+        if let (Some(store), Some(_), false) = (&self.store, Standard::of(&message.payload), is_held) {
             acknowledge(store, message)
                 .await
                 .context("cannot write its acknowledgments into the outbox")?;
