@@ -122,7 +122,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("hasher", grants::HASHER),
             ("keys", grants::SECRET_KEYS),
             ("memos", grants::MEMOS_TAKE),
-            ("memos, for signing out at the provider", grants::MEMOS_PUT),
+            ("memos, for signing out", grants::MEMOS),
             ("audit", grants::AUDIT_APPEND),
             ("single sign-on", grants::SSO),
         ],

@@ -64,8 +64,8 @@ const ADVICE: &[Advice] = &[
     ),
     advice(
         rule::OPERATOR_NOT_REGISTERED,
-        "this client is not an operator, or it is disabled or deleted",
-        "use an operator's credentials: --credentials-file, --profile, or --client-id with --client-secret-file",
+        "this client lacks the role, is not an operator, or is disabled or deleted",
+        "use the credentials of an operator with that role: --credentials-file, --profile, or --client-id with --client-secret-file",
     ),
     advice(
         rule::REQUEST_INVALID,

@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use storybus_core::domain::grants::Grants;
-use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::session::RoleMapping;
 
 pub(crate) use identity::identify;
@@ -30,14 +29,18 @@ pub(crate) struct Sso(pub(crate) Arc<dyn Host>);
 
 #[async_trait]
 impl RoleMapping for Sso {
-    async fn grants(&self, groups: &[String]) -> Result<Option<Grants>, Refusal> {
-        let settings = self.0.settings().await.map_err(|error| {
+    async fn grants(&self, groups: &[String]) -> Option<Grants> {
+        let locked_out = |error: &String| {
             tracing::error!(
                 error,
                 "users of single sign-on are locked out until its settings can be read"
-            );
-            Refusal::unavailable()
-        })?;
-        Ok(settings.grants(groups))
+            )
+        };
+        self.0
+            .settings()
+            .await
+            .inspect_err(locked_out)
+            .ok()?
+            .grants(groups)
     }
 }

@@ -47,7 +47,15 @@ struct Mapping {
 }
 
 fn list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<WorkspaceId>>, D::Error> {
-    Ok(Some(Option::deserialize(deserializer)?.unwrap_or_default()))
+    let texts = Option::<Vec<String>>::deserialize(deserializer)?.unwrap_or_default();
+    let no_id = |_| {
+        serde::de::Error::custom("workspaces takes ids, not names; `storybus workspaces list` shows them")
+    };
+    texts
+        .iter()
+        .map(|text| text.parse().map_err(no_id))
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 fn default_scopes() -> Vec<String> {

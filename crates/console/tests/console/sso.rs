@@ -256,6 +256,10 @@ fn settings_that_would_grant_by_accident_are_refused() {
         ),
         (json!({"value": "", "role": "admin"}), "empty value"),
         (json!({"value": "a"}), "missing field"),
+        (
+            json!({"value": "a", "role": "admin", "workspaces": ["Harbour News"]}),
+            "takes ids",
+        ),
     ] {
         let error = settings(&json!({"roles": [entry]})).unwrap_err();
         assert!(error.contains(fault), "{error}");
@@ -301,6 +305,7 @@ fn each_request_is_judged_by_the_present_settings_workspace_by_workspace() {
     );
     for settings in [
         json!({}),
+        json!({"roles": "broken"}),
         json!({"roles": desks, "claim": "name"}),
         json!({"roles": desks, "issuer": "https://other.example"}),
     ] {
@@ -386,7 +391,7 @@ fn an_admin_signs_everyone_out_and_the_audit_has_sign_ins() {
         );
         world.wait(1);
         let late = world.post("", "session", &[("ticket", ticket["ticket"].as_str().unwrap())]);
-        assert_eq!(world.get(&late.cookie(), "overview").status, 303);
+        late.says("used already or has expired");
         assert_eq!(
             cookies.map(|cookie| world.get(&cookie, "overview").status),
             [303; 2]

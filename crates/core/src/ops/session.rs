@@ -39,8 +39,8 @@ const ALL_ENDED_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 /// Gives users of single sign-on their roles, by the settings as they are now.
 #[async_trait]
 pub trait RoleMapping: Send + Sync {
-    /// The roles of a user with these [groups](User::groups). `None` ends the session.
-    async fn grants(&self, groups: &[String]) -> Result<Option<Grants>, Refusal>;
+    /// The roles of a user with these [groups](User::groups). With `None`, the user is not signed in.
+    async fn grants(&self, groups: &[String]) -> Option<Grants>;
 }
 
 /// A user whom an identity provider has signed in.
@@ -198,13 +198,15 @@ impl Bus {
         let stored = self.ports.memos.take(&ticket_key(ticket)).await?;
         let stored = stored.and_then(|text| serde_json::from_str(&text).ok());
         let StoredTicket { identity, began } = stored.ok_or(TokenRefusal::InvalidClient)?;
+        let id = self.fresh_secret();
+        if self.is_signed_out(&id, began).await? {
+            return Err(TokenRefusal::InvalidClient);
+        }
         let client = self
             .client_of(&identity)
             .await?
             .ok_or(TokenRefusal::InvalidClient)?;
-        let token = self
-            .session_sign(identity, self.fresh_secret(), Millis(began))
-            .await?;
+        let token = self.session_sign(identity, id, Millis(began)).await?;
         self.audit_client_sign_in(&client, "ticket").await;
         Ok(token)
     }
@@ -299,7 +301,7 @@ impl Bus {
         };
         let found = match (&claims.identity, mapping) {
             (Identity::User(user), Some(mapping)) => {
-                let grants = mapping.grants(&user.groups).await?;
+                let grants = mapping.grants(&user.groups).await;
                 grants.map(|grants| (user.name.clone(), Access::Operator(grants)))
             }
             (identity, _) => self.client_access(identity).await.map_err(unavailable)?,
@@ -324,13 +326,17 @@ impl Bus {
         if self.ports.clock.now() >= Millis(claims.exp.saturating_mul(1000)) {
             return Ok(None);
         }
-        let keys = [ended_key(&claims.jti), ALL_ENDED.to_owned()];
-        let is_live = match &self.ports.memos.get(&keys).await?[..] {
-            [None, None] => true,
-            [None, Some(all_ended)] => all_ended.parse().is_ok_and(|at: i64| claims.began > at),
-            _ => false,
-        };
-        Ok(is_live.then_some(claims))
+        Ok((!self.is_signed_out(&claims.jti, claims.began).await?).then_some(claims))
+    }
+
+    /// Whether this session was ended, or all that began until `began`.
+    async fn is_signed_out(&self, session: &str, began: i64) -> Result<bool, StoreError> {
+        let keys = [ended_key(session), ALL_ENDED.to_owned()];
+        Ok(match &self.ports.memos.get(&keys).await?[..] {
+            [None, None] => false,
+            [None, Some(all_ended)] => !all_ended.parse().is_ok_and(|at: i64| began > at),
+            _ => true,
+        })
     }
 
     /// The client of an identity, if it may still use the console.

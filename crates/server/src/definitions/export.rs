@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
+use storybus_core::ops::admin::without_key;
 
 use super::format::{Definable, Defined, File, STATE, without_nulls};
 use super::registry::{Existing, Kind, name, workspaces};
@@ -20,7 +21,7 @@ pub enum Format {
 pub struct Export {
     /// Its content.
     pub text: String,
-    /// What it leaves out, and why.
+    /// What it leaves out, and what must not be shared.
     pub warnings: Vec<String>,
 }
 
@@ -54,6 +55,13 @@ pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<Exp
         );
         has_rights
     });
+    let has_key = |one: &Existing| {
+        let url = one.settings.get("push_url").and_then(Value::as_str);
+        url.is_some_and(|url| without_key(url).ends_with('…'))
+    };
+    if all.iter().any(has_key) {
+        warnings.push("the file has whole push URLs; if one has a key, keep the file secret".to_owned());
+    }
     let mut file = File {
         workspaces: entries(&existing, ids)?,
         operators: entries(&operators, ids)?,

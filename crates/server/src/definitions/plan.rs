@@ -277,6 +277,27 @@ impl Plan<'_> {
                 let same = change.settings.is_empty() && !change.replaces_secret;
                 change.action = if same { Action::Unchanged } else { Action::Update };
             }
+            if existing.is_none() && entry.kind == Kind::Operator && !entry.settings.contains_key("role") {
+                let scope = if workspaces(&entry.settings).is_empty() {
+                    "all"
+                } else {
+                    "its"
+                };
+                self.warnings.push(format!(
+                    "{}: it has no role, so it becomes an admin of {scope} workspaces",
+                    change.describe()
+                ));
+            }
+            if change
+                .settings
+                .get("push_url")
+                .is_some_and(|url| url.to.is_null())
+            {
+                self.warnings.push(format!(
+                    "{}: removing push_url deletes its signing secret; a later endpoint gets a new one",
+                    change.describe()
+                ));
+            }
             self.changes.push(change);
         }
         Ok(())

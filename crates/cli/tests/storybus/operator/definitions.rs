@@ -350,3 +350,28 @@ fn a_new_bus_with_a_demo_starts_from_the_export_of_another() {
     let _new = serve(&new, &["--demo", "--definitions", &save(&new, &export)]);
     assert_eq!(done(&new, &["export", "--ids"]), export);
 }
+
+#[test]
+fn consequences_that_a_file_does_not_show_get_a_warning() {
+    let (home, _bus) = with_bus(&[]);
+    let file = |push: &str| {
+        save(
+            &home,
+            format!(
+                "operators = [{{ name = 'eve' }}]\n[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\nname = 'c'\n{push}"
+            ),
+        )
+    };
+    fails(
+        &home,
+        &["apply", &file("push_url = 'https://cms.example/in?KEY'")],
+        0,
+        &["becomes an admin of all"],
+    );
+    fails(&home, &["export"], 0, &["keep the file secret"]);
+    let (_, changes, notes) = run(&home, &["apply", &file(""), "--dry-run"]);
+    assert!(
+        notes.contains("deletes its signing secret") && !changes.contains("KEY"),
+        "{notes}{changes}"
+    );
+}
