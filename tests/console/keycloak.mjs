@@ -110,7 +110,7 @@ test("after a sign-out Keycloak asks again, and its own session can be ended", a
   await desk.use("Use single sign-on");
   await desk.page.locator("#password").waitFor();
   await desk.page.goto(signOut);
-  await desk.page.getByText("You are logged out").waitFor();
+  await desk.page.getByRole("heading", { name: "You are logged out" }).waitFor();
   await desk.page.goto(room.page("overview"));
   await logIn(desk, "guest");
   await desk.sees("guest has no role");

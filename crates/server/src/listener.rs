@@ -253,7 +253,7 @@ fn refuse(stream: TcpStream, tls: Option<TlsAcceptor>, refused: &Arc<Semaphore>)
     if let Ok(permit) = refused.clone().try_acquire_owned() {
         tokio::spawn(async move {
             if let Some(wire) = Wire::open(stream, tls, REFUSED_HANDSHAKE).await {
-                connection::last_answer(wire, refusals::too_many_connections()).await;
+                wire::last_answer(wire, refusals::too_many_connections()).await;
             }
             drop(permit);
         });

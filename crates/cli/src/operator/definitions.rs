@@ -8,6 +8,7 @@ use clap::Args;
 use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use storybus_core::ops::admin::without_key;
 use storybus_protocol::rule;
 use storybus_server::definitions::{self, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
 
@@ -197,6 +198,15 @@ fn finished<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
         .context("a request to the bus did not finish")?)
 }
 
+/// A value for people. A pipeline's log must not get the key in a push URL.
+fn shown(setting: &str, value: &Value) -> String {
+    match (setting, value) {
+        ("push_url", Value::String(url)) => Value::from(without_key(url)).to_string(),
+        ("tenants", Value::Array(ids)) if ids.is_empty() => "[] (all)".to_owned(),
+        _ => value.to_string(),
+    }
+}
+
 /// Prints each change as it is made.
 struct Report<'a> {
     args: &'a ApplyArgs,
@@ -209,7 +219,13 @@ impl Report<'_> {
     fn add(&mut self, change: &Change) -> Result<(), Failure> {
         let mut change = change.clone();
         let mut details: Vec<String> = (change.settings.iter())
-            .map(|(name, difference)| format!("{name}: {} -> {}", difference.from, difference.to))
+            .map(|(name, difference)| {
+                format!(
+                    "{name}: {} -> {}",
+                    shown(name, &difference.from),
+                    shown(name, &difference.to)
+                )
+            })
             .collect();
         if let Some(folder) = self.folder.filter(|_| change.client_secret.is_some()) {
             let file = definitions::write_client_file(folder, &self.base_url, &change, None).context(

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Args, Subcommand};
-use serde_json::Value;
 use storybus_client::Operator;
 
 use crate::exit::{self, Failure};
@@ -165,11 +164,6 @@ impl Paging {
 /// Two flags that say the opposite of each other: what they say together.
 pub(super) fn either(on: bool, off: bool) -> Option<bool> {
     (on || off).then_some(on)
-}
-
-/// A text as a flag gave it; an empty one resets it.
-pub(super) fn or_null(text: &str) -> Value {
-    if text.is_empty() { Value::Null } else { text.into() }
 }
 
 /// A list as flags gave it; an empty value empties it.

@@ -57,17 +57,16 @@ pub(super) fn run(args: &ProfilesArgs) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["PROFILE", "URL", "CLIENT", "WORKSPACE", "SECRET"]);
     for (name, profile) in &profiles.by_name {
-        let document = document(name, profile);
         let secret = match (&profile.client_secret_file, &profile.credentials_file) {
             _ if profile.aws_identity => "AWS identity".to_owned(),
             (Some(file), _) | (None, Some(file)) => format!("in {}", file.display()),
             (None, None) => "STORYBUS_CLIENT_SECRET".to_owned(),
         };
         table.row(vec![
-            Cell::of(&document, "name"),
-            Cell::of(&document, "url"),
-            Cell::of(&document, "client_id"),
-            Cell::of(&document, "workspace"),
+            Cell::new(name),
+            Cell::value(&profile.url),
+            Cell::value(&profile.client_id),
+            Cell::value(&profile.workspace),
             Cell::new(secret),
         ]);
     }

@@ -53,11 +53,6 @@ impl Cell {
         Self::new(words(value))
     }
 
-    /// A member of an object that has no type.
-    pub(crate) fn of(object: &Value, member: &str) -> Self {
-        Self::value(&object.get(member))
-    }
-
     pub(crate) fn time(at: impl Into<Option<Millis>>) -> Self {
         Self::value(&at.into().map(Millis::to_rfc3339))
     }
@@ -317,7 +312,7 @@ mod tests {
             ("i", "3"),
             ("none", "-"),
         ] {
-            assert_eq!(Cell::of(&object, member).text, text);
+            assert_eq!(Cell::value(&object[member]).text, text);
         }
         assert_eq!(Cell::list(&[], "all").text, "all");
         assert_eq!(span(90), "90 s");

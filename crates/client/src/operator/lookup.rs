@@ -5,25 +5,18 @@ use storybus_protocol::admin::{self, Consumer, Producer, Tenant};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use storybus_protocol::rule;
 
-use super::{Document, Pager};
+use super::document::Document;
+use super::pager::Pager;
+use super::sealed::Sealed;
 use crate::error::Error;
 
 /// A workspace, producer, consumer or operator. Other crates cannot implement it.
-pub trait Named: DeserializeOwned + sealed::Sealed {
+pub trait Named: DeserializeOwned + Sealed {
     /// The id, which the methods of [`Operator`](super::Operator) take.
     fn id(&self) -> &str;
 
     /// The name, which need not be unique.
     fn name(&self) -> &str;
-}
-
-mod sealed {
-    pub trait Sealed {
-        /// The rule with which the bus says that an id is unknown.
-        const NOT_FOUND: &'static str;
-
-        fn can_be_id(text: &str) -> bool;
-    }
 }
 
 macro_rules! named {
@@ -38,7 +31,7 @@ macro_rules! named {
             }
         }
 
-        impl sealed::Sealed for $type {
+        impl Sealed for $type {
             const NOT_FOUND: &'static str = rule::$not_found;
 
             fn can_be_id(text: &str) -> bool {

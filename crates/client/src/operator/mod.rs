@@ -6,6 +6,7 @@ mod history;
 mod lookup;
 mod pager;
 mod queues;
+mod sealed;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,28 +9,26 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use http::header::{CONNECTION, CONTENT_LENGTH, HeaderValue};
+use bytes::{Buf, Bytes, BytesMut};
+use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
 use super::Limits;
 use super::client::Client;
 use super::unfold::Unfolding;
-use super::wire::Wire;
-use crate::refusals::{self, Refused};
+use super::wire::{Wire, last_answer, raw};
+use crate::refusals;
 
-/// How long a connection lasts for the few bytes of an answer that hyper does not write.
-const LAST_ANSWER: Duration = Duration::from_secs(1);
 /// A timer for when there is no deadline.
 const FAR: Duration = Duration::from_secs(86_400);
 /// How much is read behind a request that only reads, while it is worked on.
@@ -187,41 +185,6 @@ async fn is_late(client: &Client) {
         }
     })
     .await;
-}
-
-/// Writes an answer without hyper, and closes. Until the client does the same, this reads what it still sends: the operating
-/// system would answer that with a reset, and the client would not see the answer.
-pub(super) async fn last_answer(mut stream: Wire, refused: Refused) {
-    let bytes = raw(&refused.answer_unread());
-    let _ = timeout(LAST_ANSWER, async {
-        stream.write_all(&bytes).await?;
-        stream.shutdown().await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    })
-    .await;
-}
-
-/// An answer as it goes over the wire.
-fn raw(response: &Response<Bytes>) -> Bytes {
-    let status = response.status();
-    let mut out = BytesMut::with_capacity(512);
-    out.put_slice(
-        format!(
-            "HTTP/1.1 {} {}",
-            status.as_str(),
-            status.canonical_reason().unwrap_or("Error")
-        )
-        .as_bytes(),
-    );
-    for (name, value) in response.headers() {
-        out.put_slice(b"\r\n");
-        out.put_slice(name.as_str().as_bytes());
-        out.put_slice(b": ");
-        out.put_slice(value.as_bytes());
-    }
-    out.put_slice(format!("\r\n{CONTENT_LENGTH}: {}\r\n\r\n", response.body().len()).as_bytes());
-    out.put_slice(response.body());
-    out.freeze()
 }
 
 /// The socket as hyper sees it. It reports what comes and goes to the [`Client`], and does three things that hyper does not:

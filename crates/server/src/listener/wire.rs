@@ -5,15 +5,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use http::Response;
+use http::header::CONTENT_LENGTH;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::connection::last_answer;
-use crate::refusals;
+use crate::refusals::{self, Refused};
 
+/// How long a connection lasts for the few bytes of an answer that hyper does not write.
+const LAST_ANSWER: Duration = Duration::from_secs(1);
 /// How much of an answer TLS buffers. The limits on slow readers see progress in steps of this size.
 const BUFFERED: usize = 32 * 1024;
 
@@ -92,4 +96,39 @@ impl AsyncWrite for Wire {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.get_mut().writer().poll_shutdown(cx)
     }
+}
+
+/// Writes an answer without hyper, and closes. Until the client does the same, this reads what it still sends: the operating
+/// system would answer that with a reset, and the client would not see the answer.
+pub(super) async fn last_answer(mut stream: Wire, refused: Refused) {
+    let bytes = raw(&refused.answer_unread());
+    let _ = timeout(LAST_ANSWER, async {
+        stream.write_all(&bytes).await?;
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    })
+    .await;
+}
+
+/// An answer as it goes over the wire.
+pub(super) fn raw(response: &Response<Bytes>) -> Bytes {
+    let status = response.status();
+    let mut out = BytesMut::with_capacity(512);
+    out.put_slice(
+        format!(
+            "HTTP/1.1 {} {}",
+            status.as_str(),
+            status.canonical_reason().unwrap_or("Error")
+        )
+        .as_bytes(),
+    );
+    for (name, value) in response.headers() {
+        out.put_slice(b"\r\n");
+        out.put_slice(name.as_str().as_bytes());
+        out.put_slice(b": ");
+        out.put_slice(value.as_bytes());
+    }
+    out.put_slice(format!("\r\n{CONTENT_LENGTH}: {}\r\n\r\n", response.body().len()).as_bytes());
+    out.put_slice(response.body());
+    out.freeze()
 }
