@@ -48,7 +48,7 @@ impl TryFrom<String> for Name {
         }
         Err(format!(
             "{name:?} is not a reference; use {}, RFF or REF with a qualifier, such as RFF.ON, or a \
-             segment with the position of an element, such as BIG02 or DOC02-1",
+             segment with the position of an element, such as B302 or DOC02-1",
             NAMES.join(", ")
         ))
     }
@@ -56,7 +56,7 @@ impl TryFrom<String> for Name {
 
 /// The element that a name stands for, unless every interchange has it as a reference anyway.
 fn element(name: &str) -> Option<Element<'_>> {
-    Element::named(name).filter(|_| !NAMES.contains(&name))
+    Element::named(name).filter(|_| name == "BIG02" || !NAMES.contains(&name))
 }
 
 /// Text, then pairs of a reference and the text after it.

@@ -88,11 +88,11 @@ pub(crate) fn content(interchange: &[u8]) -> Vec<u8> {
     content
 }
 
-/// The references of envelopes, and the document number of EDIFACT. In addition there are `RFF.` and
-/// `REF.` with a qualifier, such as `RFF.ON`, and elements by their position, such as `BIG02`.
-pub const NAMES: [&str; 11] = [
+/// The references of envelopes, and the numbers of an EDIFACT document and an 810. In addition there are `RFF.` and
+/// `REF.` with a qualifier, such as `RFF.ON`, and elements by their position, such as `B302`.
+pub const NAMES: [&str; 12] = [
     "UNB.0004", "UNB.0010", "UNB.0020", "UNG.0048", "UNH.0062", "BGM.1004", "ISA06", "ISA08", "ISA13",
-    "GS06", "ST02",
+    "GS06", "ST02", "BIG02",
 ];
 
 /// A control number, document number or party of an interchange.

@@ -10,14 +10,14 @@ use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::{Arg, Row, Session, Sql};
 
 use super::SCHEMA;
-use super::message::{Arrival, Incoming};
+use super::message::{Arrival, By, Incoming, Recognition};
 use super::reply::{Kind, Reply, allowed_url};
 use crate::error::Error;
 use crate::partner::Partner;
 use crate::store::sql;
 use crate::store::writer::Writer;
 
-/// What the location of an [`Arrival::Held`] begins with.
+/// What the location of an [`Recognition::Held`] begins with.
 pub const HELD: &str = ".held/";
 
 /// A message that an inbox remembers.
@@ -57,16 +57,31 @@ impl Inbox {
         Ok(Self(Writer::start(database)))
     }
 
-    /// [`Incoming::record`], and the commit. An asynchronous MDN is not due before [`Self::processed`].
+    /// [`Incoming::recognise`], and the commit. An asynchronous MDN is not due before [`Self::processed`].
     /// A held message is recorded with [`HELD`] before its location.
+    pub async fn recognise(&self, message: &Incoming, location: &str) -> Result<(Recognition, Reply), Error> {
+        self.record_by(message, location, By::IdAndInterchanges).await
+    }
+
+    /// The same with [`Incoming::record`].
     pub async fn record(&self, message: &Incoming, location: &str) -> Result<(Arrival, Reply), Error> {
+        let (recognition, reply) = self.record_by(message, location, By::Id).await?;
+        Ok((Arrival::of(recognition), reply))
+    }
+
+    async fn record_by(
+        &self,
+        message: &Incoming,
+        location: &str,
+        by: By,
+    ) -> Result<(Recognition, Reply), Error> {
         let mut turn = self.0.turn().await?;
         let (now, conn) = (message.origin.partner.now().0, &mut turn.conn());
-        let (arrival, reply, has_new_id) = message.record_at(conn, location, now).await?;
+        let (arrival, reply, has_new_id) = message.record_at(conn, location, now, by).await?;
         if has_new_id {
             set_due(conn, &reply, false).await?;
         }
-        if matches!(arrival, Arrival::Held { .. }) {
+        if matches!(arrival, Recognition::Held { .. }) {
             for update in [
                 sql!(
                     "UPDATE edi_inbox SET location = $3 || location WHERE location = $1 AND received_at = $2"

@@ -37,9 +37,41 @@ pub struct Incoming {
     pub(super) origin: Origin,
 }
 
-/// Whether a message has come before.
+/// Whether a message's id has come before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Arrival {
+    /// No: process it in this transaction.
+    New,
+    /// Yes, with the same payload.
+    Repeated {
+        /// What was recorded with it the first time.
+        location: String,
+    },
+    /// Its id has come with another payload. The reply is an error.
+    Conflict,
+}
+
+impl Arrival {
+    /// What was recognised [by the id alone](By::Id), which holds nothing.
+    pub(super) fn of(recognition: Recognition) -> Self {
+        match recognition {
+            Recognition::New | Recognition::Held { .. } => Self::New,
+            Recognition::Repeated { location } => Self::Repeated { location },
+            Recognition::Conflict => Self::Conflict,
+        }
+    }
+}
+
+/// What tells a repetition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum By {
+    Id,
+    IdAndInterchanges,
+}
+
+/// Whether a message, or its interchanges, have come before.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Recognition {
     /// No: process it in this transaction.
     New,
     /// Yes: its id with the same payload, or all its interchanges under another id.
@@ -86,14 +118,28 @@ impl Incoming {
     /// Send the reply only after the commit. A concurrent copy waits here until then.
     ///
     /// `location` notes where the application keeps the payload.
+    pub async fn recognise<'c>(
+        &self,
+        transaction: impl Into<Conn<'c>>,
+        location: &str,
+    ) -> Result<(Recognition, Reply), Error> {
+        let (mut conn, now) = (transaction.into().in_transaction(), self.origin.partner.now().0);
+        let (arrival, reply, _) = self
+            .record_at(&mut conn, location, now, By::IdAndInterchanges)
+            .await?;
+        Ok((arrival, reply))
+    }
+
+    /// The same by the message's id alone. It needs only the table `edi_inbox`, but an interchange that
+    /// a partner resends under a new id counts as new: prefer [`recognise`](Self::recognise).
     pub async fn record<'c>(
         &self,
         transaction: impl Into<Conn<'c>>,
         location: &str,
     ) -> Result<(Arrival, Reply), Error> {
         let (mut conn, now) = (transaction.into().in_transaction(), self.origin.partner.now().0);
-        let (arrival, reply, _) = self.record_at(&mut conn, location, now).await?;
-        Ok((arrival, reply))
+        let (recognition, reply, _) = self.record_at(&mut conn, location, now, By::Id).await?;
+        Ok((Arrival::of(recognition), reply))
     }
 
     /// Also says whether its id is new.
@@ -102,7 +148,8 @@ impl Incoming {
         conn: &mut Conn<'_>,
         location: &str,
         now: i64,
-    ) -> Result<(Arrival, Reply, bool), Error> {
+        by: By,
+    ) -> Result<(Recognition, Reply, bool), Error> {
         let insert = sql!(
             "INSERT INTO edi_inbox (sender, recipient, wire_id, payload_hash, received_at, location, receipt_url, receipt)
              VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING"
@@ -126,8 +173,11 @@ impl Incoming {
             Arg::Bytes(&self.receipt),
         ];
         if conn.run(insert, &args).await? == 1 {
-            let arrival = self.record_interchanges(conn, &args[..4], location, now).await?;
-            if let Arrival::Repeated { location } = &arrival {
+            let arrival = match by {
+                By::Id => Recognition::New,
+                By::IdAndInterchanges => self.record_interchanges(conn, &args[..4], location, now).await?,
+            };
+            if let Recognition::Repeated { location } = &arrival {
                 conn.run(relocate, &[args[0], args[1], args[2], Arg::Text(location)])
                     .await?;
             }
@@ -138,7 +188,7 @@ impl Incoming {
             .await?
             .ok_or(sqlx::Error::RowNotFound)?;
         if first.bytes(0)? != self.hash.0 {
-            return Ok((Arrival::Conflict, origin.conflict(), false));
+            return Ok((Recognition::Conflict, origin.conflict(), false));
         }
         let stored = Bytes::from(first.bytes(2)?);
         let receipt = if stored.is_empty() {
@@ -147,7 +197,7 @@ impl Incoming {
             stored
         };
         Ok((
-            Arrival::Repeated {
+            Recognition::Repeated {
                 location: first.text(1)?,
             },
             origin.reply(receipt),
@@ -162,17 +212,17 @@ impl Incoming {
         message: &[Arg<'_>],
         location: &str,
         now: i64,
-    ) -> Result<Arrival, Error> {
+    ) -> Result<Recognition, Error> {
         let same_payload = sql!(
             "SELECT location FROM edi_inbox
              WHERE payload_hash = $4 AND sender = $1 AND recipient = $2 AND wire_id <> $3 LIMIT 1"
         );
         if self.interchanges.is_empty() {
-            return Ok(Arrival::New);
+            return Ok(Recognition::New);
         }
         // This also finds what was received before interchanges were recorded.
         if let Some(first) = conn.row(same_payload, message).await? {
-            return Ok(Arrival::Repeated {
+            return Ok(Recognition::Repeated {
                 location: first.text(0)?,
             });
         }
@@ -189,14 +239,14 @@ impl Incoming {
             }
         }
         Ok(match (reused, repeated) {
-            (Some(control), _) => Arrival::Held {
+            (Some(control), _) => Recognition::Held {
                 reason: format!("the control number {control} has come before, with other content"),
             },
-            (None, Some((control, _))) if has_new => Arrival::Held {
+            (None, Some((control, _))) if has_new => Recognition::Held {
                 reason: format!("it has new interchanges, and repeats the interchange {control:.14}"),
             },
-            (None, Some((_, location))) => Arrival::Repeated { location },
-            (None, None) => Arrival::New,
+            (None, Some((_, location))) => Recognition::Repeated { location },
+            (None, None) => Recognition::New,
         })
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! ```no_run
 //! use sqlx::{Connection, PgConnection};
-//! use storybus_edi::receiver::{Arrival, Receiver, Reply};
+//! use storybus_edi::receiver::{Recognition, Receiver, Reply};
 //!
 //! # async fn book(_: &mut PgConnection, _: &[u8]) {}
 //! # async fn hold(_: &mut PgConnection, _: &[u8], _: &str) {}
@@ -19,11 +19,11 @@
 //!         Err(rejected) => return Ok(rejected.reply),
 //!     };
 //!     let mut transaction = database.begin().await?;
-//!     let (arrival, reply) = message.record(&mut *transaction, "orders").await?;
+//!     let (arrival, reply) = message.recognise(&mut *transaction, "orders").await?;
 //!     match arrival {
-//!         Arrival::New => book(&mut transaction, &message.payload).await,
-//!         Arrival::Held { reason } => hold(&mut transaction, &message.payload, &reason).await,
-//!         Arrival::Repeated { .. } | Arrival::Conflict => {}
+//!         Recognition::New => book(&mut transaction, &message.payload).await,
+//!         Recognition::Held { reason } => hold(&mut transaction, &message.payload, &reason).await,
+//!         Recognition::Repeated { .. } | Recognition::Conflict => {}
 //!     }
 //!     transaction.commit().await?;
 //!     // Answer with `reply.response()`, then call `reply.post()` for an asynchronous MDN.
@@ -45,7 +45,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 pub use self::inbox::{HELD, Inbox, Recorded};
-pub use self::message::{Arrival, Incoming};
+pub use self::message::{Arrival, Incoming, Recognition};
 pub use self::reply::{Rejected, Reply};
 pub use crate::as2::incoming::MAX_REQUEST;
 use crate::as2::names;

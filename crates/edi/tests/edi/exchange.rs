@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use sqlx::Connection as _;
-use storybus_edi::receiver::{self, Arrival};
+use storybus_edi::receiver::Arrival;
 use storybus_edi::{Wait, now, rule};
 use storybus_sender::Key;
 use storybus_sender::outbox::{Entry, State};
@@ -100,7 +100,9 @@ on_both!(
     an_application_deduplicates_in_its_own_transaction,
     |database, Connection| {
         let mut conn = Connection::connect(&database.url).await.unwrap();
-        sqlx::raw_sql(receiver::SCHEMA).execute(&mut conn).await.unwrap();
+        // `record` needs only the table that a program of release 0.2.0 has created.
+        let schema = include_str!("../../migrations/0001_receiver.sql");
+        sqlx::raw_sql(schema).execute(&mut conn).await.unwrap();
         let fixture = Fixture::new(database, "compress = true").await;
         let (request, other) = (
             fixture.send("a", INVOICE).await,

@@ -1,7 +1,7 @@
 //! Interchanges that reach the receiver again under another id.
 
 use sqlx::Connection as _;
-use storybus_edi::receiver::{self, Arrival};
+use storybus_edi::receiver::{self, Recognition};
 use storybus_sender::{Key, Message};
 
 use crate::fixture::Fixture;
@@ -30,12 +30,12 @@ async fn opened(fixture: &Fixture, key: &str, text: &str) -> (receiver::Incoming
     )
 }
 
-fn word(arrival: Arrival) -> String {
+fn word(arrival: Recognition) -> String {
     match arrival {
-        Arrival::New => "new".to_owned(),
-        Arrival::Repeated { location } => format!("as {location}"),
-        Arrival::Held { .. } => "held".to_owned(),
-        Arrival::Conflict => "conflict".to_owned(),
+        Recognition::New => "new".to_owned(),
+        Recognition::Repeated { location } => format!("as {location}"),
+        Recognition::Held { .. } => "held".to_owned(),
+        Recognition::Conflict => "conflict".to_owned(),
     }
 }
 
@@ -79,7 +79,7 @@ macro_rules! recognises {
             ] {
                 let (message, request) = opened(&fixture, key, text).await;
                 let mut transaction = conn.begin().await.unwrap();
-                let (arrival, reply) = message.record(&mut *transaction, key).await.unwrap();
+                let (arrival, reply) = message.recognise(&mut *transaction, key).await.unwrap();
                 transaction.commit().await.unwrap();
                 assert_eq!(word(arrival), expected, "{key}");
                 // The receipt is about this id, and not the first one's.
@@ -99,14 +99,14 @@ on_both!(
         sqlx::raw_sql(receiver::SCHEMA).execute(&mut conn).await.unwrap();
         let fixture = Fixture::without_checks(database, ("as2", ""), "").await;
         let (first, _request) = opened(&fixture, "first", INVOICE).await;
-        first.record(&mut conn, "first").await.unwrap();
+        first.recognise(&mut conn, "first").await.unwrap();
         let earlier = "DROP TABLE edi_inbox_interchanges; DROP INDEX edi_inbox_payload";
         for script in [earlier, receiver::SCHEMA] {
             sqlx::raw_sql(script).execute(&mut conn).await.unwrap();
         }
         let (again, _request) = opened(&fixture, "again", INVOICE).await;
         assert_eq!(
-            word(again.record(&mut conn, "again").await.unwrap().0),
+            word(again.recognise(&mut conn, "again").await.unwrap().0),
             "as first"
         );
     }
@@ -120,7 +120,7 @@ async fn a_partner_may_reuse_its_control_numbers_if_the_settings_say_so() {
     for (key, amount, expected) in [("a", "1", "new"), ("b", "2", "new"), ("c", "2", "as b")] {
         let (message, request) = opened(&fixture, key, &INVOICE.replace("119", amount)).await;
         assert_eq!(
-            word(fixture.inbox.record(&message, key).await.unwrap().0),
+            word(fixture.inbox.recognise(&message, key).await.unwrap().0),
             expected
         );
         open.push(request);

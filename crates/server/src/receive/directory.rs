@@ -13,7 +13,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use storybus_edi::interchange::Standard;
-use storybus_edi::receiver::{Arrival, HELD, Inbox, Incoming, Reply};
+use storybus_edi::receiver::{HELD, Inbox, Incoming, Recognition, Reply};
 use storybus_edi::{file_name, now};
 use storybus_sender::message::PayloadHash;
 use storybus_sender::ports::{Random as _, SystemClock, SystemRandom};
@@ -82,7 +82,7 @@ impl Directory {
         Ok(directory)
     }
 
-    pub(super) async fn keep(&self, message: &Incoming, name: &str) -> Result<(Arrival, Reply)> {
+    pub(super) async fn keep(&self, message: &Incoming, name: &str) -> Result<(Recognition, Reply)> {
         let (paths, staged) = (self.paths.clone(), name.to_owned());
         let (payload, request, mut about) = (
             message.payload.clone(),
@@ -99,13 +99,15 @@ impl Directory {
         })
         .await??;
         // After an error the commit may have happened, so the file stays.
-        let (arrival, reply) = self.inbox.record(message, name).await?;
+        let (arrival, reply) = self.inbox.recognise(message, name).await?;
         let (paths, name, outcome) = (self.paths.clone(), name.to_owned(), arrival.clone());
         spawn_blocking(move || match outcome {
-            Arrival::New => paths.publish(&name),
-            Arrival::Held { .. } => paths.publish(&format!("{HELD}{name}")),
-            Arrival::Repeated { location } => paths.publish(&location).and_then(|()| paths.discard(&name)),
-            Arrival::Conflict => paths.discard(&name),
+            Recognition::New => paths.publish(&name),
+            Recognition::Held { .. } => paths.publish(&format!("{HELD}{name}")),
+            Recognition::Repeated { location } => {
+                paths.publish(&location).and_then(|()| paths.discard(&name))
+            }
+            Recognition::Conflict => paths.discard(&name),
         })
         .await??;
         Ok((arrival, reply))

@@ -16,7 +16,7 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use http::StatusCode;
 use storybus_edi::interchange::Standard;
-use storybus_edi::receiver::{Arrival, HELD, Incoming, MAX_REQUEST, Receiver, Rejected, Reply};
+use storybus_edi::receiver::{HELD, Incoming, MAX_REQUEST, Receiver, Recognition, Rejected, Reply};
 use storybus_edi::{Error, Partner, Store};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -179,29 +179,29 @@ impl Endpoint {
         let file = directory::new_name(message);
         let (arrival, reply) = self.directory.keep(message, &file).await?;
         let outcome = match arrival {
-            Arrival::New => Outcome::New,
-            Arrival::Repeated { .. } => Outcome::Repetition,
-            Arrival::Held { .. } => Outcome::Held,
-            Arrival::Conflict => Outcome::Rejected,
+            Recognition::New => Outcome::New,
+            Recognition::Repeated { .. } => Outcome::Repetition,
+            Recognition::Held { .. } => Outcome::Held,
+            Recognition::Conflict => Outcome::Rejected,
         };
         self.metrics.count(Some(partner), outcome);
         let is_held = match &arrival {
-            Arrival::Repeated { location } => location.starts_with(HELD),
-            arrival => matches!(arrival, Arrival::Held { .. }),
+            Recognition::Repeated { location } => location.starts_with(HELD),
+            arrival => matches!(arrival, Recognition::Held { .. }),
         };
         match arrival {
-            Arrival::Held { reason } => {
+            Recognition::Held { reason } => {
                 let file = format!("{HELD}{file}");
                 tracing::warn!(partner, id, file, "held for your decision: {reason}")
             }
-            Arrival::New => {
+            Recognition::New => {
                 let action = message.collaboration.as_ref().map(|it| it.action.as_str());
                 tracing::info!(partner, id, action, file, "received")
             }
-            Arrival::Repeated { location } => {
+            Recognition::Repeated { location } => {
                 tracing::info!(partner, id, file = location, "repetition: no second file")
             }
-            Arrival::Conflict => {
+            Recognition::Conflict => {
                 tracing::warn!(
                     partner,
                     id,
