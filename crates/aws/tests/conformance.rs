@@ -136,5 +136,5 @@ fn nothing_is_left_out() {
         ("Traces", 6),
         ("Turns", 1),
     ];
-    assert_eq!((held, skipped.as_slice()), (275, known.as_slice()));
+    assert_eq!((held, skipped.as_slice()), (277, known.as_slice()));
 }
