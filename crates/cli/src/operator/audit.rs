@@ -74,7 +74,7 @@ pub(super) fn run(args: &AuditArgs) -> Result<(), Failure> {
         ]);
     }
     table.print(if filtered {
-        "no change matches"
+        "no entry matches; --of takes an ID, not a name, and --action a whole name such as consumer.update"
     } else {
         "no changes yet"
     })?;
