@@ -209,12 +209,6 @@ impl AwsAccount<'_> {
     pub fn role_prefix(self) -> String {
         format!("arn:{}:iam::{}:role/", self.partition, self.id)
     }
-
-    /// Whether the role of an ARN lies in it.
-    #[must_use]
-    pub fn has_role(self, arn: &str) -> bool {
-        arn.starts_with(&self.role_prefix())
-    }
 }
 
 impl<'a> AwsRole<'a> {
