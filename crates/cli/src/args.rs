@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::aws::{DeployCheckArgs, RotateSigningKeyArgs};
 use crate::data::{BackupArgs, CheckArgs, RestoreArgs};
+use crate::env::EnvArgs;
 use crate::example::ExampleArgs;
 use crate::exit;
 use crate::help;
@@ -21,6 +22,8 @@ use crate::pull::PullArgs;
 use crate::sender::{OutboxNoun, PartnersNoun, ReceiveArgs, RelayArgs, SendArgs};
 use crate::serve::ServeArgs;
 use crate::tips;
+use crate::token::TokenArgs;
+use crate::validate::ValidateArgs;
 
 /// Message bus for newsrooms: server, client, reliable sender and operator commands
 #[derive(Debug, Parser)]
@@ -46,6 +49,12 @@ pub enum Command {
     Listen(ListenArgs),
     /// Print a valid message to try the bus with
     Example(ExampleArgs),
+    /// Check messages and the order of their stories, without a bus
+    Validate(ValidateArgs),
+    /// Print the environment variables of a client, for a shell
+    Env(EnvArgs),
+    /// Print an access token, for curl
+    Token(TokenArgs),
     /// Send messages through an outbox, which keeps them until they are delivered
     Send(SendArgs),
     /// Inspect the outbox, and resend or drop its messages
@@ -75,7 +84,7 @@ pub enum Command {
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Bus", &["serve", "ping", "backup", "restore", "check"]),
     ("The bus on AWS", &["deploy-check", "rotate-signing-key"]),
-    ("Messages", &["publish", "pull", "listen", "example"]),
+    ("Messages", &["publish", "pull", "listen", "example", "validate"]),
     ("Reliable sending", &["send", "outbox", "relay"]),
     ("EDI", &["partners", "receive"]),
     (
@@ -96,7 +105,10 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         &["workspaces", "producers", "consumers", "operators", "secrets"],
     ),
     ("Configuration as code", &["apply", "export"]),
-    ("Command line", &["profiles", "completions", "man", "help"]),
+    (
+        "Command line",
+        &["env", "token", "profiles", "completions", "man", "help"],
+    ),
 ];
 
 /// The whole command line, with its commands in groups.

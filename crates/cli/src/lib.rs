@@ -1,7 +1,7 @@
 //! The binary `storybus`: the bus in one process, a client's first verbs, and the operator's.
 //!
 //! - [`serve`]: the bus on one machine, which is [`storybus_server`].
-//! - [`publish`], [`pull`], [`listen`], [`example`]: a client's first verbs.
+//! - [`publish`], [`pull`], [`listen`], [`example`], [`validate`], [`env`](mod@env), [`token`]: a client's first verbs.
 //! - [`sender`]: the idempotent sender: `send`, `outbox`, `relay`.
 //! - [`data`]: the data directory: `backup`, `restore`, `check`.
 //! - [`operator`]: the operator's verbs.
@@ -11,6 +11,7 @@
 pub mod args;
 pub mod aws;
 pub mod data;
+pub mod env;
 pub mod example;
 pub mod exit;
 mod help;
@@ -27,6 +28,8 @@ pub mod sender;
 pub mod serve;
 mod settings;
 mod tips;
+pub mod token;
+pub mod validate;
 
 pub use storybus_server::bus::ports;
 pub use storybus_server::{private_file, text_file};
@@ -46,6 +49,9 @@ pub fn run() -> Result<u8, Failure> {
         Command::Pull(args) => pull::pull(args),
         Command::Listen(args) => listen::listen(&args),
         Command::Example(args) => example::example(&args),
+        Command::Validate(args) => validate::validate(&args),
+        Command::Env(args) => env::env(&args),
+        Command::Token(args) => token::token(&args),
         Command::Send(args) => sender::send(&args),
         Command::Outbox(noun) => sender::outbox(&noun),
         Command::Relay(args) => sender::relay(&args),

@@ -1,5 +1,6 @@
 //! Which bus a command uses, and with which credentials: the same flags and variables in every command.
 
+mod choice;
 mod sources;
 
 use std::convert::Infallible;
@@ -16,6 +17,7 @@ use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Secret, SecretSource};
 use storybus_server::credentials::{self, Client};
 
+pub(crate) use self::choice::Variables;
 use self::sources::Origin;
 pub(crate) use self::sources::{Given, Sourced, Sources, given_by};
 use crate::exit::{self, Failure};
@@ -171,7 +173,7 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 }
 
 /// Whom a command acts as.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Who {
     Producer,
     Consumer,

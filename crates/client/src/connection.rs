@@ -234,6 +234,16 @@ impl Connection {
         token.map_err(|no_token| self.no_token(no_token))
     }
 
+    pub(crate) async fn access_token(&self) -> Result<crate::Secret, Error> {
+        let mut retries = self.retries(true);
+        loop {
+            match self.token().await {
+                Ok(token) => return Ok(crate::Secret::new(token.text())),
+                Err(failed) => retries.after(failed).await?,
+            }
+        }
+    }
+
     /// Sends a request once.
     pub(crate) async fn send(&self, call: &Call<'_>, token: &Token, most: usize) -> Result<Reply, NoReply> {
         let url = self.url_with(call, token).map_err(|error| NoReply {
@@ -564,6 +574,11 @@ macro_rules! settings {
             ) -> Self {
                 self.0.on_retry = Some(std::sync::Arc::new(notify));
                 self
+            }
+
+            /// A valid access token, for requests that another HTTP client sends.
+            pub async fn access_token(&self) -> Result<$crate::Secret, $crate::Error> {
+                self.0.access_token().await
             }
 
             /// The client id.

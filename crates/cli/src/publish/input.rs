@@ -1,4 +1,4 @@
-//! The messages in the files of `storybus publish`.
+//! The messages in the files of `storybus publish` and `storybus validate`.
 
 use std::borrow::Cow;
 use std::io;
@@ -19,9 +19,11 @@ const MAX_LINES_FILE: usize = 64 * 1024 * 1024;
 const KEPT_BYTES: usize = 16 * 1024 * 1024;
 
 /// A message, with the name of its file and line.
-pub(super) struct Message {
+pub(crate) struct Message {
     pub(super) name: String,
-    pub(super) text: String,
+    /// The line of its file on which its text begins.
+    pub(crate) line: usize,
+    pub(crate) text: String,
 }
 
 /// A file that was checked.
@@ -37,7 +39,7 @@ impl Checked<'_> {
     pub(super) fn messages(self) -> anyhow::Result<Vec<Message>> {
         match self.messages {
             Some(messages) => Ok(messages),
-            None => split(self.file, read(self.file)?.text),
+            None => within_limit(split(self.file, read(self.file)?.text)),
         }
     }
 }
@@ -46,16 +48,13 @@ impl Checked<'_> {
 pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<Vec<Checked<'_>>> {
     let (mut checked, mut kept) = (Vec::new(), 0);
     for file in files {
-        let Text { text, recoded } = read(file)?;
-        if let Some(recoded) = recoded {
-            output::note(&format!("{}: {recoded}", file.display()));
-        }
+        let text = read_with_note(file)?;
         // Only a regular file gives its content twice.
         let keep = kept + text.len() <= KEPT_BYTES || !file.is_file();
         if keep {
             kept += text.len();
         }
-        let messages = split(file, text)?;
+        let messages = within_limit(split(file, text))?;
         checked.push(Checked {
             file,
             count: messages.len(),
@@ -65,8 +64,20 @@ pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<Vec<Checked<'_>>> {
     Ok(checked)
 }
 
+/// The messages of a file, also those that are too large for a bus.
+pub(crate) fn messages(file: &Path) -> anyhow::Result<Vec<Message>> {
+    Ok(split(file, read_with_note(file)?))
+}
+
+fn within_limit(messages: Vec<Message>) -> anyhow::Result<Vec<Message>> {
+    match messages.iter().find(|message| message.text.len() > MAX_BODY) {
+        Some(message) => Err(too_large(&name_of(Path::new(&message.name)))),
+        None => Ok(messages),
+    }
+}
+
 /// The file as one message, or a message for each line.
-fn split(file: &Path, text: String) -> anyhow::Result<Vec<Message>> {
+fn split(file: &Path, text: String) -> Vec<Message> {
     let lines = || {
         (1..)
             .zip(text.lines())
@@ -80,21 +91,23 @@ fn split(file: &Path, text: String) -> anyhow::Result<Vec<Message>> {
     let has_lines = lines().next().is_some_and(|(_, first)| is_object(first))
         || (lines().any(|(_, line)| is_envelope(line)) && serde_json::from_str::<IgnoredAny>(&text).is_err());
     if lines().nth(1).is_none() || !has_lines {
-        if text.len() > MAX_BODY {
-            return Err(too_large(&name_of(file)));
-        }
         let name = file.display().to_string();
-        return Ok(vec![Message { name, text }]);
+        return vec![Message { name, line: 1, text }];
     }
-    let message = |(number, line): (u64, &str)| {
-        let name = format!("{}:{number}", file.display());
-        if line.len() > MAX_BODY {
-            return Err(too_large(&name));
-        }
-        let text = line.to_owned();
-        Ok(Message { name, text })
+    let message = |(line, text): (usize, &str)| Message {
+        name: format!("{}:{line}", file.display()),
+        line,
+        text: text.to_owned(),
     };
     lines().map(message).collect()
+}
+
+fn read_with_note(file: &Path) -> anyhow::Result<String> {
+    let Text { text, recoded } = read(file)?;
+    if let Some(recoded) = recoded {
+        output::note(&format!("{}: {recoded}", file.display()));
+    }
+    Ok(text)
 }
 
 fn read(file: &Path) -> anyhow::Result<Text> {

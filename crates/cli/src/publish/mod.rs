@@ -1,6 +1,6 @@
 //! `storybus publish`: publishes the messages of files, each story in order.
 
-mod input;
+pub(crate) mod input;
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -143,7 +143,7 @@ async fn send(
 fn report(
     args: &PublishArgs,
     producer: &Producer,
-    Message { name, text }: &Message,
+    Message { name, text, .. }: &Message,
     result: Result<Published, Error>,
     unsent: usize,
 ) -> Result<u8, Failure> {

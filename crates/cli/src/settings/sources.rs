@@ -132,6 +132,10 @@ impl Sources {
         (origin != Origin::Profile).then_some(workspace)
     }
 
+    pub(crate) fn ca_file(&self) -> Option<PathBuf> {
+        self.get(|source| &source.ca_file)
+    }
+
     /// What is trusted for the bus.
     pub(crate) fn authorities(&self) -> Result<Authorities> {
         let Some((origin, file)): Option<(_, PathBuf)> = self.find(|source| &source.ca_file) else {

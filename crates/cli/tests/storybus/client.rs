@@ -12,7 +12,7 @@ pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     /// What came behind the last answer.
     read: Vec<u8>,
-    token: Option<String>,
+    pub(crate) token: Option<String>,
 }
 
 #[derive(Debug, Clone)]

@@ -99,7 +99,7 @@ pub(super) fn message<'d>(
         ));
     };
     let root = text.document.root();
-    carried(text, caller)?;
+    carried(text, caller.connection.id.as_str())?;
     let options = Options {
         strict_message_types: caller.workspace.strict_message_types,
     };
@@ -110,7 +110,7 @@ pub(super) fn message<'d>(
 }
 
 /// Refuses what a queue cannot carry, in the contract's order.
-fn carried(Text { body, document }: &Text<'_>, caller: &Caller) -> Result<(), Refusal> {
+pub(super) fn carried(Text { body, document }: &Text<'_>, producer_id: &str) -> Result<(), Refusal> {
     let root = document.root();
     let member = |name| root.get(name).and_then(Value::as_str);
     let system_id = root
@@ -126,7 +126,7 @@ fn carried(Text { body, document }: &Text<'_>, caller: &Caller) -> Result<(), Re
             ("family", message_type.and_then(Family::of).map(Family::name)),
             ("topic", topic),
             ("correlation_id", member("correlation_id")),
-            ("producer_id", Some(caller.connection.id.as_str())),
+            ("producer_id", Some(producer_id)),
             ("system_id", system_id),
             ("som_version", member("som_version")),
         ]);

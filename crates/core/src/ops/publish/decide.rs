@@ -58,14 +58,7 @@ pub(super) fn decide(message: &Message<'_>, reading: &Reading, now: Millis, wind
 /// The record decides alone.
 fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis, window: Duration) -> Step {
     if record.content_hash != message.content_hash {
-        return Step::Refuse(
-            Refusal::policy(
-                RefusalKind::Conflict,
-                rule::MESSAGE_ID_REUSED,
-                "this message_id is known with other content; a changed message needs an id of its own, a retry the same content",
-            )
-            .at("/message_id"),
-        );
+        return Step::Refuse(reused());
     }
     match record.state {
         RecordState::Published => return Step::Duplicate,
@@ -157,6 +150,16 @@ pub(super) fn publish_failed(after: u64) -> Refusal {
         "the message could not be published, or it is not certain that it was; send the same bytes again after Retry-After",
     )
     .after(after)
+}
+
+/// `409 message_id.reused`.
+pub(super) fn reused() -> Refusal {
+    Refusal::policy(
+                RefusalKind::Conflict,
+                rule::MESSAGE_ID_REUSED,
+                "this message_id is known with other content; a changed message needs an id of its own, a retry the same content",
+            )
+            .at("/message_id")
 }
 
 /// `409 message.superseded`.

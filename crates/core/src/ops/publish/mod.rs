@@ -3,18 +3,20 @@
 //! `check` does the checks that need no stored data: bytes, schema, permissions. `decide` is the
 //! publish protocol as a pure function, from what the ledger knows to the next step. `commit` takes
 //! the steps on the ports. `refused` makes the activity's entry for a refusal. `batch` publishes
-//! many messages of one request.
+//! many messages of one request. `offline` checks messages without a bus.
 
 mod batch;
 mod check;
 mod commit;
 mod decide;
+mod offline;
 mod refused;
 
 use storybus_json::Value;
 use storybus_protocol::answer::{Accepted, Duplicate};
 use storybus_protocol::rule;
 
+pub use self::offline::{Validation, Validator};
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::{Producer, Role};
