@@ -29,8 +29,8 @@ screenshots: (test-console "screenshots.mjs")
 
 # How long the console's pages take with a million messages
 bench-console:
-    cargo build --profile dist -p storybus-cli --no-default-features --bins --example load
-    LOAD=$PWD/target/dist/examples/load tests/console/run target/dist/storybus speed.mjs
+    cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
+    LOAD=$PWD/target/dist/bench-load tests/console/run target/dist/storybus speed.mjs
 
 # The tests of the build with the fault switch
 test-faults:
@@ -74,7 +74,7 @@ conformance SOM_DIR:
 # A bus by its own OpenAPI document: thousands of requests, right and wrong
 schemathesis:
     cargo build --release -p storybus-cli --no-default-features
-    .ci/schemathesis target/release/storybus
+    tests/openapi/run target/release/storybus
 
 # Packages, AWS SDKs, Prometheus, shells and the site, with the real tools; as root in a container
 ecosystem *ARGS:
@@ -105,11 +105,11 @@ explore-deep:
 
 # The functions on AWS killed, frozen and cut off at every call of theirs: `whole`, or `deep` at the times of a deployment
 proof LENGTH="whole":
-    STORYBUS_PROOF={{ LENGTH }} cargo test --workspace --test publish --test jobs --test race -- --nocapture
+    STORYBUS_PROOF={{ LENGTH }} cargo test -p storybus-aws -p storybus-lambda -p storybus-tests --test functions -- --nocapture publish:: jobs:: race::
 
 # From a producer's transaction to a consumer while everything on the way fails: `whole` takes minutes, `hour` an hour for each database
 chaos LENGTH="whole":
-    STORYBUS_CHAOS={{ LENGTH }} cargo test -p storybus-cli --test chaos -- --nocapture
+    STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
 
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000":
@@ -139,16 +139,16 @@ bench-edi MESSAGES="5000":
 # What docs/benchmarks.md reports: JSON and schema, the engine beside SQLite itself, then the whole bus over HTTP
 bench MESSAGES="1000000":
     cargo build --profile dist -p storybus-cli
-    cargo run --profile dist -p storybus-json --example bench_json
-    cargo run --profile dist -p storybus-som --example bench_som
+    cargo run --profile dist -p storybus-bench --bin bench-json
+    cargo run --profile dist -p storybus-bench --bin bench-som
     mkdir -p target/bench
-    cargo run --profile dist -p storybus-sqlite --example bench_engine -- --dir target/bench/engine --messages {{ MESSAGES }} --stories --body 4000
-    cargo run --profile dist -p storybus-sqlite --example bench_archive -- size
-    cargo run --profile dist -p storybus-sqlite --example bench_archive -- cost
-    cargo run --profile dist -p storybus-sqlite --example bench_archive -- history
-    cargo run --profile dist -p storybus-sqlite --example bench_archive -- retention
-    cargo run --profile dist -p storybus-cli --example load -- --serve target/dist/storybus --connections 16
-    cargo run --profile dist -p storybus-cli --example load -- --serve target/dist/storybus --connections 16 --messages 50000 --replay --no-pull
+    cargo run --profile dist -p storybus-bench --bin bench-engine -- --dir target/bench/engine --messages {{ MESSAGES }} --stories --body 4000
+    cargo run --profile dist -p storybus-bench --bin bench-archive -- size
+    cargo run --profile dist -p storybus-bench --bin bench-archive -- cost
+    cargo run --profile dist -p storybus-bench --bin bench-archive -- history
+    cargo run --profile dist -p storybus-bench --bin bench-archive -- retention
+    cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/dist/storybus --connections 16
+    cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/dist/storybus --connections 16 --messages 50000 --replay --no-pull
 
 # storybus next to PostgreSQL, RabbitMQ, NATS and Redis, in four minutes; bench/peers/run.py names the servers to install
 bench-peers *ARGS:
@@ -158,7 +158,7 @@ bench-peers *ARGS:
 # What docs/benchmarks.md reports of the sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
 bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli
-    cargo run --profile dist -p storybus-cli --example bench_sender -- --storybus target/dist/storybus {{ ARGS }}
+    cargo run --profile dist -p storybus-bench --bin bench-sender -- --storybus target/dist/storybus {{ ARGS }}
 
 # What docs/benchmarks.md reports of batches, in three minutes
 bench-batches *ARGS:
@@ -183,7 +183,7 @@ local-aws-drill:
 
 # The template: linters, and rules of our own about access, encryption and names
 template:
-    .ci/template
+    tests/template/run
 
 # The bus on this machine, with something to try it with
 demo:

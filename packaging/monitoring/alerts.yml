@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} does not answer"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#on-one-machine
+          runbook: docs/troubleshooting.md#on-one-machine
 
       - alert: StorybusConsumerStalled
         expr: |
@@ -19,7 +19,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has a message that has waited for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#a-consumer-is-stalled
+          runbook: docs/troubleshooting.md#a-consumer-is-stalled
 
       - alert: StorybusConsumerLeftOff
         expr: |
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} is paused or disabled, and its messages have waited for a day"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#a-consumer-is-stalled
+          runbook: docs/troubleshooting.md#a-consumer-is-stalled
 
       - alert: StorybusMessagesExpireSoon
         expr: |
@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has messages that expire within two days"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#a-consumer-is-stalled
+          runbook: docs/troubleshooting.md#a-consumer-is-stalled
 
       - alert: StorybusDeadLetters
         expr: |
@@ -50,14 +50,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has {{ $value }} dead letters"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#return-dead-letters
+          runbook: docs/troubleshooting.md#return-dead-letters
 
       - alert: StorybusPublicationsFail
         expr: increase(storybus_publications_failed_total[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} fails to publish messages"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#on-one-machine
+          runbook: docs/troubleshooting.md#on-one-machine
 
       - alert: StorybusServerErrors
         expr: sum by (job, instance) (rate(storybus_requests_total{status=~"5.."}[5m])) > 0
@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The bus at {{ $labels.instance }} keeps answering with 5xx"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#on-one-machine
+          runbook: docs/troubleshooting.md#on-one-machine
 
       - alert: StorybusDiskLow
         expr: |
@@ -75,7 +75,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bus at {{ $labels.instance }} has less than 1 GiB of disk space, or runs out within a day"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/troubleshooting.md#on-one-machine
+          runbook: docs/troubleshooting.md#on-one-machine
 
       - alert: StorybusPanics
         expr: increase(storybus_panics_total[10m]) > 0

@@ -7,14 +7,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} MDNs of {{ $labels.target }} are overdue"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#receive-asynchronous-mdns
+          runbook: docs/edi.md#receive-asynchronous-mdns
 
       - alert: StorybusAcknowledgmentOverdue
         expr: storybus_sender_overdue_acknowledgments > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} acknowledgments of {{ $labels.target }} are overdue"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#match-acknowledgments
+          runbook: docs/edi.md#match-acknowledgments
 
       - alert: StorybusCertificateExpires
         expr: >-
@@ -23,32 +23,32 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate for {{ $labels.target }} has expired or expires within 30 days"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#change-a-certificate
+          runbook: docs/edi.md#change-a-certificate
 
       - alert: StorybusDeliveryContradicted
         expr: increase(storybus_sender_receipts_total{result="as2.contradicted"}[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "A partner reports an error for a delivered message; the log of {{ $labels.instance }} names it"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi-reference.md#rules
+          runbook: docs/edi-reference.md#rules
 
       - alert: StorybusDocumentRejected
         expr: storybus_sender_rejected_messages > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.target }} has rejected {{ $value }} delivered messages"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#match-acknowledgments
+          runbook: docs/edi.md#match-acknowledgments
 
       - alert: StorybusFileHeld
         expr: storybus_receiver_held_files > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} files of the receiver {{ $labels.instance }} wait for a decision"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi.md#decide-on-a-held-file
+          runbook: docs/edi.md#decide-on-a-held-file
 
       - alert: StorybusReceiverFails
         expr: increase(storybus_receiver_messages_total{outcome="failed"}[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "The receiver {{ $labels.instance }} cannot store messages of {{ $labels.target }}; its log says why"
-          runbook_url: https://github.com/storybus/storybus/blob/main/docs/edi-reference.md#the-receiver
+          runbook: docs/edi-reference.md#the-receiver

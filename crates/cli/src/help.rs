@@ -9,15 +9,12 @@ const CONNECTION: &str = "Bus";
 pub(crate) const CONNECTION_NOTE: &str =
     "Connection options, such as --url, --profile and --credentials-file: storybus help connection";
 
-pub(crate) const START: &str = concat!(
-    "Examples:
+pub(crate) const START: &str = "Examples:
   storybus serve --demo
   storybus example story.context | storybus publish -
   storybus help connection
 
-Documentation and issues: ",
-    env!("CARGO_PKG_REPOSITORY")
-);
+The manual is in the folder docs of the source, and of /usr/share/doc/storybus.";
 
 /// Wraps every page, and replaces its connection options with one line.
 pub(crate) fn laid_out(command: Command) -> Command {

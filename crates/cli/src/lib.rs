@@ -31,8 +31,8 @@ mod tips;
 pub mod token;
 pub mod validate;
 
+pub use storybus_host::{private_file, text_file};
 pub use storybus_server::bus::ports;
-pub use storybus_server::{private_file, text_file};
 
 use crate::args::Command;
 use crate::exit::Failure;

@@ -11,9 +11,9 @@ use storybus_core::domain::networks::Networks;
 use storybus_core::domain::trace_context::TraceContext;
 use storybus_core::domain::webhook::{LONGEST_TIMEOUT, Outcome, Reply, SigningKey, Webhook};
 use storybus_core::ports::Endpoints as _;
+use storybus_host::signals::Stop;
 use storybus_protocol::admin::ClientSecret;
 use storybus_protocol::time::Millis;
-use storybus_server::signals::Stop;
 use storybus_webhook::HttpEndpoints;
 
 use crate::exit::{self, Failure};

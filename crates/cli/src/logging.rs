@@ -1,9 +1,9 @@
-//! The flags of the log. The log itself is the server's: [`storybus_server::logging`].
+//! The flags of the log. The log itself is [`storybus_host::logging`].
 
 use clap::{Args, ValueEnum};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
-pub use storybus_server::logging::{NonBlockingWriter, finish, tell};
+pub use storybus_host::logging::{NonBlockingWriter, finish, tell};
 
 /// How log lines look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -36,30 +36,52 @@ fn parse_targets(text: &str) -> Result<Targets, String> {
             "{word:?} is no level: error, warn, info, debug, trace or off, or by module such as info,storybus_server=debug"
         ));
     }
-    text.parse().map(with_server).map_err(|error| format!("{error}"))
+    text.parse()
+        .map(with_moved_modules)
+        .map_err(|error| format!("{error}"))
 }
 
-/// The bus and the relay logged as `storybus_cli` in release 0.1.0: a level for that name applies to them, too.
-fn with_server(targets: Targets) -> Targets {
-    let level = |name: &str| {
-        targets
+/// Where code logged in an earlier release, and where it logs now; oldest first.
+const MOVED: [(&str, &str); 13] = [
+    ("storybus_cli", "storybus_server"),
+    ("storybus_server", "storybus_definitions"),
+    ("storybus_server", "storybus_host"),
+    ("storybus_server", "storybus_relay"),
+    ("storybus_server::definitions", "storybus_definitions"),
+    ("storybus_server::listener", "storybus_host::listener"),
+    ("storybus_server::logging", "storybus_host::logging"),
+    ("storybus_server::process", "storybus_host::process"),
+    ("storybus_server::signals", "storybus_host::signals"),
+    ("storybus_server::systemd", "storybus_host::systemd"),
+    (
+        "storybus_server::partner_endpoint",
+        "storybus_relay::partner_endpoint",
+    ),
+    ("storybus_server::receive", "storybus_relay::receive"),
+    ("storybus_server::relay", "storybus_relay::relay"),
+];
+
+/// Applies a level for an old name to the new name, too, unless that has its own.
+fn with_moved_modules(given: Targets) -> Targets {
+    let mut targets = given.clone();
+    for (old, new) in MOVED {
+        let moved: Vec<(String, LevelFilter)> = targets
             .iter()
-            .find(|(target, _)| *target == name)
-            .map(|(_, level)| level)
-    };
-    match (level("storybus_cli"), level("storybus_server")) {
-        (Some(level), None) => targets.with_target("storybus_server", level),
-        _ => targets,
+            .filter_map(|(target, level)| Some((format!("{new}{}", target.strip_prefix(old)?), level)))
+            .filter(|(target, _)| given.iter().all(|(named, _)| named != target))
+            .collect();
+        targets = targets.with_targets(moved);
     }
+    targets
 }
 
 /// Starts logging.
 pub fn start(args: &LogArgs) {
     let format = args.log_format.map(|format| match format {
-        LogFormat::Human => storybus_server::logging::LogFormat::Human,
-        LogFormat::Json => storybus_server::logging::LogFormat::Json,
+        LogFormat::Human => storybus_host::logging::LogFormat::Human,
+        LogFormat::Json => storybus_host::logging::LogFormat::Json,
     });
-    storybus_server::logging::start(&args.log, format);
+    storybus_host::logging::start(&args.log, format);
 }
 
 #[cfg(test)]
@@ -77,5 +99,27 @@ mod tests {
         assert!(shows("info,storybus_cli=debug") && shows("info,storybus_server=debug"));
         assert!(!shows("info") && !shows("storybus_cli=debug,storybus_server=info"));
         assert!(parse_targets("inof").unwrap_err().contains("no level"));
+    }
+
+    #[test]
+    fn a_level_for_a_module_follows_it_into_its_new_crate() {
+        let shows =
+            |text: &str, target: &str| parse_targets(text).unwrap().would_enable(target, &Level::DEBUG);
+        let spool = "storybus_relay::relay::spool";
+        for old in [
+            "storybus_cli",
+            "storybus_server",
+            "storybus_server::relay",
+            "storybus_server::relay::spool",
+        ] {
+            assert!(shows(&format!("info,{old}=debug"), spool), "{old}");
+        }
+        assert!(shows(
+            "storybus_server::listener=debug",
+            "storybus_host::listener::wire"
+        ));
+        assert!(!shows("storybus_server::bus=debug", spool));
+        assert!(!shows("storybus_server=debug,storybus_server::relay=warn", spool));
+        assert!(!shows("storybus_server=debug,storybus_relay=warn", spool));
     }
 }

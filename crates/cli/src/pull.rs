@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use storybus_client::{Consumer, Error, Message, Retrying};
-use storybus_server::signals::Stop;
+use storybus_host::signals::Stop;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 

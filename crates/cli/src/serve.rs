@@ -4,7 +4,7 @@
 mod greeting;
 mod tls;
 
-pub use storybus_server::credentials;
+pub use storybus_host::credentials;
 
 use std::io::{ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -14,12 +14,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use storybus_core::domain::networks::Networks;
+use storybus_definitions::Definitions;
+use storybus_host::listener::Certificate;
+use storybus_host::signals::Stop;
+use storybus_host::systemd;
 use storybus_server::bus::{self, Options, Running, StartError};
 use storybus_server::data::OpenError;
-use storybus_server::definitions::Definitions;
-use storybus_server::listener::Certificate;
-use storybus_server::signals::Stop;
-use storybus_server::systemd;
 
 pub(crate) use self::tls::TlsArgs;
 use crate::exit::{self, Failure};

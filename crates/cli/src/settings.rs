@@ -15,7 +15,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Secret, SecretSource};
-use storybus_server::credentials::{self, Client};
+use storybus_host::credentials::{self, Client};
 
 pub(crate) use self::choice::Variables;
 use self::sources::Origin;

@@ -1,7 +1,6 @@
 //! What the server refuses by itself, before and around the routes.
 
 use axum::body::Body;
-use bytes::Bytes;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Method, Response, StatusCode, Uri};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
@@ -50,16 +49,7 @@ impl Refused {
 
     /// The answer to a request, in the form that its path has.
     pub(crate) fn answer(self, method: &Method, uri: &Uri) -> Response<Body> {
-        self.response(method, uri.path()).map(Body::from)
-    }
-
-    /// The answer where no request was read.
-    pub(crate) fn answer_unread(self) -> Response<Bytes> {
-        self.response(&Method::GET, "/")
-    }
-
-    fn response(self, method: &Method, path: &str) -> Response<Bytes> {
-        let mut response = storybus_api::refuse(method, path, self.refusal);
+        let mut response = storybus_api::refuse(method, uri.path(), self.refusal);
         if let Some(status) = self.status {
             *response.status_mut() = status;
         }
@@ -67,25 +57,8 @@ impl Refused {
             let headers = response.headers_mut();
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        response
+        response.map(Body::from)
     }
-}
-
-/// A head that is no HTTP/1.1 request, or too long a one. The status is hyper's.
-pub(crate) fn unreadable(status: StatusCode) -> Refused {
-    Refused::invalid(match status {
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
-            "the request line and its headers are longer than 16,384 bytes, or more than 100 headers"
-        }
-        StatusCode::URI_TOO_LONG => "the request line is too long",
-        _ => "this is not an HTTP/1.1 request (see RFC 9112)",
-    })
-    .status(status)
-}
-
-/// Plain HTTP at a port that serves HTTPS.
-pub(crate) fn plain_http() -> Refused {
-    Refused::invalid("this port serves HTTPS; nothing was done: use https:// instead of http://")
 }
 
 /// A request without a host, or with several.
@@ -93,14 +66,6 @@ pub(crate) fn no_host() -> Refused {
     Refused::invalid(
         "a request has one Host header, no fewer and no more (RFC 9112, section 3.2); nothing was done",
     )
-}
-
-/// A head that did not come in time.
-pub(crate) fn slow_head() -> Refused {
-    Refused::invalid(
-        "the request line and headers did not come within 10 s; nothing was done: send the same request again",
-    )
-    .status(StatusCode::REQUEST_TIMEOUT)
 }
 
 /// A body that did not come in time.
@@ -129,14 +94,6 @@ pub(crate) fn no_memory_for_answer() -> Refused {
     Refused::unavailable(
         "too many large answers wait to be taken by their clients: send the same request again",
     )
-}
-
-/// No room for one more connection.
-pub(crate) fn too_many_connections() -> Refused {
-    Refused::unavailable(
-        "all connections of the server are busy; nothing was done: connect again in a moment",
-    )
-    .closes()
 }
 
 /// The handler panicked.

@@ -26,7 +26,29 @@ pub(crate) struct Directory {
     /// descriptor of the file: this one is closed after all connections.
     /// <https://www.sqlite.org/howtocorrupt.html#_posix_advisory_locks_canceled_by_a_separate_thread_doing_close_>
     database: Arc<File>,
-    _lock: File,
+    _locks: Vec<Lock>,
+}
+
+/// A `flock`, released when this value is dropped. Closing the file would not be enough: a child
+/// process that is just starting holds a copy of every descriptor, and with it the lock.
+#[derive(Debug)]
+struct Lock(Arc<File>);
+
+impl Lock {
+    /// Takes the lock on a file, unless another process or store has it.
+    fn take(file: &Arc<File>) -> io::Result<Option<Self>> {
+        match flock(file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Some(Self(Arc::clone(file)))),
+            Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        flock(&self.0, FlockOperation::Unlock).ok();
+    }
 }
 
 impl Directory {
@@ -40,15 +62,16 @@ impl Directory {
             }
             Err(error) => return Err(at(path, error)),
         }
-        let mut lock = private_file(&path.join("lock")).map_err(|error| at(path, error))?;
-        if !locked(&lock).map_err(|error| at(path, error))? {
+        let mut lock = Arc::new(private_file(&path.join("lock")).map_err(|error| at(path, error))?);
+        let Some(first) = Lock::take(&lock).map_err(|error| at(path, error))? else {
             let mut text = String::new();
             // only for the message
             lock.read_to_string(&mut text).ok();
             return Err(OpenError::Locked {
                 pid: text.trim().parse().ok(),
             });
-        }
+        };
+        let mut locks = vec![first];
         let file = path.join(DATABASE);
         if size(&file)? == 0
             && let Some(left) = left_behind(path, traces)?
@@ -57,11 +80,13 @@ impl Directory {
         }
         // Made here, so that it never has another mode than 600; SQLite gives its other files the
         // same.
-        let database = private_file(&file).map_err(|error| at(path, error))?;
+        let database = Arc::new(private_file(&file).map_err(|error| at(path, error))?);
         // Elsewhere than on Linux, and on some network file systems, it would be in the way of
         // SQLite's own locks.
-        if cfg!(target_os = "linux") && !locked(&database).map_err(|error| at(path, error))? {
-            return Err(OpenError::Locked { pid: None });
+        if cfg!(target_os = "linux") {
+            let second = Lock::take(&database).map_err(|error| at(path, error))?;
+            // Released first, so that a store that gets the other lock finds this one free.
+            locks.insert(0, second.ok_or(OpenError::Locked { pid: None })?);
         }
         // the pid is there for people: a disk without room for it is told of by the database
         lock.set_len(0)
@@ -69,8 +94,8 @@ impl Directory {
             .ok();
         Ok(Self {
             path: path.to_owned(),
-            database: Arc::new(database),
-            _lock: lock,
+            database,
+            _locks: locks,
         })
     }
 
@@ -93,15 +118,6 @@ impl Directory {
             sync(parent).ok();
         }
         Ok(())
-    }
-}
-
-/// Takes the lock on a file, unless another has it.
-fn locked(file: &File) -> io::Result<bool> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(true),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
-        Err(error) => Err(error.into()),
     }
 }
 

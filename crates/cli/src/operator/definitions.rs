@@ -9,8 +9,8 @@ use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_core::ops::admin::without_key;
+use storybus_definitions::{self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
 use storybus_protocol::rule;
-use storybus_server::definitions::{self, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
 
 use super::api::{Api, unless};
 use super::flags::Common;

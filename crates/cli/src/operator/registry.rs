@@ -4,9 +4,9 @@ use anyhow::Context as _;
 use async_trait::async_trait;
 use serde::de::DeserializeOwned;
 use storybus_client::{ClientRef, Document, Named, Pager};
+use storybus_definitions::{Created, Entry, Existing, Kind, Registry, Settings};
 use storybus_protocol::admin::{ClientSecret, Issued, Limits};
 use storybus_protocol::rule;
-use storybus_server::definitions::{Created, Entry, Existing, Kind, Registry, Settings};
 
 use super::api::Api;
 use super::flags::Paging;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::json;
 use storybus_client::{Document, Error};
+use storybus_definitions::looks_alike;
 use storybus_protocol::admin::Issued;
-use storybus_server::definitions::looks_alike;
 
 use super::api::{Api, note_more};
 use super::flags::{self, Paging};

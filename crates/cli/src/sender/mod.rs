@@ -6,7 +6,7 @@
 //! - `outbox`: the operator's verbs on an outbox.
 //! - `rules`: what `storybus explain` says of the sender's own rules.
 //!
-//! All of them are a shell over [`storybus_sender`] and [`storybus_server::relay`]: what is promised is kept there.
+//! All of them are a shell over [`storybus_sender`] and [`storybus_relay::relay`]: what is promised is kept there.
 
 mod edi;
 mod outbox;
@@ -24,8 +24,8 @@ pub use relay::{RelayArgs, run as relay};
 pub use send::{SendArgs, run as send};
 
 use anyhow::Context;
-use storybus_server::relay::events;
-use storybus_server::signals::Stop;
+use storybus_host::signals::Stop;
+use storybus_relay::relay::events;
 
 use crate::exit::{self, Failure};
 

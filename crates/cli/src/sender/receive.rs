@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::StringValueParser;
 use storybus_edi::Store;
-use storybus_server::listener::Socket;
-use storybus_server::receive::{self, Options};
+use storybus_host::listener::Socket;
+use storybus_relay::receive::{self, Options};
 
 use super::partners::Partners;
 use super::relay::parse_addr;

@@ -17,8 +17,8 @@ use storybus_sender::relay::{OnNo, Policy, Relay, Rounds};
 use storybus_sender::transport::Transport;
 use tokio::net::TcpListener;
 
-use storybus_server::listener::Socket;
-use storybus_server::relay::{self, Options, RelayError, Setup};
+use storybus_host::listener::Socket;
+use storybus_relay::relay::{self, Options, RelayError, Setup};
 
 use super::partners::Partners;
 use super::settings::{self, BUS, CallArgs, Missing, OutboxArgs};

@@ -9,11 +9,11 @@ use anyhow::anyhow;
 use clap::Args;
 use clap::builder::StringValueParser;
 use storybus_client::Producer;
+pub(super) use storybus_relay::relay::BUS;
 use storybus_sender::call::Limits;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{EnqueueError, Migrated, OperatorError, Outbox, OutboxError};
 use storybus_sender::transport::BusTransport;
-pub(super) use storybus_server::relay::BUS;
 
 use crate::exit::{self, Failure};
 use crate::output;

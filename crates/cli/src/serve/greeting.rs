@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::output::quoted;
 use crate::settings::{USUAL_FILE, console_url};
+use storybus_host::credentials::{Client, Credentials};
 use storybus_server::bus::DEMO_SYSTEM;
-use storybus_server::credentials::{Client, Credentials};
 
 /// How to call this program from another terminal.
 pub(super) fn program() -> String {
@@ -89,7 +89,7 @@ pub(super) fn first(credentials: &Credentials, file: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use storybus_server::credentials::Clients;
+    use storybus_host::credentials::Clients;
 
     fn credentials() -> Credentials {
         let client = |id: &str| {

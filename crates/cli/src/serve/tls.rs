@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use storybus_server::listener::Certificate;
+use storybus_host::listener::Certificate;
 
 use crate::exit::Failure;
 

@@ -9,6 +9,7 @@
 mod abuse;
 mod away;
 mod bus;
+mod chaos;
 mod client;
 mod data;
 mod disk;

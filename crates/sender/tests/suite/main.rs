@@ -1,4 +1,4 @@
-//! The outbox and the relay, on SQLite and on PostgreSQL alike.
+//! The outbox and the relay, on SQLite and on PostgreSQL alike, and the transports.
 
 mod support;
 
@@ -18,3 +18,4 @@ mod scale;
 mod send;
 mod sender_refused;
 mod stuck;
+mod transports;

@@ -21,7 +21,7 @@ use storybus_protocol::id::{MessageId, WorkspaceId};
 use tokio::sync::watch;
 
 use super::metrics::Metrics;
-use crate::listener::client_left;
+use storybus_host::listener::client_left;
 
 /// A topic that counts.
 pub(super) struct CountedTopic<T> {

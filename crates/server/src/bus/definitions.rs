@@ -25,7 +25,7 @@ use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 
 use super::first_start::said;
-use crate::definitions::{
+use storybus_definitions::{
     Action, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan,
     request, write_client_file,
 };

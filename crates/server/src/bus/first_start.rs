@@ -25,9 +25,9 @@ use storybus_core::ops::admin::{
 };
 use storybus_protocol::rule;
 
-use crate::credentials::{Client, Clients};
-use crate::definitions::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, Definitions, FIRST_OPERATOR, Kind};
-use crate::{private_file, text_file};
+use storybus_definitions::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, Definitions, FIRST_OPERATOR, Kind};
+use storybus_host::credentials::{Client, Clients};
+use storybus_host::{private_file, text_file};
 
 /// The system that the demo's producer speaks for.
 pub const DEMO_SYSTEM: &str = "demo-ncs";

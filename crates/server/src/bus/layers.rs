@@ -32,8 +32,8 @@ use tokio::task::JoinHandle;
 use super::limits::{AnswerMemory, Bodies, FREE_ANSWER, Limits, Receives, keeping};
 use super::log::RequestLog;
 use super::metrics::Metrics;
-use crate::listener::Client;
 use crate::refusals::{self, Refused};
+use storybus_host::listener::Client;
 
 /// Where the bus commits.
 #[async_trait]

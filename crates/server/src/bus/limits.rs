@@ -14,8 +14,8 @@ use storybus_protocol::id::ConnectionId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::listener::Client;
 use crate::refusals::{self, Refused};
+use storybus_host::listener::Client;
 
 /// The limits on requests. Those on connections are the listener's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -323,12 +323,11 @@ impl Drop for Receive {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listener::tests::client;
 
     const STALL: Duration = Duration::from_secs(10);
 
     fn answering() -> Arc<Client> {
-        let client = client();
+        let client = Client::unconnected();
         client.answer();
         client
     }

@@ -17,7 +17,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use storybus_core::domain::webhook::Outcome;
 
-use crate::process::ProcessMetrics;
+use storybus_host::process::ProcessMetrics;
 
 /// From a quarter of a millisecond to ten seconds.
 const PUBLISH_BUCKETS: [f64; 16] = [

@@ -49,11 +49,11 @@ use self::metrics::Metrics;
 use self::monitoring::Monitoring;
 use self::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
 use self::push::ReportingConnections;
-use crate::credentials::{Clients, Credentials, Handover};
 use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS};
-use crate::definitions::Definitions;
-use crate::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped};
-use crate::{private_file, process};
+use storybus_definitions::Definitions;
+use storybus_host::credentials::{Clients, Credentials, Handover};
+use storybus_host::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped};
+use storybus_host::{private_file, process};
 
 /// How long the store may take to close.
 const CLOSING: Duration = Duration::from_secs(10);

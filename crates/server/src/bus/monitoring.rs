@@ -19,8 +19,8 @@ use tokio::time::{Instant, timeout};
 
 use super::metrics::Metrics;
 use super::store_metrics;
-use crate::process::METRICS_TYPE;
 use crate::refusals;
+use storybus_host::process::METRICS_TYPE;
 
 /// How long the store may take to show that it works.
 const CHECK_TIME: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use storybus_client::http::{Http, Options, Request};
 use storybus_client::ports::SystemClock;
 use storybus_console::oidc::{Host, MAX_ANSWER, Settings};
 
-use crate::text_file;
+use storybus_host::text_file;
 
 /// The largest file: the size of a secret on AWS, which has the same content.
 const MAX_FILE: usize = 65_536;

@@ -15,7 +15,7 @@ use crate::error::Failure;
 use crate::rows::{self, Rows};
 use crate::writer::Tx;
 
-/// zstd's level: measured, see `examples/bench_archive`. Higher ones take twice the time and save nothing.
+/// zstd's level: measured, see `bench/src/bin/archive`. Higher ones take twice the time and save nothing.
 const LEVEL: i32 = 1;
 /// What is not believed of a block's size, in bytes: only damage says so.
 const MOST_BYTES: i64 = 64 * 1024 * 1024;

@@ -1,19 +1,24 @@
 //! The store, in one program so that its tests wait for the disk side by side.
-//!
-//! Tests that start a process have programs of their own: for a moment, a child holds the locks of
-//! all open stores.
-#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test stops at the first surprise"
+)]
 
-#[path = "../engine/mod.rs"]
-mod engine;
-
+mod archive;
 mod attempts;
 mod backup;
 mod conformance;
 mod durability;
+mod engine;
 mod explore;
+mod full_disk;
+mod kill;
+mod kill_jobs;
 mod left;
+mod locking;
 mod migrating;
 mod model;
 mod opening;
+mod scale;
 mod sweeping;

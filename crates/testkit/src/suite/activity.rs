@@ -13,6 +13,7 @@ use super::sample;
 use super::world::World;
 
 super::behaviours![
+    activity:
     a_new_log_is_empty,
     a_refusal_is_read_as_noted,
     refusals_come_newest_first,
@@ -67,13 +68,13 @@ fn rules(entries: &[(Position, RefusedPublish)]) -> Vec<usize> {
 }
 
 /// Nothing was refused.
-pub async fn a_new_log_is_empty(world: &mut World) {
+async fn a_new_log_is_empty(world: &mut World) {
     let workspace = world.workspace("w1").await;
     assert!(listed(world, &workspace, None, 9).await.is_empty());
 }
 
 /// Every member, those that are absent too.
-pub async fn a_refusal_is_read_as_noted(world: &mut World) {
+async fn a_refusal_is_read_as_noted(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let poor = RefusedPublish {
         rules: Vec::new(),
@@ -98,7 +99,7 @@ pub async fn a_refusal_is_read_as_noted(world: &mut World) {
 }
 
 /// The one noted last is the first, in one millisecond too.
-pub async fn refusals_come_newest_first(world: &mut World) {
+async fn refusals_come_newest_first(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=5 {
         note(world, &workspace, n).await;
@@ -111,7 +112,7 @@ pub async fn refusals_come_newest_first(world: &mut World) {
 }
 
 /// Page by page, each comes once.
-pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
+async fn pages_meet_without_gap_or_overlap(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=7 {
         note(world, &workspace, n).await;
@@ -132,7 +133,7 @@ pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
 }
 
 /// Older pages are the same whatever was noted since.
-pub async fn a_page_stays_when_newer_refusals_come(world: &mut World) {
+async fn a_page_stays_when_newer_refusals_come(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=3 {
         note(world, &workspace, n).await;
@@ -146,7 +147,7 @@ pub async fn a_page_stays_when_newer_refusals_come(world: &mut World) {
 }
 
 /// No workspace sees what another was refused.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     for n in 1..=6 {
         note(world, if n % 2 == 0 { &two } else { &one }, n).await;
@@ -158,7 +159,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// Until its age is 30 days, to the millisecond.
-pub async fn a_refusal_is_kept_for_thirty_days(world: &mut World) {
+async fn a_refusal_is_kept_for_thirty_days(world: &mut World) {
     let workspace = world.workspace("w1").await;
     note(world, &workspace, 1).await;
     world.clock.advance(MS);
@@ -172,7 +173,7 @@ pub async fn a_refusal_is_kept_for_thirty_days(world: &mut World) {
 }
 
 /// A position is good when its refusal is gone.
-pub async fn a_position_outlives_its_refusal(world: &mut World) {
+async fn a_position_outlives_its_refusal(world: &mut World) {
     let workspace = world.workspace("w1").await;
     note(world, &workspace, 1).await;
     let old = listed(world, &workspace, None, 1).await.remove(0).0;
@@ -183,7 +184,7 @@ pub async fn a_position_outlives_its_refusal(world: &mut World) {
 }
 
 /// Many at once do not wait for room; what comes of them is in order, and the log takes new ones after.
-pub async fn a_flood_blocks_nobody(world: &mut World) {
+async fn a_flood_blocks_nobody(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 0..30_000 {
         world.activity().note(refused(&workspace, n, world.now()));
@@ -196,7 +197,7 @@ pub async fn a_flood_blocks_nobody(world: &mut World) {
 }
 
 /// What was written is there after a reopening.
-pub async fn refusals_survive_a_reopening(world: &mut World) {
+async fn refusals_survive_a_reopening(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=3 {
         note(world, &workspace, n).await;
@@ -209,7 +210,7 @@ pub async fn refusals_survive_a_reopening(world: &mut World) {
 }
 
 /// A text is known for a position or not; none of its characters is the activity cursor's own.
-pub async fn foreign_texts_are_no_positions(world: &mut World) {
+async fn foreign_texts_are_no_positions(world: &mut World) {
     let workspace = world.workspace("w1").await;
     note(world, &workspace, 1).await;
     let own = &listed(world, &workspace, None, 9).await[0].0;

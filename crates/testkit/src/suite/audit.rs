@@ -8,6 +8,7 @@ use super::sample;
 use super::world::World;
 
 super::behaviours![
+    audit:
     a_new_audit_is_empty,
     an_entry_is_read_as_written,
     an_entry_is_appended_alone,
@@ -40,7 +41,7 @@ async fn page(
 }
 
 /// Nothing was written: no entries, no cursor.
-pub async fn a_new_audit_is_empty(world: &mut World) {
+async fn a_new_audit_is_empty(world: &mut World) {
     assert_eq!(
         world.audit().list(None, 10).await.unwrap(),
         Some((Vec::new(), None))
@@ -48,7 +49,7 @@ pub async fn a_new_audit_is_empty(world: &mut World) {
 }
 
 /// Every member of an entry comes back as it was given.
-pub async fn an_entry_is_read_as_written(world: &mut World) {
+async fn an_entry_is_read_as_written(world: &mut World) {
     let entry = AuditEntry {
         person: None,
         via: None,
@@ -68,7 +69,7 @@ pub async fn an_entry_is_read_as_written(world: &mut World) {
 }
 
 /// A sign-in or a download has an entry without a change.
-pub async fn an_entry_is_appended_alone(world: &mut World) {
+async fn an_entry_is_appended_alone(world: &mut World) {
     let entry = sample::audit("session.create", &["o7"], world.now());
     world.audit().append(&entry).await.unwrap();
     assert_eq!(
@@ -78,7 +79,7 @@ pub async fn an_entry_is_appended_alone(world: &mut World) {
 }
 
 /// The newest entry is the first.
-pub async fn entries_come_newest_first(world: &mut World) {
+async fn entries_come_newest_first(world: &mut World) {
     write(world, 1, 3).await;
     assert_eq!(
         page(world, None, 10).await,
@@ -87,7 +88,7 @@ pub async fn entries_come_newest_first(world: &mut World) {
 }
 
 /// Writes within one millisecond are told apart: the later one is the newer one.
-pub async fn entries_of_one_instant_keep_their_order(world: &mut World) {
+async fn entries_of_one_instant_keep_their_order(world: &mut World) {
     for id in ["w5", "w1", "w3"] {
         world.workspace(id).await;
     }
@@ -97,7 +98,7 @@ pub async fn entries_of_one_instant_keep_their_order(world: &mut World) {
 }
 
 /// Page by page, every entry comes once.
-pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
+async fn pages_meet_without_gap_or_overlap(world: &mut World) {
     write(world, 1, 7).await;
     for limit in 1..9 {
         let mut all = Vec::new();
@@ -120,7 +121,7 @@ pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
 }
 
 /// A cursor leads to the same entries, whatever was written since.
-pub async fn a_page_stays_when_newer_entries_come(world: &mut World) {
+async fn a_page_stays_when_newer_entries_come(world: &mut World) {
     write(world, 1, 4).await;
     let (first, cursor) = page(world, None, 2).await;
     assert_eq!(first, ["w004", "w003"]);
@@ -129,7 +130,7 @@ pub async fn a_page_stays_when_newer_entries_come(world: &mut World) {
 }
 
 /// A cursor that the log never gave is not an error, and not a page either.
-pub async fn a_foreign_cursor_is_none(world: &mut World) {
+async fn a_foreign_cursor_is_none(world: &mut World) {
     write(world, 1, 2).await;
     for text in [
         "",
@@ -149,7 +150,7 @@ pub async fn a_foreign_cursor_is_none(world: &mut World) {
 }
 
 /// A cursor holds over a reopening.
-pub async fn cursors_survive_a_reopening(world: &mut World) {
+async fn cursors_survive_a_reopening(world: &mut World) {
     write(world, 1, 3).await;
     let (_, cursor) = page(world, None, 1).await;
     world.reopen().await;

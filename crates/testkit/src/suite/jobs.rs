@@ -14,6 +14,7 @@ use super::sample;
 use super::world::World;
 
 super::behaviours![
+    jobs:
     a_job_is_read_as_written,
     an_unknown_job_is_absent,
     an_id_is_taken_once,
@@ -82,7 +83,7 @@ async fn unfinished(world: &World, workspace: Option<&str>) -> Vec<String> {
 }
 
 /// Every member, of a replay and of a redrive.
-pub async fn a_job_is_read_as_written(world: &mut World) {
+async fn a_job_is_read_as_written(world: &mut World) {
     let new = sample::job("j1", &queue("w1"), world.now());
     let rich = Job {
         id: "j2".parse().unwrap(),
@@ -136,14 +137,14 @@ pub async fn a_job_is_read_as_written(world: &mut World) {
 }
 
 /// None is not an error.
-pub async fn an_unknown_job_is_absent(world: &mut World) {
+async fn an_unknown_job_is_absent(world: &mut World) {
     made(world, "j1").await;
     assert_eq!(world.jobs().get(&"j2".parse().unwrap()).await.unwrap(), None);
     assert!(listed(world, "w2", None, 9).await.is_empty());
 }
 
 /// A second job of the same id is lost, whatever workspace it is of, and leaves no trace.
-pub async fn an_id_is_taken_once(world: &mut World) {
+async fn an_id_is_taken_once(world: &mut World) {
     let first = made(world, "j1").await;
     for workspace in ["w1", "w2"] {
         let second = sample::job("j1", &queue(workspace), world.now().plus(MS));
@@ -156,7 +157,7 @@ pub async fn an_id_is_taken_once(world: &mut World) {
 }
 
 /// Of two that read the same version, one writes.
-pub async fn a_write_names_the_version_it_read(world: &mut World) {
+async fn a_write_names_the_version_it_read(world: &mut World) {
     let job = made(world, "j1").await;
     let written = |version, moved| Job {
         version,
@@ -176,7 +177,7 @@ pub async fn a_write_names_the_version_it_read(world: &mut World) {
 }
 
 /// An update makes no job.
-pub async fn an_unknown_job_is_not_written(world: &mut World) {
+async fn an_unknown_job_is_not_written(world: &mut World) {
     for version in [1, 2] {
         let job = Job {
             version,
@@ -188,7 +189,7 @@ pub async fn an_unknown_job_is_not_written(world: &mut World) {
 }
 
 /// Of one instant, the greater id first.
-pub async fn jobs_come_newest_first(world: &mut World) {
+async fn jobs_come_newest_first(world: &mut World) {
     made(world, "j5").await;
     made(world, "j7").await;
     made(world, "j6").await;
@@ -199,7 +200,7 @@ pub async fn jobs_come_newest_first(world: &mut World) {
 }
 
 /// Page by page, each comes once, over or not.
-pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
+async fn pages_meet_without_gap_or_overlap(world: &mut World) {
     for n in 0..7 {
         let job = made(world, &format!("j{n}")).await;
         if n % 2 == 0 {
@@ -229,7 +230,7 @@ pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
 }
 
 /// A place is a time and an id, whatever is there.
-pub async fn a_page_goes_on_where_nothing_is_any_more(world: &mut World) {
+async fn a_page_goes_on_where_nothing_is_any_more(world: &mut World) {
     made(world, "j2").await;
     made(world, "j4").await;
     let now = world.now();
@@ -252,7 +253,7 @@ pub async fn a_page_goes_on_where_nothing_is_any_more(world: &mut World) {
 }
 
 /// No workspace sees another's jobs.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     made(world, "j1").await;
     create(world, &sample::job("j2", &queue("w2"), world.now())).await;
     assert_eq!(listed(world, "w1", None, 9).await, ["j1"]);
@@ -263,7 +264,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// Whoever runs jobs finds them in the order of their making, until they are over.
-pub async fn the_unfinished_come_oldest_first(world: &mut World) {
+async fn the_unfinished_come_oldest_first(world: &mut World) {
     let mut jobs = Vec::new();
     for id in ["j9", "j3", "j5", "j1"] {
         jobs.push(made(world, id).await);
@@ -294,14 +295,14 @@ pub async fn the_unfinished_come_oldest_first(world: &mut World) {
 }
 
 /// A job and its entry are written together.
-pub async fn a_making_is_audited_with_it(world: &mut World) {
+async fn a_making_is_audited_with_it(world: &mut World) {
     let job = made(world, "j1").await;
     let (entries, _) = world.audit().list(None, 9).await.unwrap().unwrap();
     assert_eq!(entries, [sample::audit("job.create", &["j1"], job.created_at)]);
 }
 
 /// With an entry, with it; without one, none; lost, none.
-pub async fn a_write_is_audited_when_it_says_so(world: &mut World) {
+async fn a_write_is_audited_when_it_says_so(world: &mut World) {
     let job = made(world, "j1").await;
     let audit = sample::audit("job.cancel", &["j1"], world.now());
     let mut next = Job {
@@ -319,7 +320,7 @@ pub async fn a_write_is_audited_when_it_says_so(world: &mut World) {
 }
 
 /// From its end, until its age is 30 days, to the millisecond.
-pub async fn what_is_over_is_kept_for_thirty_days(world: &mut World) {
+async fn what_is_over_is_kept_for_thirty_days(world: &mut World) {
     let job = made(world, "j1").await;
     world.clock.advance(JOB_RETENTION);
     end(world, &job).await;
@@ -332,7 +333,7 @@ pub async fn what_is_over_is_kept_for_thirty_days(world: &mut World) {
 }
 
 /// However old it is.
-pub async fn what_is_not_over_is_kept(world: &mut World) {
+async fn what_is_not_over_is_kept(world: &mut World) {
     let job = made(world, "j1").await;
     world.clock.advance(JOB_RETENTION * 3);
     assert_eq!(listed(world, "w1", None, 9).await, ["j1"]);
@@ -341,7 +342,7 @@ pub async fn what_is_not_over_is_kept(world: &mut World) {
 }
 
 /// What is published after a job was made has no earlier time than what was published before: nothing comes into its range.
-pub async fn a_range_that_ended_before_a_job_is_closed(world: &mut World) {
+async fn a_range_that_ended_before_a_job_is_closed(world: &mut World) {
     let queue = world.queue().await;
     let mut published = 0;
     for n in 0..10 {
@@ -362,7 +363,7 @@ pub async fn a_range_that_ended_before_a_job_is_closed(world: &mut World) {
 }
 
 /// Closed and opened again, jobs are what they were.
-pub async fn jobs_survive_a_reopening(world: &mut World) {
+async fn jobs_survive_a_reopening(world: &mut World) {
     let job = made(world, "j1").await;
     let over = made(world, "j2").await;
     end(world, &over).await;

@@ -8,6 +8,7 @@ use super::behaviours;
 use super::world::World;
 
 behaviours![
+    memos:
     a_memo_is_replaced_and_expires,
     only_one_caller_takes_a_memo,
     only_one_caller_adds_a_memo
@@ -16,7 +17,7 @@ behaviours![
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Values come in the order of the keys, also beyond the 100 of one DynamoDB request.
-pub async fn a_memo_is_replaced_and_expires(world: &mut World) {
+async fn a_memo_is_replaced_and_expires(world: &mut World) {
     let memos = world.ports().memos;
     let keys: Vec<String> = (0..110).map(|n| format!("key/{n}")).collect();
     memos
@@ -38,7 +39,7 @@ pub async fn a_memo_is_replaced_and_expires(world: &mut World) {
 }
 
 /// A ticket signs in once.
-pub async fn only_one_caller_takes_a_memo(world: &mut World) {
+async fn only_one_caller_takes_a_memo(world: &mut World) {
     let (memos, keys) = (world.ports().memos, ["ticket".to_owned()]);
     memos.put(&keys, "once", world.now().plus(MINUTE)).await.unwrap();
     let taken = join_all((0..5).map(|_| memos.take("ticket"))).await;
@@ -50,7 +51,7 @@ pub async fn only_one_caller_takes_a_memo(world: &mut World) {
 }
 
 /// A form acts once. A memo that was taken or has expired can be added again.
-pub async fn only_one_caller_adds_a_memo(world: &mut World) {
+async fn only_one_caller_adds_a_memo(world: &mut World) {
     let (memos, until) = (world.ports().memos, world.now().plus(MINUTE));
     let added = join_all((0..5).map(|_| memos.add("form", "", until))).await;
     assert_eq!(

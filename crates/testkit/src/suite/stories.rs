@@ -12,6 +12,7 @@ use super::sample::{self, Letter};
 use super::world::{WINDOW, World};
 
 super::behaviours![
+    stories:
     a_story_is_read_with_its_name,
     a_later_snapshot_changes_neither_name_nor_beginning,
     an_unknown_story_is_absent,
@@ -93,7 +94,7 @@ fn names(stories: &[NamedStory]) -> Vec<&str> {
 }
 
 /// As the ledger has it, with its id to the last character and the time of its first snapshot.
-pub async fn a_story_is_read_with_its_name(world: &mut World) {
+async fn a_story_is_read_with_its_name(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let long = "é".repeat(3000);
     for (n, story_id) in [(1, "story 1"), (2, "\"'\\\n😀"), (3, long.as_str())] {
@@ -113,7 +114,7 @@ pub async fn a_story_is_read_with_its_name(world: &mut World) {
 }
 
 /// The story is the newest, its name and its beginning are the first's.
-pub async fn a_later_snapshot_changes_neither_name_nor_beginning(world: &mut World) {
+async fn a_later_snapshot_changes_neither_name_nor_beginning(world: &mut World) {
     let workspace = world.workspace("w1").await;
     snapshot(world, &workspace, "s", 1, None).await;
     let first = get(world, &workspace, "s").await.unwrap();
@@ -131,7 +132,7 @@ pub async fn a_later_snapshot_changes_neither_name_nor_beginning(world: &mut Wor
 }
 
 /// None is not an error.
-pub async fn an_unknown_story_is_absent(world: &mut World) {
+async fn an_unknown_story_is_absent(world: &mut World) {
     let workspace = world.workspace("w1").await;
     assert_eq!(get(world, &workspace, "s").await, None);
     assert!(listed(world, &workspace, None, 9).await.is_empty());
@@ -144,7 +145,7 @@ pub async fn an_unknown_story_is_absent(world: &mut World) {
 }
 
 /// The story that began last is the first, in one millisecond too.
-pub async fn stories_come_newest_first(world: &mut World) {
+async fn stories_come_newest_first(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for (n, id) in (1..).zip(["b", "c", "a", "d"]) {
         snapshot(world, &workspace, id, n, None).await;
@@ -160,7 +161,7 @@ pub async fn stories_come_newest_first(world: &mut World) {
 }
 
 /// The list is in the order of the beginnings.
-pub async fn a_new_snapshot_does_not_move_a_story_in_the_list(world: &mut World) {
+async fn a_new_snapshot_does_not_move_a_story_in_the_list(world: &mut World) {
     let workspace = world.workspace("w1").await;
     snapshot(world, &workspace, "a", 1, None).await;
     snapshot(world, &workspace, "b", 2, None).await;
@@ -171,7 +172,7 @@ pub async fn a_new_snapshot_does_not_move_a_story_in_the_list(world: &mut World)
 }
 
 /// Page by page, each comes once, whatever begins meanwhile.
-pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
+async fn pages_meet_without_gap_or_overlap(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=7 {
         snapshot(world, &workspace, &n.to_string(), n, None).await;
@@ -195,7 +196,7 @@ pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
 }
 
 /// A first snapshot that surely failed leaves no story.
-pub async fn a_story_that_was_put_back_to_nothing_is_gone(world: &mut World) {
+async fn a_story_that_was_put_back_to_nothing_is_gone(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let new = snapshot(world, &workspace, "s", 1, None).await;
     take_back(world, &new, None).await;
@@ -204,7 +205,7 @@ pub async fn a_story_that_was_put_back_to_nothing_is_gone(world: &mut World) {
 }
 
 /// A later one that surely failed leaves the story as it was, at its place.
-pub async fn a_story_that_was_put_back_to_another_stays(world: &mut World) {
+async fn a_story_that_was_put_back_to_another_stays(world: &mut World) {
     let workspace = world.workspace("w1").await;
     snapshot(world, &workspace, "s", 1, None).await;
     let first = get(world, &workspace, "s").await.unwrap();
@@ -228,7 +229,7 @@ pub async fn a_story_that_was_put_back_to_another_stays(world: &mut World) {
 }
 
 /// What failed has not begun: the next attempt begins it.
-pub async fn a_story_begun_again_is_a_new_one(world: &mut World) {
+async fn a_story_begun_again_is_a_new_one(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let new = snapshot(world, &workspace, "s", 1, None).await;
     take_back(world, &new, None).await;
@@ -241,7 +242,7 @@ pub async fn a_story_begun_again_is_a_new_one(world: &mut World) {
 }
 
 /// The same id elsewhere is another story.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     snapshot(world, &one, "s", 1, None).await;
     snapshot(world, &one, "t", 2, None).await;
@@ -256,7 +257,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// Closed and opened again, names and places are what they were.
-pub async fn stories_survive_a_reopening(world: &mut World) {
+async fn stories_survive_a_reopening(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=3 {
         snapshot(world, &workspace, &n.to_string(), n, None).await;
@@ -269,7 +270,7 @@ pub async fn stories_survive_a_reopening(world: &mut World) {
 }
 
 /// A text is known for a position or not.
-pub async fn foreign_texts_are_no_positions(world: &mut World) {
+async fn foreign_texts_are_no_positions(world: &mut World) {
     let workspace = world.workspace("w1").await;
     snapshot(world, &workspace, "s", 1, None).await;
     let own = &listed(world, &workspace, None, 9).await[0].position;

@@ -14,6 +14,7 @@ use super::sample::{self, Letter};
 use super::world::{WINDOW, World, numbers};
 
 super::behaviours![
+    topic:
     a_message_reaches_every_consumer,
     a_message_without_consumers_is_confirmed,
     workspaces_are_apart,
@@ -75,7 +76,7 @@ async fn got(world: &World, filter: Filter, letters: &[Letter]) -> Vec<u64> {
 }
 
 /// Every consumer of the workspace gets a message of its own.
-pub async fn a_message_reaches_every_consumer(world: &mut World) {
+async fn a_message_reaches_every_consumer(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     world.send_to(&one, 1, 1).await;
@@ -88,13 +89,13 @@ pub async fn a_message_reaches_every_consumer(world: &mut World) {
 }
 
 /// A message that nobody wants is published all the same.
-pub async fn a_message_without_consumers_is_confirmed(world: &mut World) {
+async fn a_message_without_consumers_is_confirmed(world: &mut World) {
     let workspace = world.workspace("w1").await;
     world.send(&workspace, &Letter::new(1, 1)).await;
 }
 
 /// A message stays in its workspace.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     let one = world.queue().await;
     let workspace = world.workspace("w2").await;
     let two = world.consumer("c2", &workspace, Filter::default()).await;
@@ -106,7 +107,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// The producer's bytes and the attributes arrive as they were sent.
-pub async fn bytes_and_attributes_arrive_unchanged(world: &mut World) {
+async fn bytes_and_attributes_arrive_unchanged(world: &mut World) {
     let queue = world.queue().await;
     let mut sent = Letter::new(1, 1);
     sent.body = Bytes::from("{ \"é\\u00e9\" :\t1.0e0,\r\n\"😀\": \"\u{FFFD}\u{7F}\" }");
@@ -126,7 +127,7 @@ pub async fn bytes_and_attributes_arrive_unchanged(world: &mut World) {
 }
 
 /// A body of the largest size arrives whole.
-pub async fn the_largest_body_arrives(world: &mut World) {
+async fn the_largest_body_arrives(world: &mut World) {
     let queue = world.queue().await;
     let mut sent = Letter::new(1, 1);
     let body: Vec<u8> = (0..MAX_BODY)
@@ -139,7 +140,7 @@ pub async fn the_largest_body_arrives(world: &mut World) {
 }
 
 /// A filter's types are exact, a family at any depth, or all.
-pub async fn a_filter_takes_message_types(world: &mut World) {
+async fn a_filter_takes_message_types(world: &mut World) {
     let letters = [
         letter(1, "story.context", "som.x", "s"),
         letter(2, "telling.started", "som.x", "s"),
@@ -160,7 +161,7 @@ pub async fn a_filter_takes_message_types(world: &mut World) {
 }
 
 /// A filter's topics are beginnings; letter case counts, and nothing in them is a wildcard.
-pub async fn a_filter_takes_topic_prefixes(world: &mut World) {
+async fn a_filter_takes_topic_prefixes(world: &mut World) {
     let letters = [
         letter(1, "a.b", "som.news.x", "s"),
         letter(2, "a.b", "som.sport", "s"),
@@ -174,7 +175,7 @@ pub async fn a_filter_takes_topic_prefixes(world: &mut World) {
 }
 
 /// A filter's sources are exact.
-pub async fn a_filter_takes_sources(world: &mut World) {
+async fn a_filter_takes_sources(world: &mut World) {
     let letters = [
         letter(1, "a.b", "som.x", "ncs"),
         letter(2, "a.b", "som.x", "ncs-1"),
@@ -187,7 +188,7 @@ pub async fn a_filter_takes_sources(world: &mut World) {
 }
 
 /// A message must match every list that is not empty.
-pub async fn every_list_of_a_filter_must_match(world: &mut World) {
+async fn every_list_of_a_filter_must_match(world: &mut World) {
     let letters = [
         letter(1, "a.b", "som.x", "s"),
         letter(2, "a.c", "som.x", "s"),
@@ -201,7 +202,7 @@ pub async fn every_list_of_a_filter_must_match(world: &mut World) {
 }
 
 /// A consumer gets what is published after its creation came back, and nothing from before.
-pub async fn a_new_consumer_gets_everything_from_then_on(world: &mut World) {
+async fn a_new_consumer_gets_everything_from_then_on(world: &mut World) {
     let one = world.queue().await;
     world.send_to(&one, 1, 1).await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
@@ -211,7 +212,7 @@ pub async fn a_new_consumer_gets_everything_from_then_on(world: &mut World) {
 }
 
 /// A changed filter decides about the next message; what is queued stays.
-pub async fn a_changed_filter_takes_the_next_message(world: &mut World) {
+async fn a_changed_filter_takes_the_next_message(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let queue = world.consumer("c1", &workspace, filter(&["a.b"], &[], &[])).await;
     world.send(&workspace, &letter(1, "a.b", "som.x", "s")).await;
@@ -229,7 +230,7 @@ pub async fn a_changed_filter_takes_the_next_message(world: &mut World) {
 }
 
 /// A publication does not meet a consumer that is gone.
-pub async fn a_deleted_consumer_gets_nothing(world: &mut World) {
+async fn a_deleted_consumer_gets_nothing(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     let audit = sample::audit("consumer.delete", &["w1", "c2"], world.now());
@@ -240,7 +241,7 @@ pub async fn a_deleted_consumer_gets_nothing(world: &mut World) {
 }
 
 /// A message id is published again only 5 minutes after it was; until then it is confirmed and dropped.
-pub async fn a_message_id_is_dropped_for_five_minutes(world: &mut World) {
+async fn a_message_id_is_dropped_for_five_minutes(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1);
     world.publish_anew(&queue.workspace, &letter).await;
@@ -253,7 +254,7 @@ pub async fn a_message_id_is_dropped_for_five_minutes(world: &mut World) {
 }
 
 /// The 5 minutes count from the publication that was delivered, not from one that was dropped.
-pub async fn a_dropped_message_does_not_prolong_its_time(world: &mut World) {
+async fn a_dropped_message_does_not_prolong_its_time(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1);
     for _ in 0..3 {
@@ -268,7 +269,7 @@ pub async fn a_dropped_message_does_not_prolong_its_time(world: &mut World) {
 }
 
 /// A message that was received and acknowledged is dropped all the same.
-pub async fn an_acknowledged_message_is_still_dropped(world: &mut World) {
+async fn an_acknowledged_message_is_still_dropped(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1);
     world.publish_anew(&queue.workspace, &letter).await;
@@ -278,7 +279,7 @@ pub async fn an_acknowledged_message_is_still_dropped(world: &mut World) {
 }
 
 /// A message id in other letter case is the same message.
-pub async fn letter_case_does_not_tell_dropped_ids_apart(world: &mut World) {
+async fn letter_case_does_not_tell_dropped_ids_apart(world: &mut World) {
     let queue = world.queue().await;
     for text in [
         "0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b07",
@@ -294,7 +295,7 @@ pub async fn letter_case_does_not_tell_dropped_ids_apart(world: &mut World) {
 }
 
 /// The same message id in another workspace is another message.
-pub async fn message_ids_are_dropped_per_workspace(world: &mut World) {
+async fn message_ids_are_dropped_per_workspace(world: &mut World) {
     let one = world.queue().await;
     let workspace = world.workspace("w2").await;
     let two = world.consumer("c2", &workspace, Filter::default()).await;
@@ -305,7 +306,7 @@ pub async fn message_ids_are_dropped_per_workspace(world: &mut World) {
 }
 
 /// An engine that was closed remembers what it published.
-pub async fn dropping_survives_a_reopening(world: &mut World) {
+async fn dropping_survives_a_reopening(world: &mut World) {
     let queue = world.queue().await;
     world.publish_anew(&queue.workspace, &Letter::new(1, 1)).await;
     assert_eq!(world.drain(&queue).await.len(), 1);
@@ -315,7 +316,7 @@ pub async fn dropping_survives_a_reopening(world: &mut World) {
 }
 
 /// Messages of one correlation id come in the order in which they were published, whatever comes between.
-pub async fn order_is_kept_per_correlation_id(world: &mut World) {
+async fn order_is_kept_per_correlation_id(world: &mut World) {
     let queue = world.queue().await;
     for n in 0..30 {
         world.send_to(&queue, n, n % 3).await;
@@ -333,7 +334,7 @@ pub async fn order_is_kept_per_correlation_id(world: &mut World) {
 }
 
 /// A correlation id in other letter case is the same order group, and each message keeps its own letters.
-pub async fn letter_case_does_not_tell_order_groups_apart(world: &mut World) {
+async fn letter_case_does_not_tell_order_groups_apart(world: &mut World) {
     let queue = world.queue().await;
     for (n, text) in [
         (1, "0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b07"),
@@ -361,7 +362,7 @@ pub async fn letter_case_does_not_tell_order_groups_apart(world: &mut World) {
 }
 
 /// What waits in a queue, and the consumer's filter, are there when the engine is opened again.
-pub async fn queues_survive_a_reopening(world: &mut World) {
+async fn queues_survive_a_reopening(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let queue = world.consumer("c1", &workspace, filter(&["a.b"], &[], &[])).await;
     world.send(&workspace, &letter(1, "a.b", "som.x", "s")).await;
@@ -388,7 +389,7 @@ async fn assert_refused(
 }
 
 /// Without a record there is no right to publish.
-pub async fn a_claim_that_nobody_recorded_is_refused(world: &mut World) {
+async fn a_claim_that_nobody_recorded_is_refused(world: &mut World) {
     let queue = world.queue().await;
     assert_refused(world, &queue, 1, world.token()).await;
     let new = world.record_of(&queue.workspace, &Letter::new(1, 1));
@@ -407,7 +408,7 @@ pub async fn a_claim_that_nobody_recorded_is_refused(world: &mut World) {
 }
 
 /// A slow attempt cannot publish after another took its record over.
-pub async fn a_claim_that_was_taken_over_is_refused(world: &mut World) {
+async fn a_claim_that_was_taken_over_is_refused(world: &mut World) {
     let queue = world.queue().await;
     let new = world.record_of(&queue.workspace, &Letter::new(1, 1));
     assert_eq!(world.ledger().record(&new).await.unwrap(), Recorded::Done);
@@ -430,7 +431,7 @@ pub async fn a_claim_that_was_taken_over_is_refused(world: &mut World) {
 }
 
 /// An attempt whose record was removed, or is marked published, has no right any more.
-pub async fn a_claim_that_was_taken_back_is_refused(world: &mut World) {
+async fn a_claim_that_was_taken_back_is_refused(world: &mut World) {
     let queue = world.queue().await;
     let new = world.record_of(&queue.workspace, &Letter::new(1, 1));
     assert_eq!(world.ledger().record(&new).await.unwrap(), Recorded::Done);
@@ -460,7 +461,7 @@ pub async fn a_claim_that_was_taken_back_is_refused(world: &mut World) {
 
 /// A record that is marked published has the time that the archive has: when the mark comes later than the publication, and when a
 /// process ended between the two and a retry marked it.
-pub async fn a_record_has_the_time_of_the_publication(world: &mut World) {
+async fn a_record_has_the_time_of_the_publication(world: &mut World) {
     let queue = world.queue().await;
     for (n, retried) in [(1, false), (2, true)] {
         let letter = Letter::new(n, n);
@@ -508,7 +509,7 @@ pub async fn a_record_has_the_time_of_the_publication(world: &mut World) {
 }
 
 /// No publication begins at or after `until`, by the engine's own clock.
-pub async fn a_claim_that_is_over_is_refused(world: &mut World) {
+async fn a_claim_that_is_over_is_refused(world: &mut World) {
     let queue = world.queue().await;
     for (n, late, published) in [(1, 0, false), (2, 1, true)] {
         let letter = Letter::new(n, n);
@@ -528,7 +529,7 @@ pub async fn a_claim_that_is_over_is_refused(world: &mut World) {
 }
 
 /// An expired record gives no right to publish.
-pub async fn a_claim_whose_record_expired_is_refused(world: &mut World) {
+async fn a_claim_whose_record_expired_is_refused(world: &mut World) {
     let queue = world.queue().await;
     let mut new = world.record_of(&queue.workspace, &Letter::new(1, 1));
     new.record.expires_at = world.now().plus(Duration::from_secs(1));

@@ -8,6 +8,7 @@ use super::sample;
 use super::world::World;
 
 super::behaviours![
+    workspaces:
     a_workspace_is_read_as_written,
     an_unknown_workspace_is_absent,
     workspaces_are_listed_by_id,
@@ -31,7 +32,7 @@ async fn update(world: &World, workspace: &Workspace) -> Result<(), RegistryErro
 }
 
 /// What was created is read as it was written; the write is in the audit.
-pub async fn a_workspace_is_read_as_written(world: &mut World) {
+async fn a_workspace_is_read_as_written(world: &mut World) {
     let mut workspace = sample::workspace("w1", world.now());
     workspace.name = "Ñews \"1\" 😀".to_owned();
     workspace.strict_message_types = true;
@@ -45,7 +46,7 @@ pub async fn a_workspace_is_read_as_written(world: &mut World) {
 }
 
 /// An id that was never given is nobody's.
-pub async fn an_unknown_workspace_is_absent(world: &mut World) {
+async fn an_unknown_workspace_is_absent(world: &mut World) {
     assert_eq!(
         world.workspaces().get(&"w1".parse().unwrap()).await.unwrap(),
         None
@@ -54,7 +55,7 @@ pub async fn an_unknown_workspace_is_absent(world: &mut World) {
 }
 
 /// A list is in the order of the ids, goes on after the one given, known or not, and holds no more than asked.
-pub async fn workspaces_are_listed_by_id(world: &mut World) {
+async fn workspaces_are_listed_by_id(world: &mut World) {
     for id in ["w3", "wB", "w1", "wa", "w2", "w-"] {
         world.workspace(id).await;
     }
@@ -73,7 +74,7 @@ pub async fn workspaces_are_listed_by_id(world: &mut World) {
 }
 
 /// An update names the version after the one it read, and replaces all members.
-pub async fn an_update_replaces_the_version_read(world: &mut World) {
+async fn an_update_replaces_the_version_read(world: &mut World) {
     world.workspace("w1").await;
     let mut workspace = world
         .workspaces()
@@ -93,7 +94,7 @@ pub async fn an_update_replaces_the_version_read(world: &mut World) {
 }
 
 /// An update of a version that is not the stored one is refused, and is not in the audit.
-pub async fn an_update_of_another_version_changes_nothing(world: &mut World) {
+async fn an_update_of_another_version_changes_nothing(world: &mut World) {
     world.workspace("w1").await;
     let before = world
         .workspaces()
@@ -114,7 +115,7 @@ pub async fn an_update_of_another_version_changes_nothing(world: &mut World) {
 }
 
 /// Of two updates of one version one is done.
-pub async fn of_rival_updates_one_is_done(world: &mut World) {
+async fn of_rival_updates_one_is_done(world: &mut World) {
     world.workspace("w1").await;
     let mut one = world
         .workspaces()
@@ -134,7 +135,7 @@ pub async fn of_rival_updates_one_is_done(world: &mut World) {
 }
 
 /// What is not there cannot be changed; the attempt is not in the audit.
-pub async fn an_unknown_workspace_cannot_be_updated_or_deleted(world: &mut World) {
+async fn an_unknown_workspace_cannot_be_updated_or_deleted(world: &mut World) {
     let mut workspace = sample::workspace("w1", world.now());
     workspace.version = 2;
     assert!(matches!(
@@ -150,7 +151,7 @@ pub async fn an_unknown_workspace_cannot_be_updated_or_deleted(world: &mut World
 }
 
 /// A workspace is deleted only when its last connection is gone, producer or consumer.
-pub async fn a_workspace_with_connections_is_not_deleted(world: &mut World) {
+async fn a_workspace_with_connections_is_not_deleted(world: &mut World) {
     let queue = world.queue().await;
     let id = queue.workspace;
     world.workspace("w2").await;
@@ -182,7 +183,7 @@ fn id_of(text: &str) -> storybus_protocol::id::WorkspaceId {
 }
 
 /// A deleted workspace is neither read nor listed; the deletion is in the audit.
-pub async fn a_deleted_workspace_is_gone(world: &mut World) {
+async fn a_deleted_workspace_is_gone(world: &mut World) {
     world.workspace("w1").await;
     world.workspace("w2").await;
     let audit = sample::audit("tenant.delete", &["w1"], world.now());
@@ -197,7 +198,7 @@ pub async fn a_deleted_workspace_is_gone(world: &mut World) {
 }
 
 /// Workspaces are there when the engine is opened again.
-pub async fn workspaces_survive_a_reopening(world: &mut World) {
+async fn workspaces_survive_a_reopening(world: &mut World) {
     let id = world.workspace("w1").await;
     let before = world.workspaces().get(&id).await.unwrap();
     world.reopen().await;

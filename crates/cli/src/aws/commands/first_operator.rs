@@ -11,9 +11,9 @@ use super::say;
 use super::stack::Stack;
 use crate::aws::DeployCheckArgs;
 use crate::exit::Failure;
+use storybus_host::credentials::{self, Client, Clients, Credentials};
+use storybus_host::private_file;
 use storybus_server::bus::ports::{Argon2Hasher, OsRandom, SystemClock};
-use storybus_server::credentials::{self, Client, Clients, Credentials};
-use storybus_server::private_file;
 
 const FIRST: &str = "first operator";
 const NEW: &str = "operator made with --new-operator";

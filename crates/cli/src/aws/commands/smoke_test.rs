@@ -9,8 +9,8 @@ use storybus_client::ports::{Clock as _, SystemClock};
 use storybus_client::text::percent_encoded;
 use storybus_client::{BusConfig, Consumer, Error, Operator, Producer, Secret};
 use storybus_core::ports::Random as _;
+use storybus_host::credentials::Client;
 use storybus_server::bus::ports::OsRandom;
-use storybus_server::credentials::Client;
 
 use super::say;
 use crate::exit::Failure;

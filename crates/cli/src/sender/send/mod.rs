@@ -16,11 +16,11 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use clap::Args;
 use storybus_edi::{Partner, Store, rule};
+use storybus_host::signals::Stop;
 use storybus_sender::message::{Key, Message};
 use storybus_sender::outbox::{EnqueueError, Enqueued, OperatorError, Outbox, State};
 use storybus_sender::ports::{SystemClock, SystemRandom};
 use storybus_sender::relay::{Fate, Policy, Relay, Rounds};
-use storybus_server::signals::Stop;
 
 use self::input::{Input, Portion};
 use self::maker::Maker;

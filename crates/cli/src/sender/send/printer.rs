@@ -9,8 +9,8 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use rustix::fs::{FileType, fstat};
 use rustix::io::ioctl_fionread;
+use storybus_host::signals::Stop;
 use storybus_sender::ports::Clock;
-use storybus_server::signals::Stop;
 use tokio::sync::oneshot;
 
 use crate::exit::Failure;

@@ -11,7 +11,7 @@ use storybus_core::crypto::keys::{KeyError, StoredKey, StoredKeys};
 use storybus_core::ports::keys::SigningKey;
 use storybus_core::ports::{SigningKeys, StoreError};
 
-use crate::{private_file, text_file};
+use storybus_host::{private_file, text_file};
 
 /// The keys cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -9,6 +9,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_heads, archive_heads_compacted:
     a_message_is_found_by_its_id,
     heads_are_those_of_the_archive,
     a_story_has_its_messages_and_those_of_its_correlation_id,
@@ -20,7 +21,7 @@ behaviours_both_ways![
 ];
 
 /// An id finds its message and no other.
-pub async fn a_message_is_found_by_its_id(world: &mut World) {
+async fn a_message_is_found_by_its_id(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 1), (3, 2)]).await;
     for n in 1..=3 {
         let found = world
@@ -39,7 +40,7 @@ pub async fn a_message_is_found_by_its_id(world: &mut World) {
 }
 
 /// Whichever way a head is read, it is the same.
-pub async fn heads_are_those_of_the_archive(world: &mut World) {
+async fn heads_are_those_of_the_archive(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letter = Letter::new(1, 1).snapshot("s", 7);
     assert_eq!(letter.about.sequence_number.as_deref(), Some("7"));
@@ -74,7 +75,7 @@ async fn about(
 }
 
 /// What names the story or bears the correlation id, each once, oldest first.
-pub async fn a_story_has_its_messages_and_those_of_its_correlation_id(world: &mut World) {
+async fn a_story_has_its_messages_and_those_of_its_correlation_id(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut upper = Letter::new(6, 1);
     upper.attributes.correlation_id = upper.attributes.correlation_id.to_uppercase();
@@ -103,7 +104,7 @@ pub async fn a_story_has_its_messages_and_those_of_its_correlation_id(world: &mu
 }
 
 /// Page by page, each message comes once.
-pub async fn a_story_is_read_page_by_page(world: &mut World) {
+async fn a_story_is_read_page_by_page(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letters: Vec<Letter> = (0..12)
         .map(|n| match n % 3 {
@@ -130,14 +131,14 @@ pub async fn a_story_is_read_page_by_page(world: &mut World) {
 }
 
 /// The newest is the first.
-pub async fn the_latest_come_newest_first(world: &mut World) {
+async fn the_latest_come_newest_first(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
     let latest = world.archive().latest(&workspace, None, 2).await.unwrap();
     assert_eq!(head_numbers(&latest), [3, 2]);
 }
 
 /// Page by page, each message comes once.
-pub async fn the_latest_are_read_page_by_page(world: &mut World) {
+async fn the_latest_are_read_page_by_page(world: &mut World) {
     let messages: Vec<(u64, u64)> = (1..=7).map(|n| (n, n % 3)).collect();
     let workspace = archived(world, &messages).await;
     for limit in 1..=8 {
@@ -160,7 +161,7 @@ pub async fn the_latest_are_read_page_by_page(world: &mut World) {
 }
 
 /// Older pages are the same whatever was published since.
-pub async fn a_page_stays_when_newer_messages_come(world: &mut World) {
+async fn a_page_stays_when_newer_messages_come(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
     let first = world.archive().latest(&workspace, None, 1).await.unwrap();
     send(world, &workspace, &[Letter::new(4, 1)]).await;
@@ -173,7 +174,7 @@ pub async fn a_page_stays_when_newer_messages_come(world: &mut World) {
 }
 
 /// A text is known for a position or not, whatever was published; no text is an accident.
-pub async fn foreign_texts_are_no_positions(world: &mut World) {
+async fn foreign_texts_are_no_positions(world: &mut World) {
     let workspace = archived(world, &[(1, 1)]).await;
     let own = everything(world, &workspace).await.remove(0).head.position;
     assert!(world.archive().is_position(&own));

@@ -12,6 +12,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::{VISIBILITY, World};
 
 behaviours_both_ways![
+    archive_keeping, archive_keeping_compacted:
     a_message_is_archived_for_its_retention needs Time,
     each_message_has_its_own_time needs Time,
     a_position_outlives_its_message needs Time,
@@ -43,7 +44,7 @@ async fn seen(world: &World, workspace: &storybus_protocol::id::WorkspaceId) -> 
 }
 
 /// A message is there until its age is the retention, to the millisecond.
-pub async fn a_message_is_archived_for_its_retention(world: &mut World) {
+async fn a_message_is_archived_for_its_retention(world: &mut World) {
     let workspace = world.workspace("w1").await;
     send(world, &workspace, &[Letter::new(1, 1).about("s")]).await;
     world.clock.advance(world.archive().retention() - MS);
@@ -53,7 +54,7 @@ pub async fn a_message_is_archived_for_its_retention(world: &mut World) {
 }
 
 /// Of messages that lie side by side, each goes at its own time.
-pub async fn each_message_has_its_own_time(world: &mut World) {
+async fn each_message_has_its_own_time(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=6 {
         send(world, &workspace, &[Letter::new(n, n % 2).about("s")]).await;
@@ -69,7 +70,7 @@ pub async fn each_message_has_its_own_time(world: &mut World) {
 }
 
 /// The position of a message that is gone leads to those behind it.
-pub async fn a_position_outlives_its_message(world: &mut World) {
+async fn a_position_outlives_its_message(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut places = Vec::new();
     for n in 1..=4 {
@@ -97,7 +98,7 @@ pub async fn a_position_outlives_its_message(world: &mut World) {
 }
 
 /// A reopening gives nothing a new time.
-pub async fn the_time_is_kept_over_a_reopening(world: &mut World) {
+async fn the_time_is_kept_over_a_reopening(world: &mut World) {
     let workspace = world.workspace("w1").await;
     send(world, &workspace, &[Letter::new(1, 1).about("s")]).await;
     world.clock.advance(world.archive().retention() - MS);
@@ -109,7 +110,7 @@ pub async fn the_time_is_kept_over_a_reopening(world: &mut World) {
 }
 
 /// Bytes that lie in the archive are received as they were, whole or many.
-pub async fn a_queue_gives_the_bytes_of_what_was_archived(world: &mut World) {
+async fn a_queue_gives_the_bytes_of_what_was_archived(world: &mut World) {
     let queue = world.queue().await;
     let letters: Vec<Letter> = (1..=8)
         .map(|n| Letter::new(n, n % 3).of_size(if n == 5 { 240_000 } else { 50 }))
@@ -128,7 +129,7 @@ pub async fn a_queue_gives_the_bytes_of_what_was_archived(world: &mut World) {
 }
 
 /// A message that was received before it was compacted comes again after, and dies with its bytes.
-pub async fn what_is_in_flight_is_received_again_after_that(world: &mut World) {
+async fn what_is_in_flight_is_received_again_after_that(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1).of_size(3000);
     world.send(&queue.workspace, &letter).await;
@@ -147,7 +148,7 @@ pub async fn what_is_in_flight_is_received_again_after_that(world: &mut World) {
 }
 
 /// A consumer that goes takes its queue with it and nothing else.
-pub async fn a_deleted_consumer_takes_nothing_from_the_archive(world: &mut World) {
+async fn a_deleted_consumer_takes_nothing_from_the_archive(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     let letters = [Letter::new(1, 1).of_size(500), Letter::new(2, 1).of_size(500)];

@@ -13,13 +13,14 @@ use crate::suite::sample::{Letter, correlation_id};
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_lists, archive_lists_compacted:
     a_position_finds_its_message_only_in_its_workspace,
     every_range_is_listed_from_both_ends,
     a_story_is_listed_backwards
 ];
 
 /// With its exact bytes.
-pub async fn a_position_finds_its_message_only_in_its_workspace(world: &mut World) {
+async fn a_position_finds_its_message_only_in_its_workspace(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 1)]).await;
     let other = world.workspace("w2").await;
     send(world, &other, &[Letter::new(3, 3)]).await;
@@ -59,7 +60,7 @@ async fn rounds(world: &World) -> (WorkspaceId, Vec<Archived>) {
 }
 
 /// `from` is inclusive and `to` exclusive, in either order.
-pub async fn every_range_is_listed_from_both_ends(world: &mut World) {
+async fn every_range_is_listed_from_both_ends(world: &mut World) {
     let (workspace, all) = rounds(world).await;
     let times = [
         Millis(0),
@@ -86,7 +87,7 @@ pub async fn every_range_is_listed_from_both_ends(world: &mut World) {
 }
 
 /// By story id and by correlation id, each message once.
-pub async fn a_story_is_listed_backwards(world: &mut World) {
+async fn a_story_is_listed_backwards(world: &mut World) {
     let (workspace, all) = rounds(world).await;
     let (story, group) = (story_digest("s"), Some(correlation_id(1)));
     for (correlation, before, expected) in [

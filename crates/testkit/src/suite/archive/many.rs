@@ -14,6 +14,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_many, archive_many_compacted:
     thousands_of_messages_are_read_in_parts,
     a_moment_among_thousands_is_read needs Time,
     few_of_thousands_are_selected,
@@ -56,7 +57,7 @@ fn assert_same(message: &Archived) {
 }
 
 /// In parts of any size, all come once, in order, with their bytes.
-pub async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
+async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
     let workspace = filled(world).await;
     for limits in [
         PLENTY,
@@ -82,7 +83,7 @@ pub async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
 }
 
 /// A range takes its own among the many.
-pub async fn a_moment_among_thousands_is_read(world: &mut World) {
+async fn a_moment_among_thousands_is_read(world: &mut World) {
     let workspace = filled(world).await;
     let range = TimeRange {
         from: world.now().minus(Duration::from_millis(30)),
@@ -96,7 +97,7 @@ pub async fn a_moment_among_thousands_is_read(world: &mut World) {
 }
 
 /// A selection finds its few among the many.
-pub async fn few_of_thousands_are_selected(world: &mut World) {
+async fn few_of_thousands_are_selected(world: &mut World) {
     let workspace = filled(world).await;
     let rare = (0..world.many).step_by(500).collect::<Vec<_>>();
     let selection = Selection {
@@ -126,7 +127,7 @@ pub async fn few_of_thousands_are_selected(world: &mut World) {
 }
 
 /// Bodies as large as they may be, and small ones between them.
-pub async fn the_largest_bodies_come_back(world: &mut World) {
+async fn the_largest_bodies_come_back(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letters: Vec<Letter> = (0..24)
         .map(|n| Letter::new(n, n % 2).of_size(if n % 5 == 4 { 2 } else { MAX_BODY }))
@@ -144,7 +145,7 @@ pub async fn the_largest_bodies_come_back(world: &mut World) {
 }
 
 /// What is old goes, though it lies among what is not.
-pub async fn a_part_of_thousands_goes_at_its_time(world: &mut World) {
+async fn a_part_of_thousands_goes_at_its_time(world: &mut World) {
     let workspace = filled(world).await;
     let left = Duration::from_millis(17);
     world.clock.advance(world.archive().retention() - left);

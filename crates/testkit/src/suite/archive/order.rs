@@ -11,6 +11,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_order, archive_order_compacted:
     a_new_archive_is_empty,
     bytes_attributes_and_more_come_back_unchanged,
     the_time_of_publication_comes_back needs Time,
@@ -28,7 +29,7 @@ behaviours_both_ways![
 ];
 
 /// Nothing was published: the first part is the end.
-pub async fn a_new_archive_is_empty(world: &mut World) {
+async fn a_new_archive_is_empty(world: &mut World) {
     let workspace = world.workspace("w1").await;
     world.file().await;
     let part = part(world, &workspace, None, &Selection::default(), PLENTY).await;
@@ -37,7 +38,7 @@ pub async fn a_new_archive_is_empty(world: &mut World) {
 }
 
 /// Every byte and every member comes back.
-pub async fn bytes_attributes_and_more_come_back_unchanged(world: &mut World) {
+async fn bytes_attributes_and_more_come_back_unchanged(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut letter = Letter::new(1, 1).snapshot("s", 1).saying(
         " {\"b\":1,\t\"a\": \"\\u00e9 é 😀\", \"n\": 1e0,
@@ -66,7 +67,7 @@ pub async fn bytes_attributes_and_more_come_back_unchanged(world: &mut World) {
 }
 
 /// The time of publication is that of the topic's answer, to the millisecond.
-pub async fn the_time_of_publication_comes_back(world: &mut World) {
+async fn the_time_of_publication_comes_back(world: &mut World) {
     world.clock.advance(Duration::from_millis(7));
     let at = world.now();
     let workspace = archived(world, &[(1, 1), (2, 2)]).await;
@@ -79,7 +80,7 @@ pub async fn the_time_of_publication_comes_back(world: &mut World) {
 }
 
 /// The archive does not ask who wants a message.
-pub async fn what_no_consumer_wants_is_archived(world: &mut World) {
+async fn what_no_consumer_wants_is_archived(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let filter = Filter {
         sources: vec!["nobody".to_owned()],
@@ -91,7 +92,7 @@ pub async fn what_no_consumer_wants_is_archived(world: &mut World) {
 }
 
 /// Messages of one correlation id are in the order of their publication.
-pub async fn order_is_kept_per_correlation_id(world: &mut World) {
+async fn order_is_kept_per_correlation_id(world: &mut World) {
     let messages: Vec<(u64, u64)> = (0..30).map(|n| (29 - n, n % 3)).collect();
     let workspace = archived(world, &messages).await;
     let all = everything(world, &workspace).await;
@@ -113,7 +114,7 @@ pub async fn order_is_kept_per_correlation_id(world: &mut World) {
 }
 
 /// In the order of the archive, no message was published before the one ahead of it.
-pub async fn times_never_go_back(world: &mut World) {
+async fn times_never_go_back(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 0..20 {
         world.send(&workspace, &Letter::new(n, n)).await;
@@ -125,7 +126,7 @@ pub async fn times_never_go_back(world: &mut World) {
 }
 
 /// No two messages have one position.
-pub async fn positions_tell_messages_apart(world: &mut World) {
+async fn positions_tell_messages_apart(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 1), (3, 2)]).await;
     let all = everything(world, &workspace).await;
     for (n, message) in all.iter().enumerate() {
@@ -134,7 +135,7 @@ pub async fn positions_tell_messages_apart(world: &mut World) {
 }
 
 /// A message that the topic let through again (guarantee F) is archived again, at its own time and place.
-pub async fn a_message_published_twice_is_there_twice(world: &mut World) {
+async fn a_message_published_twice_is_there_twice(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letter = Letter::new(1, 1);
     let first_at = world.now();
@@ -154,7 +155,7 @@ pub async fn a_message_published_twice_is_there_twice(world: &mut World) {
 }
 
 /// A message that the topic dropped is not archived.
-pub async fn a_dropped_message_is_not_archived_again(world: &mut World) {
+async fn a_dropped_message_is_not_archived_again(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for _ in 0..2 {
         world.publish_anew(&workspace, &Letter::new(1, 1)).await;
@@ -163,7 +164,7 @@ pub async fn a_dropped_message_is_not_archived_again(world: &mut World) {
 }
 
 /// What was not published is not archived.
-pub async fn a_refused_message_is_not_archived(world: &mut World) {
+async fn a_refused_message_is_not_archived(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let publication = world.publication(&workspace, &Letter::new(1, 1), world.token());
     assert!(world.publish(&publication).await.is_err());
@@ -171,7 +172,7 @@ pub async fn a_refused_message_is_not_archived(world: &mut World) {
 }
 
 /// No workspace sees what another published, not by its positions either.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     let story = Letter::new(0, 1).about("s").about.story.unwrap();
     for n in 1..=6 {
@@ -202,7 +203,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// After each answer, the whole archive up to its end holds what was answered.
-pub async fn whatever_was_answered_is_there(world: &mut World) {
+async fn whatever_was_answered_is_there(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for n in 1..=12 {
         world.send(&workspace, &Letter::new(n, n % 2)).await;
@@ -212,7 +213,7 @@ pub async fn whatever_was_answered_is_there(world: &mut World) {
 }
 
 /// Closed and opened again, the archive is what it was, and goes on.
-pub async fn the_archive_survives_a_reopening(world: &mut World) {
+async fn the_archive_survives_a_reopening(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
     let before = everything(world, &workspace).await;
     world.reopen().await;
@@ -222,7 +223,7 @@ pub async fn the_archive_survives_a_reopening(world: &mut World) {
 }
 
 /// A position leads to the same place after a reopening.
-pub async fn positions_survive_a_reopening(world: &mut World) {
+async fn positions_survive_a_reopening(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
     let first = everything(world, &workspace).await[0].head.position.clone();
     world.reopen().await;

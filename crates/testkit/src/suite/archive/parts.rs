@@ -12,6 +12,7 @@ use crate::suite::sample::Letter;
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_parts, archive_parts_compacted:
     a_range_is_half_open needs Time,
     a_range_of_nothing_is_at_its_end needs Time,
     a_part_ends_with_its_messages,
@@ -27,7 +28,7 @@ behaviours_both_ways![
 const MS: Duration = Duration::from_millis(1);
 
 /// The start is in the range, the end is not, to the millisecond.
-pub async fn a_range_is_half_open(world: &mut World) {
+async fn a_range_is_half_open(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let began = world.now();
     for n in 0..10 {
@@ -52,7 +53,7 @@ pub async fn a_range_is_half_open(world: &mut World) {
 }
 
 /// A range that holds nothing, or is upside down, ends at once.
-pub async fn a_range_of_nothing_is_at_its_end(world: &mut World) {
+async fn a_range_of_nothing_is_at_its_end(world: &mut World) {
     let workspace = archived(world, &[(1, 1)]).await;
     let now = world.now();
     for (from, to) in [
@@ -79,7 +80,7 @@ pub async fn a_range_of_nothing_is_at_its_end(world: &mut World) {
 }
 
 /// A part that is full holds as many messages as asked for.
-pub async fn a_part_ends_with_its_messages(world: &mut World) {
+async fn a_part_ends_with_its_messages(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1), (4, 2), (5, 1)]).await;
     let limits = PartLimits {
         messages: 2,
@@ -101,7 +102,7 @@ pub async fn a_part_ends_with_its_messages(world: &mut World) {
 }
 
 /// A selection that takes nothing comes back, with the place to go on from.
-pub async fn a_part_ends_with_what_it_looked_at(world: &mut World) {
+async fn a_part_ends_with_what_it_looked_at(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 1), (3, 1), (4, 1)]).await;
     send(world, &workspace, &[Letter::new(5, 1).of_type("a.b")]).await;
     let selection = Selection {
@@ -132,7 +133,7 @@ pub async fn a_part_ends_with_what_it_looked_at(world: &mut World) {
 }
 
 /// Bodies are counted as they are, and what is not selected does not count.
-pub async fn a_part_ends_with_its_bytes(world: &mut World) {
+async fn a_part_ends_with_its_bytes(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letters: Vec<Letter> = (1..=6)
         .map(|n| {
@@ -160,7 +161,7 @@ pub async fn a_part_ends_with_its_bytes(world: &mut World) {
 }
 
 /// A message that is larger than a part may be is a part of its own.
-pub async fn one_large_message_comes_alone(world: &mut World) {
+async fn one_large_message_comes_alone(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letters = [
         Letter::new(1, 1).of_size(10),
@@ -181,7 +182,7 @@ pub async fn one_large_message_comes_alone(world: &mut World) {
 }
 
 /// Whatever the limits are, the parts together are the whole.
-pub async fn no_limits_skip_or_repeat_anything(world: &mut World) {
+async fn no_limits_skip_or_repeat_anything(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let letters: Vec<Letter> = (0..9)
         .map(|n| {
@@ -214,7 +215,7 @@ pub async fn no_limits_skip_or_repeat_anything(world: &mut World) {
 }
 
 /// Position and time are those of the last that was looked at, taken or not.
-pub async fn a_part_says_where_it_ended(world: &mut World) {
+async fn a_part_says_where_it_ended(world: &mut World) {
     let workspace = world.workspace("w1").await;
     send(world, &workspace, &[Letter::new(1, 1)]).await;
     world.clock.advance(MS * 5);
@@ -235,7 +236,7 @@ pub async fn a_part_says_where_it_ended(world: &mut World) {
 }
 
 /// What is published behind the place where a reader stands comes to it.
-pub async fn reading_goes_on_behind_what_came_meanwhile(world: &mut World) {
+async fn reading_goes_on_behind_what_came_meanwhile(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2)]).await;
     let first = part(world, &workspace, None, &Selection::default(), PLENTY).await;
     assert!(first.end);
@@ -261,7 +262,7 @@ pub async fn reading_goes_on_behind_what_came_meanwhile(world: &mut World) {
 }
 
 /// A position before the range begins it, one behind it ends it.
-pub async fn a_position_outside_of_the_range_leads_into_it(world: &mut World) {
+async fn a_position_outside_of_the_range_leads_into_it(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let began = world.now();
     for n in 0..6 {

@@ -10,6 +10,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours_both_ways![
+    archive_selection, archive_selection_compacted:
     a_selection_takes_message_types,
     a_selection_takes_stories,
     a_selection_takes_correlation_ids,
@@ -26,7 +27,7 @@ async fn taken(world: &World, selection: Selection, letters: &[Letter]) -> Vec<u
 }
 
 /// Exact types, families at any depth; several are any of them.
-pub async fn a_selection_takes_message_types(world: &mut World) {
+async fn a_selection_takes_message_types(world: &mut World) {
     let types = [
         "story.context",
         "telling.started",
@@ -47,7 +48,7 @@ pub async fn a_selection_takes_message_types(world: &mut World) {
 }
 
 /// Stories by their digests, of whatever type the message is; what is about no story is not taken.
-pub async fn a_selection_takes_stories(world: &mut World) {
+async fn a_selection_takes_stories(world: &mut World) {
     let letters = [
         Letter::new(1, 1).about("one"),
         Letter::new(2, 2).about("two"),
@@ -63,7 +64,7 @@ pub async fn a_selection_takes_stories(world: &mut World) {
 }
 
 /// Correlation ids, in whatever letter case they were sent.
-pub async fn a_selection_takes_correlation_ids(world: &mut World) {
+async fn a_selection_takes_correlation_ids(world: &mut World) {
     let mut upper = Letter::new(2, 1);
     upper.attributes.correlation_id = upper.attributes.correlation_id.to_uppercase();
     let letters = [
@@ -81,7 +82,7 @@ pub async fn a_selection_takes_correlation_ids(world: &mut World) {
 }
 
 /// The filter is that of deliveries.
-pub async fn a_selection_has_the_filter_of_a_consumer(world: &mut World) {
+async fn a_selection_has_the_filter_of_a_consumer(world: &mut World) {
     let letter = |n: u64, topic: &str, source: &str| {
         let mut letter = Letter::new(n, n);
         topic.clone_into(&mut letter.attributes.topic);
@@ -106,7 +107,7 @@ pub async fn a_selection_has_the_filter_of_a_consumer(world: &mut World) {
 }
 
 /// Conditions are met together or not at all.
-pub async fn every_condition_of_a_selection_must_hold(world: &mut World) {
+async fn every_condition_of_a_selection_must_hold(world: &mut World) {
     let right = |n: u64| Letter::new(n, 1).about("s").of_type("a.b");
     let mut elsewhere = right(5);
     elsewhere.attributes.topic = "other".to_owned();

@@ -12,6 +12,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{World, numbers, receive};
 
 behaviours![
+    clients_consumers:
     an_update_leaves_the_queue_alone,
     a_deletion_drops_the_queue,
     a_deletion_ends_a_waiting_receive needs Time,
@@ -42,7 +43,7 @@ fn waiting() -> Receive {
 }
 
 /// What waits in a consumer's queue, hidden or not, is not touched by an update.
-pub async fn an_update_leaves_the_queue_alone(world: &mut World) {
+async fn an_update_leaves_the_queue_alone(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.send_to(&queue, 2, 2).await;
@@ -60,7 +61,7 @@ pub async fn an_update_leaves_the_queue_alone(world: &mut World) {
 }
 
 /// With a consumer go its messages and their handles.
-pub async fn a_deletion_drops_the_queue(world: &mut World) {
+async fn a_deletion_drops_the_queue(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.send_to(&queue, 2, 2).await;
@@ -81,7 +82,7 @@ pub async fn a_deletion_drops_the_queue(world: &mut World) {
 }
 
 /// A receive that waits at the queue comes back empty at once.
-pub async fn a_deletion_ends_a_waiting_receive(world: &mut World) {
+async fn a_deletion_ends_a_waiting_receive(world: &mut World) {
     let queue = world.queue().await;
     let consumer = world.connections().get(&queue.consumer).await.unwrap().unwrap();
     let waiting = Receive {
@@ -99,7 +100,7 @@ pub async fn a_deletion_ends_a_waiting_receive(world: &mut World) {
 }
 
 /// Neither anew nor by a repetition; and a long poll does not wait.
-pub async fn a_disabled_consumer_receives_nothing(world: &mut World) {
+async fn a_disabled_consumer_receives_nothing(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.send_to(&queue, 2, 2).await;
@@ -118,7 +119,7 @@ pub async fn a_disabled_consumer_receives_nothing(world: &mut World) {
 }
 
 /// It comes back empty at once; what comes then waits in the queue.
-pub async fn disabling_ends_a_waiting_receive(world: &mut World) {
+async fn disabling_ends_a_waiting_receive(world: &mut World) {
     let queue = world.queue().await;
     let disable = async {
         world.clock.until_asleep(1).await;
@@ -133,7 +134,7 @@ pub async fn disabling_ends_a_waiting_receive(world: &mut World) {
 }
 
 /// Neither anew nor by a repetition.
-pub async fn a_paused_consumer_receives_nothing(world: &mut World) {
+async fn a_paused_consumer_receives_nothing(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.send_to(&queue, 2, 2).await;
@@ -152,7 +153,7 @@ pub async fn a_paused_consumer_receives_nothing(world: &mut World) {
 }
 
 /// It waits as if nothing came, though something does, or comes back; until its end, or until the consumer is disabled.
-pub async fn a_waiting_receive_of_a_paused_consumer_waits_on(world: &mut World) {
+async fn a_waiting_receive_of_a_paused_consumer_waits_on(world: &mut World) {
     let queue = world.queue().await;
     let clock = world.clock.clone();
     for disabled in [false, true] {
@@ -189,7 +190,7 @@ pub async fn a_waiting_receive_of_a_paused_consumer_waits_on(world: &mut World) 
 }
 
 /// What came meanwhile is handed out at once.
-pub async fn a_pause_that_ends_lets_a_waiting_receive_go_on(world: &mut World) {
+async fn a_pause_that_ends_lets_a_waiting_receive_go_on(world: &mut World) {
     let queue = world.queue().await;
     let pause = async {
         world.clock.until_asleep(1).await;

@@ -10,6 +10,7 @@ use crate::suite::world::World;
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    clients_entries:
     a_producer_is_read_as_written,
     a_consumer_is_read_as_written,
     an_operator_is_read_as_written,
@@ -25,7 +26,7 @@ behaviours![
 ];
 
 /// A producer comes back with all its members; the write is in the audit.
-pub async fn a_producer_is_read_as_written(world: &mut World) {
+async fn a_producer_is_read_as_written(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut producer = sample::producer("p1", &workspace, &["ncs-1", "éditeur 2"], world.now());
     producer.name = "Ñ \"'\\".to_owned();
@@ -53,7 +54,7 @@ pub async fn a_producer_is_read_as_written(world: &mut World) {
 }
 
 /// A consumer comes back with all its members.
-pub async fn a_consumer_is_read_as_written(world: &mut World) {
+async fn a_consumer_is_read_as_written(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let filter = Filter {
         message_types: vec!["a.*".parse().unwrap()],
@@ -73,19 +74,19 @@ pub async fn a_consumer_is_read_as_written(world: &mut World) {
 }
 
 /// An operator has no workspace.
-pub async fn an_operator_is_read_as_written(world: &mut World) {
+async fn an_operator_is_read_as_written(world: &mut World) {
     let operator = sample::operator("o1", world.now());
     create(world, &operator).await.unwrap();
     assert_eq!(get(world, &operator).await, Some(operator));
 }
 
 /// An id that was never given is nobody's.
-pub async fn an_unknown_connection_is_absent(world: &mut World) {
+async fn an_unknown_connection_is_absent(world: &mut World) {
     assert_eq!(get(world, &sample::operator("o1", world.now())).await, None);
 }
 
 /// A list holds one kind of one workspace, or the operators.
-pub async fn connections_are_listed_by_kind_and_workspace(world: &mut World) {
+async fn connections_are_listed_by_kind_and_workspace(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     let now = world.now();
     for connection in [
@@ -118,7 +119,7 @@ pub async fn connections_are_listed_by_kind_and_workspace(world: &mut World) {
 }
 
 /// A list is in the order of the ids, goes on after the one given, known or not, and holds no more than asked.
-pub async fn a_list_goes_on_after_its_cursor(world: &mut World) {
+async fn a_list_goes_on_after_its_cursor(world: &mut World) {
     let workspace = world.workspace("w1").await;
     for id in ["c3", "cB", "c1", "ca", "c2"] {
         world.consumer(id, &workspace, Filter::default()).await;
@@ -133,7 +134,7 @@ pub async fn a_list_goes_on_after_its_cursor(world: &mut World) {
 }
 
 /// An update names the version after the one it read, and replaces all members.
-pub async fn an_update_replaces_the_version_read(world: &mut World) {
+async fn an_update_replaces_the_version_read(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut producer = sample::producer("p1", &workspace, &["a"], world.now());
     create(world, &producer).await.unwrap();
@@ -148,7 +149,7 @@ pub async fn an_update_replaces_the_version_read(world: &mut World) {
 }
 
 /// An update of a version that is not the stored one is refused, and is not in the audit.
-pub async fn an_update_of_another_version_changes_nothing(world: &mut World) {
+async fn an_update_of_another_version_changes_nothing(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let producer = sample::producer("p1", &workspace, &["a"], world.now());
     create(world, &producer).await.unwrap();
@@ -169,7 +170,7 @@ pub async fn an_update_of_another_version_changes_nothing(world: &mut World) {
 }
 
 /// Of two updates of one version one is done.
-pub async fn of_rival_updates_one_is_done(world: &mut World) {
+async fn of_rival_updates_one_is_done(world: &mut World) {
     let operator = sample::operator("o1", world.now());
     create(world, &operator).await.unwrap();
     let one = Connection {
@@ -189,7 +190,7 @@ pub async fn of_rival_updates_one_is_done(world: &mut World) {
 }
 
 /// What is not there cannot be changed; the attempt is not in the audit.
-pub async fn an_unknown_connection_cannot_be_updated_or_deleted(world: &mut World) {
+async fn an_unknown_connection_cannot_be_updated_or_deleted(world: &mut World) {
     let operator = Connection {
         version: 2,
         ..sample::operator("o1", world.now())
@@ -206,7 +207,7 @@ pub async fn an_unknown_connection_cannot_be_updated_or_deleted(world: &mut Worl
 }
 
 /// A deleted connection is neither read nor listed; the deletion is in the audit.
-pub async fn a_deleted_connection_is_gone(world: &mut World) {
+async fn a_deleted_connection_is_gone(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let stays = sample::operator("o9", world.now());
     create(world, &stays).await.unwrap();
@@ -233,7 +234,7 @@ pub async fn a_deleted_connection_is_gone(world: &mut World) {
 }
 
 /// Connections, and who owns which `system_id`, are there when the engine is opened again.
-pub async fn connections_survive_a_reopening(world: &mut World) {
+async fn connections_survive_a_reopening(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let producer = sample::producer("p1", &workspace, &["a"], world.now());
     create(world, &producer).await.unwrap();

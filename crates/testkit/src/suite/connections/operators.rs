@@ -9,6 +9,7 @@ use crate::suite::world::World;
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    clients_operators:
     the_last_operator_that_can_log_in_stays,
     an_operator_that_cannot_log_in_may_go,
     operators_that_shut_each_other_out_do_not_both_succeed,
@@ -16,7 +17,7 @@ behaviours![
 
 /// It cannot be disabled, lose its last secret or be deleted; it may be changed otherwise. Others do not count that cannot
 /// log in, or are no operators. What is refused is not in the audit.
-pub async fn the_last_operator_that_can_log_in_stays(world: &mut World) {
+async fn the_last_operator_that_can_log_in_stays(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut last = sample::operator("o1", world.now());
     let mut disabled = sample::operator("o2", world.now());
@@ -57,7 +58,7 @@ pub async fn the_last_operator_that_can_log_in_stays(world: &mut World) {
 }
 
 /// One that cannot log in is not missed, be it the only one.
-pub async fn an_operator_that_cannot_log_in_may_go(world: &mut World) {
+async fn an_operator_that_cannot_log_in_may_go(world: &mut World) {
     let mut operator = sample::operator("o1", world.now());
     operator.disabled = true;
     create(world, &operator).await.unwrap();
@@ -68,7 +69,7 @@ pub async fn an_operator_that_cannot_log_in_may_go(world: &mut World) {
 }
 
 /// Two operators delete or disable each other at the same moment: one is done, the other refused.
-pub async fn operators_that_shut_each_other_out_do_not_both_succeed(world: &mut World) {
+async fn operators_that_shut_each_other_out_do_not_both_succeed(world: &mut World) {
     let one = sample::operator("o1", world.now());
     let mut two = sample::operator("o2", world.now());
     create(world, &one).await.unwrap();

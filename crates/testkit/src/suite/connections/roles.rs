@@ -10,6 +10,7 @@ use crate::suite::world::World;
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    clients_roles:
     a_producer_is_found_by_its_role,
     a_role_belongs_to_one_producer_of_a_workspace,
     of_rival_owners_one_gets_the_role,
@@ -46,7 +47,7 @@ fn assert_taken(answer: Result<(), RegistryError>) {
 }
 
 /// By account and name, whatever its path is; in its workspace only, disabled or not, and as it was written last.
-pub async fn a_producer_is_found_by_its_role(world: &mut World) {
+async fn a_producer_is_found_by_its_role(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     let producer = with_role(
         sample::producer("p1", &one, &["a"], world.now()),
@@ -83,7 +84,7 @@ pub async fn a_producer_is_found_by_its_role(world: &mut World) {
 }
 
 /// Its path does not tell roles apart; another workspace's producer may have the same one. What is refused is not made.
-pub async fn a_role_belongs_to_one_producer_of_a_workspace(world: &mut World) {
+async fn a_role_belongs_to_one_producer_of_a_workspace(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     let first = with_role(sample::producer("p1", &one, &["a"], world.now()), "ncs");
     create(world, &first).await.unwrap();
@@ -98,7 +99,7 @@ pub async fn a_role_belongs_to_one_producer_of_a_workspace(world: &mut World) {
 }
 
 /// Two producers ask for one role at the same moment: one gets it.
-pub async fn of_rival_owners_one_gets_the_role(world: &mut World) {
+async fn of_rival_owners_one_gets_the_role(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let one = with_role(sample::producer("p1", &workspace, &["a"], world.now()), "ncs");
     let two = with_role(sample::producer("p2", &workspace, &["b"], world.now()), "ncs");
@@ -110,7 +111,7 @@ pub async fn of_rival_owners_one_gets_the_role(world: &mut World) {
 }
 
 /// A change keeps what it has, may not take another's, and frees what it leaves.
-pub async fn an_update_keeps_takes_and_lets_go_of_a_role(world: &mut World) {
+async fn an_update_keeps_takes_and_lets_go_of_a_role(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut one = with_role(sample::producer("p1", &workspace, &["a"], world.now()), "ncs");
     let two = sample::producer("p2", &workspace, &["b"], world.now());
@@ -141,7 +142,7 @@ pub async fn an_update_keeps_takes_and_lets_go_of_a_role(world: &mut World) {
 }
 
 /// What a deleted producer had is free for another one.
-pub async fn a_deletion_lets_go_of_its_role(world: &mut World) {
+async fn a_deletion_lets_go_of_its_role(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let one = with_role(sample::producer("p1", &workspace, &["a"], world.now()), "ncs");
     create(world, &one).await.unwrap();

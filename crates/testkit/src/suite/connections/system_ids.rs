@@ -7,6 +7,7 @@ use crate::suite::world::World;
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    clients_system_ids:
     a_system_id_belongs_to_one_producer_on_the_whole_bus,
     of_rival_owners_one_gets_the_system_id,
     an_update_cannot_take_a_system_id,
@@ -16,7 +17,7 @@ behaviours![
 ];
 
 /// A `system_id` is taken in every workspace; the refused producer is not made, and takes none of its other ones.
-pub async fn a_system_id_belongs_to_one_producer_on_the_whole_bus(world: &mut World) {
+async fn a_system_id_belongs_to_one_producer_on_the_whole_bus(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     create(world, &sample::producer("p1", &one, &["a"], world.now()))
         .await
@@ -33,7 +34,7 @@ pub async fn a_system_id_belongs_to_one_producer_on_the_whole_bus(world: &mut Wo
 }
 
 /// Two producers ask for one `system_id` at the same moment: one gets it.
-pub async fn of_rival_owners_one_gets_the_system_id(world: &mut World) {
+async fn of_rival_owners_one_gets_the_system_id(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let one = sample::producer("p1", &workspace, &["a"], world.now());
     let two = sample::producer("p2", &workspace, &["a"], world.now());
@@ -46,7 +47,7 @@ pub async fn of_rival_owners_one_gets_the_system_id(world: &mut World) {
 }
 
 /// An update that asks for another producer's `system_id` changes nothing.
-pub async fn an_update_cannot_take_a_system_id(world: &mut World) {
+async fn an_update_cannot_take_a_system_id(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     create(world, &sample::producer("p1", &one, &["a"], world.now()))
         .await
@@ -71,7 +72,7 @@ pub async fn an_update_cannot_take_a_system_id(world: &mut World) {
 }
 
 /// A producer that is updated may keep what it has.
-pub async fn an_update_keeps_its_own_system_ids(world: &mut World) {
+async fn an_update_keeps_its_own_system_ids(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut producer = sample::producer("p1", &workspace, &["a", "b"], world.now());
     create(world, &producer).await.unwrap();
@@ -88,7 +89,7 @@ pub async fn an_update_keeps_its_own_system_ids(world: &mut World) {
 }
 
 /// What an update leaves out is free for another producer.
-pub async fn an_update_lets_go_of_system_ids(world: &mut World) {
+async fn an_update_lets_go_of_system_ids(world: &mut World) {
     let workspace = world.workspace("w1").await;
     let mut producer = sample::producer("p1", &workspace, &["a", "b"], world.now());
     create(world, &producer).await.unwrap();
@@ -105,7 +106,7 @@ pub async fn an_update_lets_go_of_system_ids(world: &mut World) {
 }
 
 /// What a deleted producer had is free for another one.
-pub async fn a_deletion_lets_go_of_system_ids(world: &mut World) {
+async fn a_deletion_lets_go_of_system_ids(world: &mut World) {
     let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
     let producer = sample::producer("p1", &one, &["a"], world.now());
     create(world, &producer).await.unwrap();

@@ -8,13 +8,14 @@ use crate::suite::world::World;
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    dead_letters_by_cause:
     heads_agree_with_the_list,
     a_job_takes_one_cause_and_leaves_the_others,
     a_deletion_spares_what_a_job_has_taken
 ];
 
 /// Page by page.
-pub async fn heads_agree_with_the_list(world: &mut World) {
+async fn heads_agree_with_the_list(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let all: Vec<_> = world
         .dead_letters(&queue)
@@ -37,7 +38,7 @@ pub async fn heads_agree_with_the_list(world: &mut World) {
 }
 
 /// So two redrives of different causes can run at the same time.
-pub async fn a_job_takes_one_cause_and_leaves_the_others(world: &mut World) {
+async fn a_job_takes_one_cause_and_leaves_the_others(world: &mut World) {
     let queue = dead(world, &[1]).await;
     world.send_to(&queue, 2, 2).await;
     world.reject(&queue, &world.receive(&queue, 1).await, "Bad").await;
@@ -57,7 +58,7 @@ pub async fn a_job_takes_one_cause_and_leaves_the_others(world: &mut World) {
 }
 
 /// The counts and the audit follow, and a repetition deletes nothing.
-pub async fn a_deletion_spares_what_a_job_has_taken(world: &mut World) {
+async fn a_deletion_spares_what_a_job_has_taken(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let letters = world.dead_letters(&queue).await;
     let turn = world.job(&queue, "j1").await;

@@ -8,6 +8,7 @@ use crate::suite::behaviours;
 use crate::suite::world::World;
 
 behaviours![
+    dead_letters_keeping:
     a_dead_letter_is_kept_for_fourteen_days needs Time,
     its_time_counts_from_its_death needs Time,
     a_taken_one_is_kept_longer needs Time,
@@ -15,7 +16,7 @@ behaviours![
 ];
 
 /// It is there until its age is 14 days, to the millisecond.
-pub async fn a_dead_letter_is_kept_for_fourteen_days(world: &mut World) {
+async fn a_dead_letter_is_kept_for_fourteen_days(world: &mut World) {
     let queue = dead(world, &[1]).await;
     world.clock.advance(MS);
     world.send_to(&queue, 2, 2).await;
@@ -29,7 +30,7 @@ pub async fn a_dead_letter_is_kept_for_fourteen_days(world: &mut World) {
 }
 
 /// However long it had waited before.
-pub async fn its_time_counts_from_its_death(world: &mut World) {
+async fn its_time_counts_from_its_death(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.clock.advance(RETENTION - MS);
@@ -41,7 +42,7 @@ pub async fn its_time_counts_from_its_death(world: &mut World) {
 }
 
 /// While a job holds it, it does not go: the job has still to deliver it.
-pub async fn a_taken_one_is_kept_longer(world: &mut World) {
+async fn a_taken_one_is_kept_longer(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let turn = world.job(&queue, "j1").await;
     let chosen = [crate::suite::sample::message_id(2)];
@@ -59,7 +60,7 @@ pub async fn a_taken_one_is_kept_longer(world: &mut World) {
 }
 
 /// Given back, it is as old as it is.
-pub async fn a_released_one_goes_when_its_time_is_over(world: &mut World) {
+async fn a_released_one_goes_when_its_time_is_over(world: &mut World) {
     let queue = dead(world, &[1]).await;
     let turn = world.job(&queue, "j1").await;
     take(world, &queue, &turn, all(world), None).await;

@@ -13,6 +13,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours![
+    dead_letters_list:
     a_new_queue_has_no_dead_letters,
     a_rejected_message_is_shown_as_it_came,
     a_dead_letter_says_when_it_came needs Time,
@@ -30,7 +31,7 @@ behaviours![
 ];
 
 /// A new queue, and one that does not exist, have none.
-pub async fn a_new_queue_has_no_dead_letters(world: &mut World) {
+async fn a_new_queue_has_no_dead_letters(world: &mut World) {
     let queue = world.queue().await;
     assert!(world.dead_letters(&queue).await.is_empty());
     let nobody = storybus_core::domain::delivery::QueueKey {
@@ -42,7 +43,7 @@ pub async fn a_new_queue_has_no_dead_letters(world: &mut World) {
 }
 
 /// Bytes, attributes, counts, times and the reason.
-pub async fn a_rejected_message_is_shown_as_it_came(world: &mut World) {
+async fn a_rejected_message_is_shown_as_it_came(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1).of_size(1000);
     world.send(&queue.workspace, &letter).await;
@@ -69,7 +70,7 @@ pub async fn a_rejected_message_is_shown_as_it_came(world: &mut World) {
 }
 
 /// When it came into the queue, not when it died.
-pub async fn a_dead_letter_says_when_it_came(world: &mut World) {
+async fn a_dead_letter_says_when_it_came(world: &mut World) {
     let queue = world.queue().await;
     let enqueued_at = world.now();
     world.send_to(&queue, 1, 1).await;
@@ -79,7 +80,7 @@ pub async fn a_dead_letter_says_when_it_came(world: &mut World) {
 }
 
 /// The same for one that nobody rejected.
-pub async fn a_message_received_too_often_is_shown_as_it_came(world: &mut World) {
+async fn a_message_received_too_often_is_shown_as_it_came(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1);
     world.send(&queue.workspace, &letter).await;
@@ -102,7 +103,7 @@ pub async fn a_message_received_too_often_is_shown_as_it_came(world: &mut World)
 }
 
 /// The order is that in which they came into the queue, not that in which they died.
-pub async fn dead_letters_come_in_the_order_of_their_arrival_in_the_queue(world: &mut World) {
+async fn dead_letters_come_in_the_order_of_their_arrival_in_the_queue(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=4 {
         world.send_to(&queue, n, n).await;
@@ -116,7 +117,7 @@ pub async fn dead_letters_come_in_the_order_of_their_arrival_in_the_queue(world:
 }
 
 /// Page by page, each comes once, and the last page says so.
-pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
+async fn pages_meet_without_gap_or_overlap(world: &mut World) {
     let queue = dead(world, &[1, 2, 3, 4, 5]).await;
     for letters in 1..=6 {
         let limits = DeadLetterLimits { letters, ..PLENTY };
@@ -140,7 +141,7 @@ pub async fn pages_meet_without_gap_or_overlap(world: &mut World) {
 }
 
 /// A page ends before its bodies are too many.
-pub async fn a_page_keeps_its_bytes(world: &mut World) {
+async fn a_page_keeps_its_bytes(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=5 {
         world
@@ -156,7 +157,7 @@ pub async fn a_page_keeps_its_bytes(world: &mut World) {
 }
 
 /// Of one message and one queue, in pages like all others.
-pub async fn those_of_one_message_are_found_alone(world: &mut World) {
+async fn those_of_one_message_are_found_alone(world: &mut World) {
     let queue = world.queue().await;
     let other = world.consumer("c2", &queue.workspace, Filter::default()).await;
     for n in 1..=3 {
@@ -178,7 +179,7 @@ pub async fn those_of_one_message_are_found_alone(world: &mut World) {
 }
 
 /// A letter that is larger than a page may be is a page of its own.
-pub async fn one_large_letter_comes_alone(world: &mut World) {
+async fn one_large_letter_comes_alone(world: &mut World) {
     let queue = world.queue().await;
     for (n, size) in [(1, 10), (2, 5000), (3, 10)] {
         world
@@ -200,7 +201,7 @@ pub async fn one_large_letter_comes_alone(world: &mut World) {
 }
 
 /// However often one looks, they stay, and what lives is not touched.
-pub async fn looking_takes_nothing_away(world: &mut World) {
+async fn looking_takes_nothing_away(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     world.send_to(&queue, 3, 3).await;
     let before = world.dead_letters(&queue).await;
@@ -210,7 +211,7 @@ pub async fn looking_takes_nothing_away(world: &mut World) {
 }
 
 /// What died for one consumer lives for the other.
-pub async fn queues_have_dead_letters_of_their_own(world: &mut World) {
+async fn queues_have_dead_letters_of_their_own(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     for n in 1..=2 {
@@ -223,7 +224,7 @@ pub async fn queues_have_dead_letters_of_their_own(world: &mut World) {
 }
 
 /// They go with their consumer.
-pub async fn a_deleted_consumer_has_no_dead_letters(world: &mut World) {
+async fn a_deleted_consumer_has_no_dead_letters(world: &mut World) {
     let queue = dead(world, &[1]).await;
     let audit = sample::audit("consumer.delete", &["w1", "c1"], world.now());
     world.connections().delete(&queue.consumer, &audit).await.unwrap();
@@ -233,7 +234,7 @@ pub async fn a_deleted_consumer_has_no_dead_letters(world: &mut World) {
 }
 
 /// Closed and opened again, they are what they were, at their places.
-pub async fn dead_letters_survive_a_reopening(world: &mut World) {
+async fn dead_letters_survive_a_reopening(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let before = world.dead_letters(&queue).await;
     world.reopen().await;
@@ -247,7 +248,7 @@ pub async fn dead_letters_survive_a_reopening(world: &mut World) {
 }
 
 /// A text is known for a position or not, whatever there is.
-pub async fn foreign_texts_are_no_positions(world: &mut World) {
+async fn foreign_texts_are_no_positions(world: &mut World) {
     let queue = dead(world, &[1]).await;
     let own = &world.dead_letters(&queue).await[0].position;
     assert!(world.letters().is_position(own));

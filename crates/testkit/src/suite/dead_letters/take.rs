@@ -11,6 +11,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::World;
 
 behaviours![
+    dead_letters_take:
     a_job_takes_all_in_order,
     what_is_taken_stays_and_says_by_whom,
     two_jobs_never_take_the_same,
@@ -30,7 +31,7 @@ behaviours![
 ];
 
 /// The oldest first, and each is what a look at it shows.
-pub async fn a_job_takes_all_in_order(world: &mut World) {
+async fn a_job_takes_all_in_order(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let seen = world.dead_letters(&queue).await;
     let turn = world.job(&queue, "j1").await;
@@ -44,7 +45,7 @@ pub async fn a_job_takes_all_in_order(world: &mut World) {
 }
 
 /// They are listed and counted until they are removed.
-pub async fn what_is_taken_stays_and_says_by_whom(world: &mut World) {
+async fn what_is_taken_stays_and_says_by_whom(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let turn = world.job(&queue, "j1").await;
     let chosen = [sample::message_id(2)];
@@ -56,7 +57,7 @@ pub async fn what_is_taken_stays_and_says_by_whom(world: &mut World) {
 }
 
 /// What one has the other does not get.
-pub async fn two_jobs_never_take_the_same(world: &mut World) {
+async fn two_jobs_never_take_the_same(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
     let chosen = [sample::message_id(2)];
@@ -74,7 +75,7 @@ pub async fn two_jobs_never_take_the_same(world: &mut World) {
 }
 
 /// Until it is removed, a job gets what it has and nothing that came since.
-pub async fn taking_again_gives_the_same_and_no_more(world: &mut World) {
+async fn taking_again_gives_the_same_and_no_more(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=3 {
         world.send_to(&queue, n, n).await;
@@ -106,7 +107,7 @@ pub async fn taking_again_gives_the_same_and_no_more(world: &mut World) {
 }
 
 /// What lies before the position is not looked at, held or not.
-pub async fn a_job_goes_on_behind_a_position(world: &mut World) {
+async fn a_job_goes_on_behind_a_position(world: &mut World) {
     let queue = dead(world, &[1, 2, 3, 4]).await;
     let places = positions(&world.dead_letters(&queue).await);
     let turn = world.job(&queue, "j1").await;
@@ -133,7 +134,7 @@ pub async fn a_job_goes_on_behind_a_position(world: &mut World) {
 }
 
 /// A take ends with the first limit, and holds at least one.
-pub async fn a_take_keeps_its_limits(world: &mut World) {
+async fn a_take_keeps_its_limits(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=5 {
         world
@@ -167,7 +168,7 @@ pub async fn a_take_keeps_its_limits(world: &mut World) {
 }
 
 /// Messages that are not dead letters are passed over.
-pub async fn chosen_messages_alone_are_taken(world: &mut World) {
+async fn chosen_messages_alone_are_taken(world: &mut World) {
     let queue = dead(world, &[1, 2, 3, 4]).await;
     world.send_to(&queue, 5, 5).await;
     let turn = world.job(&queue, "j1").await;
@@ -188,7 +189,7 @@ pub async fn chosen_messages_alone_are_taken(world: &mut World) {
 }
 
 /// That instant is included, the next is not.
-pub async fn all_are_those_that_were_dead_by_then(world: &mut World) {
+async fn all_are_those_that_were_dead_by_then(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=4 {
         world.send_to(&queue, n, n).await;
@@ -219,7 +220,7 @@ pub async fn all_are_those_that_were_dead_by_then(world: &mut World) {
 }
 
 /// A job that wants no more gets what it has.
-pub async fn held_takes_nothing_new(world: &mut World) {
+async fn held_takes_nothing_new(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let turn = world.job(&queue, "j1").await;
     assert!(take(world, &queue, &turn, Wanted::Held, None).await.is_empty());
@@ -236,7 +237,7 @@ pub async fn held_takes_nothing_new(world: &mut World) {
 }
 
 /// Once the job was written, who read it before takes nothing any more; nor does a job that is none.
-pub async fn who_has_not_the_turn_takes_nothing(world: &mut World) {
+async fn who_has_not_the_turn_takes_nothing(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let old = world.job(&queue, "j1").await;
     let new = world.next_turn(&old.job).await;
@@ -279,7 +280,7 @@ pub async fn who_has_not_the_turn_takes_nothing(world: &mut World) {
 }
 
 /// A queue that is not there has nothing, and that is no error.
-pub async fn there_is_nothing_to_take_where_there_is_no_queue(world: &mut World) {
+async fn there_is_nothing_to_take_where_there_is_no_queue(world: &mut World) {
     let queue = dead(world, &[1]).await;
     let nobody = QueueKey {
         consumer: "c9".parse().unwrap(),
@@ -293,7 +294,7 @@ pub async fn there_is_nothing_to_take_where_there_is_no_queue(world: &mut World)
 }
 
 /// Removed, a letter is gone; once more is nothing.
-pub async fn what_was_taken_is_removed(world: &mut World) {
+async fn what_was_taken_is_removed(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let turn = world.job(&queue, "j1").await;
     let taken = take(world, &queue, &turn, all(world), None).await;
@@ -309,7 +310,7 @@ pub async fn what_was_taken_is_removed(world: &mut World) {
 }
 
 /// What another holds, and what nobody holds, stays.
-pub async fn a_job_removes_nothing_but_its_own(world: &mut World) {
+async fn a_job_removes_nothing_but_its_own(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let places = positions(&world.dead_letters(&queue).await);
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
@@ -334,7 +335,7 @@ pub async fn a_job_removes_nothing_but_its_own(world: &mut World) {
 }
 
 /// What was given back any job gets; what was removed before is not given back.
-pub async fn released_letters_are_free_again(world: &mut World) {
+async fn released_letters_are_free_again(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
     let taken = take(world, &queue, &one, all(world), None).await;
@@ -354,7 +355,7 @@ pub async fn released_letters_are_free_again(world: &mut World) {
 }
 
 /// What another holds stays in its hands.
-pub async fn a_job_releases_nothing_but_its_own(world: &mut World) {
+async fn a_job_releases_nothing_but_its_own(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
     take(world, &queue, &one, all(world), None).await;
@@ -364,7 +365,7 @@ pub async fn a_job_releases_nothing_but_its_own(world: &mut World) {
 }
 
 /// Closed and opened again, each job holds what it held.
-pub async fn holds_survive_a_reopening(world: &mut World) {
+async fn holds_survive_a_reopening(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
     take(

@@ -11,6 +11,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{WINDOW, World};
 
 behaviours![
+    ledger_claims:
     a_claim_takes_the_record_over,
     a_claim_needs_the_attempt_that_was_read,
     a_claim_needs_a_record_in_state_recorded,
@@ -26,7 +27,7 @@ behaviours![
 ];
 
 /// CLAIM sets time, attempt and expiry, and nothing else.
-pub async fn a_claim_takes_the_record_over(world: &mut World) {
+async fn a_claim_takes_the_record_over(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let story = case.stored_story(world).await;
@@ -46,7 +47,7 @@ pub async fn a_claim_takes_the_record_over(world: &mut World) {
 }
 
 /// A claim is lost when another attempt holds the record.
-pub async fn a_claim_needs_the_attempt_that_was_read(world: &mut World) {
+async fn a_claim_needs_the_attempt_that_was_read(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     let before = case.stored(world, 1).await;
@@ -60,7 +61,7 @@ pub async fn a_claim_needs_the_attempt_that_was_read(world: &mut World) {
 }
 
 /// A published or superseded record cannot be claimed.
-pub async fn a_claim_needs_a_record_in_state_recorded(world: &mut World) {
+async fn a_claim_needs_a_record_in_state_recorded(world: &mut World) {
     let case = Case::new();
     let published = case.recorded(world, 1).await;
     assert_eq!(case.mark(world, 1, published).await, Written::Done);
@@ -78,7 +79,7 @@ pub async fn a_claim_needs_a_record_in_state_recorded(world: &mut World) {
 }
 
 /// A snapshot's claim is lost when its story has another version, or is absent.
-pub async fn a_claim_needs_its_story_unchanged(world: &mut World) {
+async fn a_claim_needs_its_story_unchanged(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     past_window(world);
@@ -107,7 +108,7 @@ pub async fn a_claim_needs_its_story_unchanged(world: &mut World) {
 }
 
 /// CLAIM again with the same attempt, after a lost answer, is done.
-pub async fn a_repeated_claim_finds_its_own_token(world: &mut World) {
+async fn a_repeated_claim_finds_its_own_token(world: &mut World) {
     let case = Case::new();
     let first = case.recorded(world, 1).await;
     past_window(world);
@@ -119,7 +120,7 @@ pub async fn a_repeated_claim_finds_its_own_token(world: &mut World) {
 }
 
 /// Two attempts claim one record at the same moment: one is done, the other lost.
-pub async fn of_rival_claims_one_is_done(world: &mut World) {
+async fn of_rival_claims_one_is_done(world: &mut World) {
     let case = Case::new();
     let first = case.recorded(world, 1).await;
     past_window(world);
@@ -133,7 +134,7 @@ pub async fn of_rival_claims_one_is_done(world: &mut World) {
 }
 
 /// GIVE BACK restores `recorded_at` under a new attempt, so that the next retry can claim at once.
-pub async fn a_claim_is_given_back(world: &mut World) {
+async fn a_claim_is_given_back(world: &mut World) {
     let case = Case::new();
     let first = case.event(world, 1);
     assert_eq!(record(world, &first).await, Recorded::Done);
@@ -161,7 +162,7 @@ pub async fn a_claim_is_given_back(world: &mut World) {
 }
 
 /// GIVE BACK is lost when another attempt holds the record, or it is not `Recorded`.
-pub async fn giving_back_needs_attempt_and_state(world: &mut World) {
+async fn giving_back_needs_attempt_and_state(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     let (next, at) = (world.token(), Millis(0));
@@ -177,7 +178,7 @@ pub async fn giving_back_needs_attempt_and_state(world: &mut World) {
 }
 
 /// GIVE BACK again, after a lost answer, finds its own token: done.
-pub async fn a_repeated_giving_back_is_done(world: &mut World) {
+async fn a_repeated_giving_back_is_done(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     let (next, at) = (world.token(), Millis(world.now().0 - 30_000));
@@ -186,7 +187,7 @@ pub async fn a_repeated_giving_back_is_done(world: &mut World) {
 }
 
 /// MARK sets state, time of publication and expiry, and nothing else.
-pub async fn a_mark_makes_it_published(world: &mut World) {
+async fn a_mark_makes_it_published(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     world.clock.advance(Duration::from_secs(1));
@@ -205,7 +206,7 @@ pub async fn a_mark_makes_it_published(world: &mut World) {
 }
 
 /// MARK is lost when another attempt holds the record, or there is none.
-pub async fn a_mark_needs_its_attempt(world: &mut World) {
+async fn a_mark_needs_its_attempt(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     past_window(world);
@@ -225,7 +226,7 @@ pub async fn a_mark_needs_its_attempt(world: &mut World) {
 }
 
 /// MARK again, after a lost answer, is done.
-pub async fn a_repeated_mark_is_done(world: &mut World) {
+async fn a_repeated_mark_is_done(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     for _ in 0..2 {

@@ -12,6 +12,7 @@ use crate::suite::behaviours;
 use crate::suite::world::World;
 
 behaviours![
+    ledger_records:
     nothing_is_known_at_first,
     a_record_is_read_as_written,
     an_id_is_recorded_once,
@@ -26,12 +27,12 @@ behaviours![
 ];
 
 /// An empty ledger knows no record and no story.
-pub async fn nothing_is_known_at_first(world: &mut World) {
+async fn nothing_is_known_at_first(world: &mut World) {
     assert_eq!(Case::new().read(world, 1).await, Reading::default());
 }
 
 /// What was recorded is read as it was written, by the next call.
-pub async fn a_record_is_read_as_written(world: &mut World) {
+async fn a_record_is_read_as_written(world: &mut World) {
     let case = Case::new();
     let mut new = case.event(world, 1);
     new.record.content_hash = ContentHash(std::array::from_fn(|i| u8::try_from(i * 8).unwrap()));
@@ -49,7 +50,7 @@ pub async fn a_record_is_read_as_written(world: &mut World) {
 }
 
 /// A known id is not recorded again; the answer holds what is known.
-pub async fn an_id_is_recorded_once(world: &mut World) {
+async fn an_id_is_recorded_once(world: &mut World) {
     let case = Case::new();
     let first = case.event(world, 1);
     assert_eq!(record(world, &first).await, Recorded::Done);
@@ -69,7 +70,7 @@ pub async fn an_id_is_recorded_once(world: &mut World) {
 }
 
 /// A message id is a UUID: the same in upper and lower case.
-pub async fn letter_case_does_not_tell_ids_apart(world: &mut World) {
+async fn letter_case_does_not_tell_ids_apart(world: &mut World) {
     let case = Case::new();
     let mut lower = case.event(world, 1);
     lower.key.message_id = "0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b07".parse().unwrap();
@@ -80,7 +81,7 @@ pub async fn letter_case_does_not_tell_ids_apart(world: &mut World) {
 }
 
 /// RECORD again with the same attempt, after a lost answer, is done; nothing is written twice.
-pub async fn a_repeated_record_finds_its_own_token(world: &mut World) {
+async fn a_repeated_record_finds_its_own_token(world: &mut World) {
     let case = Case::new();
     let new = case.accepted(world, 1).await;
     let before = case.read(world, 1).await;
@@ -89,7 +90,7 @@ pub async fn a_repeated_record_finds_its_own_token(world: &mut World) {
 }
 
 /// Two attempts record one id at the same moment: one is done, the other finds its record.
-pub async fn of_rival_records_one_is_done(world: &mut World) {
+async fn of_rival_records_one_is_done(world: &mut World) {
     let case = Case::new();
     let (one, two) = (case.event(world, 1), case.event(world, 1));
     let (a, b) = futures::join!(record(world, &one), record(world, &two));
@@ -100,7 +101,7 @@ pub async fn of_rival_records_one_is_done(world: &mut World) {
 }
 
 /// Records and stories of one workspace are unknown in every other.
-pub async fn workspaces_are_apart(world: &mut World) {
+async fn workspaces_are_apart(world: &mut World) {
     let case = Case::new();
     case.accepted(world, 1).await;
     let workspace: WorkspaceId = "w2".parse().unwrap();
@@ -121,7 +122,7 @@ pub async fn workspaces_are_apart(world: &mut World) {
 }
 
 /// From its `expires_at` on, a record is not read, whether or not the engine has deleted it.
-pub async fn an_expired_record_is_not_read(world: &mut World) {
+async fn an_expired_record_is_not_read(world: &mut World) {
     let case = Case::new();
     let new = case.accepted(world, 1).await;
     let last = Millis(new.record.expires_at.0 - 1);
@@ -146,7 +147,7 @@ pub async fn an_expired_record_is_not_read(world: &mut World) {
 }
 
 /// An expired record is absent for RECORD: the same id is a first attempt again.
-pub async fn an_expired_record_can_be_recorded_anew(world: &mut World) {
+async fn an_expired_record_can_be_recorded_anew(world: &mut World) {
     let case = Case::new();
     let first = case.event(world, 1);
     assert_eq!(record(world, &first).await, Recorded::Done);
@@ -164,7 +165,7 @@ pub async fn an_expired_record_can_be_recorded_anew(world: &mut World) {
 }
 
 /// An expired record is absent for CLAIM, SUPERSEDE, REMOVE, GIVE BACK and MARK.
-pub async fn an_expired_record_holds_no_attempt(world: &mut World) {
+async fn an_expired_record_holds_no_attempt(world: &mut World) {
     let case = Case::new();
     let mut new = case.snapshot(world, 1, None);
     // so short-lived that its window is still open when it expires
@@ -192,7 +193,7 @@ pub async fn an_expired_record_holds_no_attempt(world: &mut World) {
 }
 
 /// Records and stories are there when the engine is opened again.
-pub async fn everything_survives_a_reopening(world: &mut World) {
+async fn everything_survives_a_reopening(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(case.mark(world, 1, first.record.attempt).await, Written::Done);

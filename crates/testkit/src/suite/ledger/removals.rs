@@ -10,6 +10,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{WINDOW, World};
 
 behaviours![
+    ledger_removals:
     a_removal_deletes_the_record,
     a_removal_puts_the_story_back,
     a_removal_of_a_first_snapshot_leaves_no_story,
@@ -23,7 +24,7 @@ behaviours![
 ];
 
 /// REMOVE deletes an event's record.
-pub async fn a_removal_deletes_the_record(world: &mut World) {
+async fn a_removal_deletes_the_record(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     assert_eq!(case.remove(world, 1, attempt, None).await, Written::Done);
@@ -31,7 +32,7 @@ pub async fn a_removal_deletes_the_record(world: &mut World) {
 }
 
 /// REMOVE deletes a snapshot's record and writes its story as it was, with a new version, in one write.
-pub async fn a_removal_puts_the_story_back(world: &mut World) {
+async fn a_removal_puts_the_story_back(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(case.mark(world, 1, first.record.attempt).await, Written::Done);
@@ -58,7 +59,7 @@ pub async fn a_removal_puts_the_story_back(world: &mut World) {
 }
 
 /// REMOVE of a story's first snapshot makes the story absent again.
-pub async fn a_removal_of_a_first_snapshot_leaves_no_story(world: &mut World) {
+async fn a_removal_of_a_first_snapshot_leaves_no_story(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let put_back = case.put_back(version(&first), None);
@@ -74,7 +75,7 @@ pub async fn a_removal_of_a_first_snapshot_leaves_no_story(world: &mut World) {
 }
 
 /// REMOVE is lost when another attempt holds the record.
-pub async fn a_removal_needs_its_attempt(world: &mut World) {
+async fn a_removal_needs_its_attempt(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let put_back = case.put_back(version(&first), None);
@@ -88,7 +89,7 @@ pub async fn a_removal_needs_its_attempt(world: &mut World) {
 }
 
 /// A published or superseded record is not removed.
-pub async fn a_removal_needs_state_recorded(world: &mut World) {
+async fn a_removal_needs_state_recorded(world: &mut World) {
     let case = Case::new();
     let published = case.recorded(world, 1).await;
     assert_eq!(case.mark(world, 1, published).await, Written::Done);
@@ -111,7 +112,7 @@ pub async fn a_removal_needs_state_recorded(world: &mut World) {
 }
 
 /// REMOVE is done until the last millisecond of the window, and lost from then on.
-pub async fn a_removal_needs_the_window_open(world: &mut World) {
+async fn a_removal_needs_the_window_open(world: &mut World) {
     let case = Case::new();
     let (one, two) = (case.recorded(world, 1).await, case.recorded(world, 2).await);
     world.clock.advance(WINDOW - Duration::from_millis(1));
@@ -123,7 +124,7 @@ pub async fn a_removal_needs_the_window_open(world: &mut World) {
 
 /// REMOVE by a caller that was paused since it looked at its clock is lost when the window has ended meanwhile: a retry
 /// may have given up an older snapshot for this one.
-pub async fn a_removal_that_was_held_up_needs_the_window_open(world: &mut World) {
+async fn a_removal_that_was_held_up_needs_the_window_open(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     let removal = Removal {
@@ -139,7 +140,7 @@ pub async fn a_removal_that_was_held_up_needs_the_window_open(world: &mut World)
 }
 
 /// REMOVE is lost, and removes nothing, when the story is not the version that RECORD made.
-pub async fn a_removal_needs_its_story_unchanged(world: &mut World) {
+async fn a_removal_needs_its_story_unchanged(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let put_back = case.put_back(world.token(), None);
@@ -156,7 +157,7 @@ pub async fn a_removal_needs_its_story_unchanged(world: &mut World) {
 }
 
 /// REMOVE again finds nothing: lost.
-pub async fn a_repeated_removal_is_lost(world: &mut World) {
+async fn a_repeated_removal_is_lost(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     assert_eq!(case.remove(world, 1, attempt, None).await, Written::Done);
@@ -169,7 +170,7 @@ pub async fn a_repeated_removal_is_lost(world: &mut World) {
 }
 
 /// After REMOVE the id is unknown: other content may take it, and the old attempt has no say any more.
-pub async fn a_removed_id_is_unknown_again(world: &mut World) {
+async fn a_removed_id_is_unknown_again(world: &mut World) {
     let case = Case::new();
     let attempt = case.recorded(world, 1).await;
     assert_eq!(case.remove(world, 1, attempt, None).await, Written::Done);

@@ -10,6 +10,7 @@ use crate::suite::world::{WINDOW, World};
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    ledger_stories:
     a_snapshot_moves_its_story,
     a_story_state_comes_back_whole,
     a_known_message_moves_no_story,
@@ -27,7 +28,7 @@ behaviours![
 ];
 
 /// Record and story are written together.
-pub async fn a_snapshot_moves_its_story(world: &mut World) {
+async fn a_snapshot_moves_its_story(world: &mut World) {
     let case = Case::new();
     let new = case.accepted(world, 1).await;
     let moved = new.story.clone().unwrap();
@@ -48,7 +49,7 @@ pub async fn a_snapshot_moves_its_story(world: &mut World) {
 }
 
 /// A story's state is stored exactly, whatever its size.
-pub async fn a_story_state_comes_back_whole(world: &mut World) {
+async fn a_story_state_comes_back_whole(world: &mut World) {
     let case = Case::new();
     let mut new = case.snapshot(world, 1, None);
     let assets: Vec<String> = (0..300)
@@ -68,7 +69,7 @@ pub async fn a_story_state_comes_back_whole(world: &mut World) {
 }
 
 /// A message that is known leaves its story as it is.
-pub async fn a_known_message_moves_no_story(world: &mut World) {
+async fn a_known_message_moves_no_story(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     past_window(world);
@@ -79,7 +80,7 @@ pub async fn a_known_message_moves_no_story(world: &mut World) {
 }
 
 /// RECORD writes nothing at all when the story is not the version that was read, or is there, or is gone.
-pub async fn a_story_must_be_as_read(world: &mut World) {
+async fn a_story_must_be_as_read(world: &mut World) {
     let case = Case::new();
     let never = Story {
         state: sample::story_state(1),
@@ -110,7 +111,7 @@ pub async fn a_story_must_be_as_read(world: &mut World) {
 }
 
 /// Two snapshots of one story are recorded at the same moment: one moves it, of the other nothing is written.
-pub async fn of_rival_snapshots_one_is_done(world: &mut World) {
+async fn of_rival_snapshots_one_is_done(world: &mut World) {
     let case = Case::new();
     let (one, two) = (case.snapshot(world, 1, None), case.snapshot(world, 2, None));
     let (a, b) = futures::join!(record(world, &one), record(world, &two));
@@ -125,7 +126,7 @@ pub async fn of_rival_snapshots_one_is_done(world: &mut World) {
 }
 
 /// A story does not move while its head is recorded, unpublished and within its window, though it is the version read.
-pub async fn a_head_in_flight_blocks_its_story(world: &mut World) {
+async fn a_head_in_flight_blocks_its_story(world: &mut World) {
     let case = Case::new();
     case.accepted(world, 1).await;
     let story = case.stored_story(world).await.unwrap();
@@ -136,7 +137,7 @@ pub async fn a_head_in_flight_blocks_its_story(world: &mut World) {
 }
 
 /// At the end of its window, and not a millisecond before, a head blocks no more.
-pub async fn a_head_blocks_until_its_window_ends(world: &mut World) {
+async fn a_head_blocks_until_its_window_ends(world: &mut World) {
     let case = Case::new();
     case.accepted(world, 1).await;
     let story = case.stored_story(world).await.unwrap();
@@ -153,7 +154,7 @@ pub async fn a_head_blocks_until_its_window_ends(world: &mut World) {
 }
 
 /// A head that is known published blocks nothing.
-pub async fn a_published_head_does_not_block(world: &mut World) {
+async fn a_published_head_does_not_block(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(case.mark(world, 1, first.record.attempt).await, Written::Done);
@@ -161,7 +162,7 @@ pub async fn a_published_head_does_not_block(world: &mut World) {
 }
 
 /// A head that was given up blocks nothing.
-pub async fn a_superseded_head_does_not_block(world: &mut World) {
+async fn a_superseded_head_does_not_block(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(
@@ -173,7 +174,7 @@ pub async fn a_superseded_head_does_not_block(world: &mut World) {
 }
 
 /// A head whose record is gone blocks nothing.
-pub async fn an_absent_head_does_not_block(world: &mut World) {
+async fn an_absent_head_does_not_block(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(
@@ -185,7 +186,7 @@ pub async fn an_absent_head_does_not_block(world: &mut World) {
 }
 
 /// A head whose record has expired blocks nothing, even within its window.
-pub async fn an_expired_head_does_not_block(world: &mut World) {
+async fn an_expired_head_does_not_block(world: &mut World) {
     let case = Case::new();
     let mut first = case.snapshot(world, 1, None);
     first.record.expires_at = world.now().plus(Duration::from_secs(10));
@@ -195,7 +196,7 @@ pub async fn an_expired_head_does_not_block(world: &mut World) {
 }
 
 /// A claimed head is in flight anew: the window counts from the claim.
-pub async fn a_claimed_head_blocks_anew(world: &mut World) {
+async fn a_claimed_head_blocks_anew(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     past_window(world);
@@ -218,7 +219,7 @@ pub async fn a_claimed_head_blocks_anew(world: &mut World) {
 }
 
 /// A story is remembered when all its records have expired, and can move on from there.
-pub async fn a_story_outlives_its_records(world: &mut World) {
+async fn a_story_outlives_its_records(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     world.clock.set(first.record.expires_at);
@@ -230,7 +231,7 @@ pub async fn a_story_outlives_its_records(world: &mut World) {
 }
 
 /// The head's record is read along when the head is another message, and only then.
-pub async fn the_head_is_read_when_it_is_another_message(world: &mut World) {
+async fn the_head_is_read_when_it_is_another_message(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     assert_eq!(case.read(world, 1).await.head, None);

@@ -8,6 +8,7 @@ use crate::suite::behaviours;
 use crate::suite::world::World;
 
 behaviours![
+    ledger_supersessions:
     a_supersession_ends_a_record,
     a_head_that_another_was_given_up_for_stays,
     a_supersession_needs_attempt_state_and_story,
@@ -15,7 +16,7 @@ behaviours![
 ];
 
 /// SUPERSEDE changes the state, and the story's version, and nothing else.
-pub async fn a_supersession_ends_a_record(world: &mut World) {
+async fn a_supersession_ends_a_record(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     past_window(world);
@@ -42,7 +43,7 @@ pub async fn a_supersession_ends_a_record(world: &mut World) {
 
 /// A snapshot that another was given up for is not taken back by its first attempt, whatever time that looks at; it can be
 /// claimed.
-pub async fn a_head_that_another_was_given_up_for_stays(world: &mut World) {
+async fn a_head_that_another_was_given_up_for_stays(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     past_window(world);
@@ -65,7 +66,7 @@ pub async fn a_head_that_another_was_given_up_for_stays(world: &mut World) {
 }
 
 /// SUPERSEDE is lost when the attempt, the state or the story's version is another.
-pub async fn a_supersession_needs_attempt_state_and_story(world: &mut World) {
+async fn a_supersession_needs_attempt_state_and_story(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let (attempt, version) = (first.record.attempt, version(&first));
@@ -92,7 +93,7 @@ pub async fn a_supersession_needs_attempt_state_and_story(world: &mut World) {
 }
 
 /// SUPERSEDE again, after a lost answer, is done.
-pub async fn a_repeated_supersession_is_done(world: &mut World) {
+async fn a_repeated_supersession_is_done(world: &mut World) {
     let case = Case::new();
     let first = case.accepted(world, 1).await;
     let new = world.token();

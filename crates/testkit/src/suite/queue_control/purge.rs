@@ -12,6 +12,7 @@ use crate::suite::sample;
 use crate::suite::world::{World, numbers, receive};
 
 behaviours![
+    queue_control_purge:
     everything_that_waits_goes,
     what_is_hidden_goes_too,
     handles_end_with_their_messages needs Purges,
@@ -41,7 +42,7 @@ async fn filled(world: &World, messages: &[u64]) -> QueueKey {
 }
 
 /// All of it, and it is told how many.
-pub async fn everything_that_waits_goes(world: &mut World) {
+async fn everything_that_waits_goes(world: &mut World) {
     let queue = filled(world, &(1..=25).collect::<Vec<_>>()).await;
     assert_eq!(purge(world, &queue).await, Some(25));
     assert_eq!(world.counts(&queue).await, QueueCounts::default());
@@ -50,7 +51,7 @@ pub async fn everything_that_waits_goes(world: &mut World) {
 }
 
 /// In flight or nacked with a delay: it goes, and holds nothing back any more.
-pub async fn what_is_hidden_goes_too(world: &mut World) {
+async fn what_is_hidden_goes_too(world: &mut World) {
     let queue = filled(world, &[1, 2, 3]).await;
     world.send_to(&queue, 4, 1).await;
     let held = world.receive(&queue, 3).await;
@@ -61,7 +62,7 @@ pub async fn what_is_hidden_goes_too(world: &mut World) {
 }
 
 /// What was received before cannot be settled any more.
-pub async fn handles_end_with_their_messages(world: &mut World) {
+async fn handles_end_with_their_messages(world: &mut World) {
     let queue = filled(world, &[1, 2, 3]).await;
     let held = world.receive(&queue, 3).await;
     purge(world, &queue).await;
@@ -75,7 +76,7 @@ pub async fn handles_end_with_their_messages(world: &mut World) {
 }
 
 /// A second acknowledgement within the visibility is done, purged or not.
-pub async fn what_was_acknowledged_stays_acknowledged(world: &mut World) {
+async fn what_was_acknowledged_stays_acknowledged(world: &mut World) {
     let queue = filled(world, &[1]).await;
     let held = world.receive(&queue, 1).await;
     world.acknowledge(&queue, &held).await;
@@ -84,7 +85,7 @@ pub async fn what_was_acknowledged_stays_acknowledged(world: &mut World) {
 }
 
 /// They have to be redriven or to grow old.
-pub async fn dead_letters_stay(world: &mut World) {
+async fn dead_letters_stay(world: &mut World) {
     let queue = filled(world, &[1, 2]).await;
     kill(world, &queue, 1).await;
     assert_eq!(purge(world, &queue).await, Some(1));
@@ -93,7 +94,7 @@ pub async fn dead_letters_stay(world: &mut World) {
 }
 
 /// A purged queue is a queue.
-pub async fn what_comes_after_is_delivered(world: &mut World) {
+async fn what_comes_after_is_delivered(world: &mut World) {
     let queue = filled(world, &[1]).await;
     purge(world, &queue).await;
     world.send_to(&queue, 2, 1).await;
@@ -101,7 +102,7 @@ pub async fn what_comes_after_is_delivered(world: &mut World) {
 }
 
 /// The other consumers of the same messages keep them.
-pub async fn other_queues_are_not_touched(world: &mut World) {
+async fn other_queues_are_not_touched(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     world.send_to(&one, 1, 1).await;
@@ -110,7 +111,7 @@ pub async fn other_queues_are_not_touched(world: &mut World) {
 }
 
 /// The same attempt again finds an empty queue.
-pub async fn a_repeated_receive_does_not_bring_it_back(world: &mut World) {
+async fn a_repeated_receive_does_not_bring_it_back(world: &mut World) {
     let queue = filled(world, &[1]).await;
     let named = Receive {
         attempt: Some("a".to_owned()),
@@ -124,7 +125,7 @@ pub async fn a_repeated_receive_does_not_bring_it_back(world: &mut World) {
 }
 
 /// One entry a purge, written with it.
-pub async fn a_purge_is_audited(world: &mut World) {
+async fn a_purge_is_audited(world: &mut World) {
     let queue = filled(world, &[1]).await;
     let audit = sample::audit("consumer.purge", &["w1", "c1"], world.now());
     world.queue_control().purge(&queue, &audit).await.unwrap();
@@ -134,7 +135,7 @@ pub async fn a_purge_is_audited(world: &mut World) {
 }
 
 /// No queue, no purge, no entry.
-pub async fn what_is_not_there_is_not_purged(world: &mut World) {
+async fn what_is_not_there_is_not_purged(world: &mut World) {
     let queue = world.queue().await;
     let nobody = QueueKey {
         consumer: "c9".parse().unwrap(),
@@ -146,7 +147,7 @@ pub async fn what_is_not_there_is_not_purged(world: &mut World) {
 }
 
 /// What is gone is gone.
-pub async fn a_purge_survives_a_reopening(world: &mut World) {
+async fn a_purge_survives_a_reopening(world: &mut World) {
     let queue = filled(world, &[1, 2]).await;
     world.receive(&queue, 1).await;
     assert_eq!(purge(world, &queue).await, Some(2));
@@ -156,7 +157,7 @@ pub async fn a_purge_survives_a_reopening(world: &mut World) {
 }
 
 /// It is not told of an empty queue; it gets what comes next.
-pub async fn a_receive_that_waits_goes_on_waiting(world: &mut World) {
+async fn a_receive_that_waits_goes_on_waiting(world: &mut World) {
     let queue = filled(world, &[1]).await;
     world.receive(&queue, 1).await;
     let polling = Receive {

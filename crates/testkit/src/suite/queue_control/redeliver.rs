@@ -15,6 +15,7 @@ use crate::suite::sample::{self, Letter};
 use crate::suite::world::{World, number, numbers, receive};
 
 behaviours![
+    queue_control_redeliver:
     a_redelivered_message_is_the_message_with_a_mark,
     a_redelivered_message_comes_at_its_redelivery needs Time,
     redelivered_messages_come_in_their_order,
@@ -36,7 +37,7 @@ behaviours![
 ];
 
 /// Bytes and attributes unchanged, a mark, a receive count that starts anew, the time of the redelivery.
-pub async fn a_redelivered_message_is_the_message_with_a_mark(world: &mut World) {
+async fn a_redelivered_message_is_the_message_with_a_mark(world: &mut World) {
     let queue = world.queue().await;
     let letter = Letter::new(1, 1).of_size(2000);
     world.send(&queue.workspace, &letter).await;
@@ -73,7 +74,7 @@ pub async fn a_redelivered_message_is_the_message_with_a_mark(world: &mut World)
 }
 
 /// Its time is that of the redelivery.
-pub async fn a_redelivered_message_comes_at_its_redelivery(world: &mut World) {
+async fn a_redelivered_message_comes_at_its_redelivery(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     world.clock.advance(Duration::from_secs(60));
     let turn = world.job(&queue, "j1").await;
@@ -82,7 +83,7 @@ pub async fn a_redelivered_message_comes_at_its_redelivery(world: &mut World) {
 }
 
 /// In the order of the call, whatever their groups.
-pub async fn redelivered_messages_come_in_their_order(world: &mut World) {
+async fn redelivered_messages_come_in_their_order(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(5, 1), (4, 2), (3, 1), (2, 2), (1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[..2]).await;
@@ -100,7 +101,7 @@ pub async fn redelivered_messages_come_in_their_order(world: &mut World) {
 }
 
 /// What is new comes first, of their own group too; what is newer still comes behind.
-pub async fn they_come_behind_all_that_waits(world: &mut World) {
+async fn they_come_behind_all_that_waits(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1)]).await;
     world.send_to(&queue, 3, 1).await;
     let turn = world.job(&queue, "j1").await;
@@ -110,7 +111,7 @@ pub async fn they_come_behind_all_that_waits(world: &mut World) {
 }
 
 /// A message in flight holds back what is delivered again of its group, and of no other.
-pub async fn they_wait_for_what_is_hidden_of_their_group(world: &mut World) {
+async fn they_wait_for_what_is_hidden_of_their_group(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 2)]).await;
     world.send_to(&queue, 3, 1).await;
     let held = world.receive(&queue, 10).await;
@@ -122,7 +123,7 @@ pub async fn they_wait_for_what_is_hidden_of_their_group(world: &mut World) {
 }
 
 /// An empty call is a call.
-pub async fn nothing_for_nobody_is_done(world: &mut World) {
+async fn nothing_for_nobody_is_done(world: &mut World) {
     let (queue, _) = emptied(world, &[]).await;
     let turn = world.job(&queue, "j1").await;
     assert_eq!(redeliver(world, &queue, &turn, &[]).await, Redelivered::Done);
@@ -130,7 +131,7 @@ pub async fn nothing_for_nobody_is_done(world: &mut World) {
 }
 
 /// A full call keeps its order.
-pub async fn as_many_as_there_may_be_come_at_once(world: &mut World) {
+async fn as_many_as_there_may_be_come_at_once(world: &mut World) {
     let messages: Vec<(u64, u64)> = (0..u64::try_from(MAX_REDELIVERIES).unwrap())
         .map(|n| (n, 1))
         .collect();
@@ -143,7 +144,7 @@ pub async fn as_many_as_there_may_be_come_at_once(world: &mut World) {
 }
 
 /// Two places in the archive are two deliveries.
-pub async fn a_message_twice_in_the_archive_comes_twice(world: &mut World) {
+async fn a_message_twice_in_the_archive_comes_twice(world: &mut World) {
     let queue = world.queue().await;
     for _ in 0..2 {
         world.publish_anew(&queue.workspace, &Letter::new(1, 1)).await;
@@ -157,7 +158,7 @@ pub async fn a_message_twice_in_the_archive_comes_twice(world: &mut World) {
 }
 
 /// A publication within the 5 minutes does not keep a redelivery away, nor a redelivery the next publication.
-pub async fn publications_are_dropped_apart_from_redeliveries(world: &mut World) {
+async fn publications_are_dropped_apart_from_redeliveries(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed).await;
@@ -167,7 +168,7 @@ pub async fn publications_are_dropped_apart_from_redeliveries(world: &mut World)
 }
 
 /// Redriven, a message that was received too often can be received as often again.
-pub async fn a_dead_letter_starts_anew(world: &mut World) {
+async fn a_dead_letter_starts_anew(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     let limited = world.limited(&queue, 2).await;
@@ -223,7 +224,7 @@ pub async fn a_dead_letter_starts_anew(world: &mut World) {
 }
 
 /// Rejected, it is a dead letter behind those that came before it, with its mark.
-pub async fn a_redelivered_message_dies_like_any_other(world: &mut World) {
+async fn a_redelivered_message_dies_like_any_other(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     world.send_to(&queue, 2, 2).await;
     let turn = world.job(&queue, "j1").await;
@@ -240,7 +241,7 @@ pub async fn a_redelivered_message_dies_like_any_other(world: &mut World) {
 }
 
 /// Its 14 days begin with the redelivery.
-pub async fn a_redelivered_message_waits_for_fourteen_days(world: &mut World) {
+async fn a_redelivered_message_waits_for_fourteen_days(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     world.clock.advance(RETENTION - Duration::from_secs(1));
     let turn = world.job(&queue, "j1").await;
@@ -253,7 +254,7 @@ pub async fn a_redelivered_message_waits_for_fourteen_days(world: &mut World) {
 }
 
 /// What a queue or its dead letters hold keeps its bytes when the archive has forgotten the message.
-pub async fn a_redelivered_message_outlives_the_archive(world: &mut World) {
+async fn a_redelivered_message_outlives_the_archive(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 2)]).await;
     let retention = world.archive().retention();
     world.clock.advance(retention - Duration::from_secs(1));
@@ -280,7 +281,7 @@ pub async fn a_redelivered_message_outlives_the_archive(world: &mut World) {
 }
 
 /// A receive that waits gets them at once.
-pub async fn a_redelivery_wakes_a_receive_that_waits(world: &mut World) {
+async fn a_redelivery_wakes_a_receive_that_waits(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     let polling = Receive {
@@ -297,7 +298,7 @@ pub async fn a_redelivery_wakes_a_receive_that_waits(world: &mut World) {
 }
 
 /// The archive keeps what was published, not what was delivered.
-pub async fn a_redelivery_is_not_archived_again(world: &mut World) {
+async fn a_redelivery_is_not_archived_again(world: &mut World) {
     let (queue, before) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &before).await;
@@ -305,7 +306,7 @@ pub async fn a_redelivery_is_not_archived_again(world: &mut World) {
 }
 
 /// A job delivers to one consumer.
-pub async fn other_queues_get_nothing(world: &mut World) {
+async fn other_queues_get_nothing(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let other = world.consumer("c2", &queue.workspace, Filter::default()).await;
     let turn = world.job(&queue, "j1").await;
@@ -315,7 +316,7 @@ pub async fn other_queues_get_nothing(world: &mut World) {
 }
 
 /// A consumer that was deleted gets nothing, and the job is told so.
-pub async fn there_is_no_delivery_without_a_queue(world: &mut World) {
+async fn there_is_no_delivery_without_a_queue(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     let audit = sample::audit("consumer.delete", &["w1", "c1"], world.now());
@@ -327,7 +328,7 @@ pub async fn there_is_no_delivery_without_a_queue(world: &mut World) {
 }
 
 /// Once the job was written, who read it before delivers nothing any more; nor does a job that is none.
-pub async fn who_has_not_the_turn_delivers_nothing(world: &mut World) {
+async fn who_has_not_the_turn_delivers_nothing(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 2)]).await;
     let old = world.job(&queue, "j1").await;
     redeliver(world, &queue, &old, &replayed[..1]).await;

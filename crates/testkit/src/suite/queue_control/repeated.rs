@@ -6,6 +6,7 @@ use crate::suite::sample;
 use crate::suite::world::World;
 
 behaviours![
+    queue_control_repeated:
     what_waits_is_not_put_in_again,
     what_was_acknowledged_is_not_put_in_again,
     what_died_is_not_put_in_again,
@@ -20,7 +21,7 @@ behaviours![
 ];
 
 /// A repeated call leaves one of each, in order.
-pub async fn what_waits_is_not_put_in_again(world: &mut World) {
+async fn what_waits_is_not_put_in_again(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     for _ in 0..3 {
@@ -31,7 +32,7 @@ pub async fn what_waits_is_not_put_in_again(world: &mut World) {
 }
 
 /// Nor when the consumer was faster than the repetition.
-pub async fn what_was_acknowledged_is_not_put_in_again(world: &mut World) {
+async fn what_was_acknowledged_is_not_put_in_again(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 2)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed).await;
@@ -41,7 +42,7 @@ pub async fn what_was_acknowledged_is_not_put_in_again(world: &mut World) {
 }
 
 /// Nor when it died meanwhile.
-pub async fn what_died_is_not_put_in_again(world: &mut World) {
+async fn what_died_is_not_put_in_again(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed).await;
@@ -53,7 +54,7 @@ pub async fn what_died_is_not_put_in_again(world: &mut World) {
 }
 
 /// Nor when it was purged.
-pub async fn what_was_purged_is_not_put_in_again(world: &mut World) {
+async fn what_was_purged_is_not_put_in_again(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[..1]).await;
@@ -67,7 +68,7 @@ pub async fn what_was_purged_is_not_put_in_again(world: &mut World) {
 }
 
 /// What comes behind in the same call comes.
-pub async fn a_repetition_may_bring_more(world: &mut World) {
+async fn a_repetition_may_bring_more(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[..2]).await;
@@ -76,7 +77,7 @@ pub async fn a_repetition_may_bring_more(world: &mut World) {
 }
 
 /// A job only goes forward.
-pub async fn what_lies_before_the_last_is_passed_over(world: &mut World) {
+async fn what_lies_before_the_last_is_passed_over(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1), (3, 1), (4, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[1..3]).await;
@@ -85,7 +86,7 @@ pub async fn what_lies_before_the_last_is_passed_over(world: &mut World) {
 }
 
 /// Whoever goes on with the job repeats as safely.
-pub async fn a_repetition_at_a_later_turn_changes_nothing(world: &mut World) {
+async fn a_repetition_at_a_later_turn_changes_nothing(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed).await;
@@ -95,7 +96,7 @@ pub async fn a_repetition_at_a_later_turn_changes_nothing(world: &mut World) {
 }
 
 /// Two jobs deliver the same message twice.
-pub async fn each_job_delivers_for_itself(world: &mut World) {
+async fn each_job_delivers_for_itself(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     for job in ["j1", "j2"] {
         let turn = world.job(&queue, job).await;
@@ -106,7 +107,7 @@ pub async fn each_job_delivers_for_itself(world: &mut World) {
 }
 
 /// A consumer that was made anew under its old id is another.
-pub async fn each_queue_is_delivered_to_for_itself(world: &mut World) {
+async fn each_queue_is_delivered_to_for_itself(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed).await;
@@ -125,7 +126,7 @@ pub async fn each_queue_is_delivered_to_for_itself(world: &mut World) {
 }
 
 /// An engine that was closed remembers what it took, acknowledged or not.
-pub async fn a_repetition_after_a_reopening_changes_nothing(world: &mut World) {
+async fn a_repetition_after_a_reopening_changes_nothing(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 2), (3, 3)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[..2]).await;
@@ -137,7 +138,7 @@ pub async fn a_repetition_after_a_reopening_changes_nothing(world: &mut World) {
 }
 
 /// A job may be at work for days.
-pub async fn a_repetition_much_later_changes_nothing(world: &mut World) {
+async fn a_repetition_much_later_changes_nothing(world: &mut World) {
     let (queue, replayed) = emptied(world, &[(1, 1), (2, 1)]).await;
     let turn = world.job(&queue, "j1").await;
     redeliver(world, &queue, &turn, &replayed[..1]).await;

@@ -15,6 +15,7 @@ use crate::suite::sample;
 use crate::suite::world::{VISIBILITY, World};
 
 behaviours![
+    queue_control_trace:
     a_message_that_waits_is_waiting needs Traces,
     a_received_message_is_in_flight needs Traces,
     a_delayed_message_is_in_flight needs Time,
@@ -61,7 +62,7 @@ fn since(trace: &QueueTrace) -> Option<Millis> {
 }
 
 /// Never received, or given back at once.
-pub async fn a_message_that_waits_is_waiting(world: &mut World) {
+async fn a_message_that_waits_is_waiting(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     assert_eq!(stands(world, &queue, 1).await, [(TraceState::Waiting, 0, None)]);
@@ -73,7 +74,7 @@ pub async fn a_message_that_waits_is_waiting(world: &mut World) {
 }
 
 /// Since its receive, as far as that is known.
-pub async fn a_received_message_is_in_flight(world: &mut World) {
+async fn a_received_message_is_in_flight(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.clock.advance(Duration::from_secs(9));
@@ -89,7 +90,7 @@ pub async fn a_received_message_is_in_flight(world: &mut World) {
 }
 
 /// A nack with a delay hides as a receive does.
-pub async fn a_delayed_message_is_in_flight(world: &mut World) {
+async fn a_delayed_message_is_in_flight(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     let held = world.receive(&queue, 1).await;
@@ -99,7 +100,7 @@ pub async fn a_delayed_message_is_in_flight(world: &mut World) {
 }
 
 /// When the visibility ended, it waits again, and it shows how often it came.
-pub async fn a_message_that_came_back_is_waiting(world: &mut World) {
+async fn a_message_that_came_back_is_waiting(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     for _ in 0..2 {
@@ -110,7 +111,7 @@ pub async fn a_message_that_came_back_is_waiting(world: &mut World) {
 }
 
 /// Within the visibility it is still known.
-pub async fn an_acknowledged_message_is_known_for_a_moment(world: &mut World) {
+async fn an_acknowledged_message_is_known_for_a_moment(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     let held = world.receive(&queue, 1).await;
@@ -123,7 +124,7 @@ pub async fn an_acknowledged_message_is_known_for_a_moment(world: &mut World) {
 }
 
 /// Rejected with a reason, or received too often.
-pub async fn a_dead_letter_says_why(world: &mut World) {
+async fn a_dead_letter_says_why(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     world.send_to(&queue, 2, 2).await;
@@ -148,7 +149,7 @@ pub async fn a_dead_letter_says_why(world: &mut World) {
 }
 
 /// The original first, then what jobs delivered, each where it stands.
-pub async fn a_message_that_was_delivered_again_is_in_both_places(world: &mut World) {
+async fn a_message_that_was_delivered_again_is_in_both_places(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     let held = world.receive(&queue, 1).await;
@@ -171,7 +172,7 @@ pub async fn a_message_that_was_delivered_again_is_in_both_places(world: &mut Wo
 }
 
 /// What is gone is nowhere, and it can be told why.
-pub async fn a_purge_is_known_by_its_time(world: &mut World) {
+async fn a_purge_is_known_by_its_time(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     assert_eq!(traced(world, &queue, 1).await.purged_at, None);
@@ -185,7 +186,7 @@ pub async fn a_purge_is_known_by_its_time(world: &mut World) {
 }
 
 /// Each queue knows its own.
-pub async fn consumers_are_told_apart(world: &mut World) {
+async fn consumers_are_told_apart(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     let filter = Filter {
@@ -201,14 +202,14 @@ pub async fn consumers_are_told_apart(world: &mut World) {
 }
 
 /// Another message's whereabouts say nothing of it.
-pub async fn a_message_that_never_came_is_nowhere(world: &mut World) {
+async fn a_message_that_never_came_is_nowhere(world: &mut World) {
     let queue = world.queue().await;
     world.send_to(&queue, 1, 1).await;
     assert_eq!(stands(world, &queue, 2).await, []);
 }
 
 /// The same id elsewhere is another message.
-pub async fn workspaces_do_not_see_each_other(world: &mut World) {
+async fn workspaces_do_not_see_each_other(world: &mut World) {
     let one = world.queue().await;
     let workspace = world.workspace("w2").await;
     let two = world.consumer("c2", &workspace, Filter::default()).await;
@@ -224,7 +225,7 @@ pub async fn workspaces_do_not_see_each_other(world: &mut World) {
 }
 
 /// Closed and opened again, a queue knows what it knew.
-pub async fn traces_survive_a_reopening(world: &mut World) {
+async fn traces_survive_a_reopening(world: &mut World) {
     let queue = world.queue().await;
     for n in 1..=3 {
         world.send_to(&queue, n, n).await;

@@ -12,6 +12,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{VISIBILITY, World, handles, numbers};
 
 behaviours![
+    queues_attempts:
     a_repeated_receive_gives_the_same,
     a_repeated_receive_hides_anew needs Time,
     a_repeated_receive_does_not_count,
@@ -38,7 +39,7 @@ fn waiting(attempt: &str) -> Receive {
 }
 
 /// The same name gives the same messages with the same handles, instead of leaving them hidden.
-pub async fn a_repeated_receive_gives_the_same(world: &mut World) {
+async fn a_repeated_receive_gives_the_same(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 2)]).await;
     let first = world.receive_as(&queue, &named("a-1_B")).await;
     assert_eq!(numbers(&first), [1, 2, 3]);
@@ -53,7 +54,7 @@ pub async fn a_repeated_receive_gives_the_same(world: &mut World) {
 }
 
 /// A repetition starts the visibility anew.
-pub async fn a_repeated_receive_hides_anew(world: &mut World) {
+async fn a_repeated_receive_hides_anew(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.clock.advance(VISIBILITY - MS);
@@ -64,7 +65,7 @@ pub async fn a_repeated_receive_hides_anew(world: &mut World) {
 }
 
 /// A repetition is the same receive: neither the count nor the limit takes it for another.
-pub async fn a_repeated_receive_does_not_count(world: &mut World) {
+async fn a_repeated_receive_does_not_count(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let once = Receive {
         attempt: named("a").attempt,
@@ -77,7 +78,7 @@ pub async fn a_repeated_receive_does_not_count(world: &mut World) {
 }
 
 /// Once one of its messages was acknowledged, a name stands for a new receive.
-pub async fn a_receive_is_repeated_until_one_was_acknowledged(world: &mut World) {
+async fn a_receive_is_repeated_until_one_was_acknowledged(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.acknowledge(&queue, &first[..1]).await;
@@ -91,7 +92,7 @@ pub async fn a_receive_is_repeated_until_one_was_acknowledged(world: &mut World)
 }
 
 /// Once one of its messages was given back, even to stay hidden, a name stands for a new receive.
-pub async fn a_receive_is_repeated_until_one_was_released(world: &mut World) {
+async fn a_receive_is_repeated_until_one_was_released(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.release(&queue, &first[..1], SECOND).await;
@@ -103,7 +104,7 @@ pub async fn a_receive_is_repeated_until_one_was_released(world: &mut World) {
 }
 
 /// Once one of its messages was rejected, a name stands for a new receive.
-pub async fn a_receive_is_repeated_until_one_was_rejected(world: &mut World) {
+async fn a_receive_is_repeated_until_one_was_rejected(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.reject(&queue, &first[..1], "bad").await;
@@ -111,7 +112,7 @@ pub async fn a_receive_is_repeated_until_one_was_rejected(world: &mut World) {
 }
 
 /// Once its messages came back, a name stands for a new receive.
-pub async fn a_receive_is_repeated_until_one_came_back(world: &mut World) {
+async fn a_receive_is_repeated_until_one_came_back(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.clock.advance(VISIBILITY);
@@ -122,7 +123,7 @@ pub async fn a_receive_is_repeated_until_one_came_back(world: &mut World) {
 }
 
 /// A receive can be repeated for 5 minutes; then its name stands for a new one.
-pub async fn a_receive_is_repeated_for_five_minutes(world: &mut World) {
+async fn a_receive_is_repeated_for_five_minutes(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let hour = Receive {
         visibility: Duration::from_secs(3600),
@@ -138,7 +139,7 @@ pub async fn a_receive_is_repeated_for_five_minutes(world: &mut World) {
 }
 
 /// Another name, or none, is another receive.
-pub async fn receives_of_other_names_are_apart(world: &mut World) {
+async fn receives_of_other_names_are_apart(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     assert!(world.receive_as(&queue, &named("A")).await.is_empty());
@@ -147,7 +148,7 @@ pub async fn receives_of_other_names_are_apart(world: &mut World) {
 }
 
 /// The same name at another queue is another receive.
-pub async fn receives_of_other_queues_are_apart(world: &mut World) {
+async fn receives_of_other_queues_are_apart(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     world.send_to(&one, 1, 1).await;
@@ -158,7 +159,7 @@ pub async fn receives_of_other_queues_are_apart(world: &mut World) {
 }
 
 /// A receive that gave nothing has nothing to repeat.
-pub async fn an_empty_receive_is_not_remembered(world: &mut World) {
+async fn an_empty_receive_is_not_remembered(world: &mut World) {
     let queue = world.queue().await;
     assert!(world.receive_as(&queue, &named("a")).await.is_empty());
     world.send_to(&queue, 1, 1).await;
@@ -166,7 +167,7 @@ pub async fn an_empty_receive_is_not_remembered(world: &mut World) {
 }
 
 /// A client that repeats its receive has given the one that waits up: that ends at once, with nothing.
-pub async fn a_newer_receive_of_an_attempt_ends_the_one_that_waits(world: &mut World) {
+async fn a_newer_receive_of_an_attempt_ends_the_one_that_waits(world: &mut World) {
     let queue = world.queue().await;
     let clock = world.clock.clone();
     let wait = waiting("a");
@@ -199,7 +200,7 @@ pub async fn a_newer_receive_of_an_attempt_ends_the_one_that_waits(world: &mut W
 }
 
 /// It need not wait itself.
-pub async fn a_receive_that_does_not_wait_ends_one_of_its_attempt_too(world: &mut World) {
+async fn a_receive_that_does_not_wait_ends_one_of_its_attempt_too(world: &mut World) {
     let queue = world.queue().await;
     let wait = waiting("a");
     let second = async {
@@ -213,7 +214,7 @@ pub async fn a_receive_that_does_not_wait_ends_one_of_its_attempt_too(world: &mu
 }
 
 /// Of many repetitions the last one waits, beside others.
-pub async fn of_many_receives_of_an_attempt_the_newest_waits(world: &mut World) {
+async fn of_many_receives_of_an_attempt_the_newest_waits(world: &mut World) {
     let queue = world.queue().await;
     let clock = world.clock.clone();
     let (wait, other) = (waiting("a"), polling(20));
@@ -240,7 +241,7 @@ pub async fn of_many_receives_of_an_attempt_the_newest_waits(world: &mut World) 
 }
 
 /// Both get what is there, as one receive and its repetition.
-pub async fn receives_of_one_attempt_at_one_moment_get_the_same(world: &mut World) {
+async fn receives_of_one_attempt_at_one_moment_get_the_same(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     for (wait, attempt) in [(named("a"), "a"), (waiting("b"), "b")] {
         let (a, b) = futures::join!(world.receive_as(&queue, &wait), world.receive_as(&queue, &wait));
@@ -251,7 +252,7 @@ pub async fn receives_of_one_attempt_at_one_moment_get_the_same(world: &mut Worl
 }
 
 /// Another name, another queue, or no name: each waits on.
-pub async fn receives_of_other_attempts_do_not_end_each_other(world: &mut World) {
+async fn receives_of_other_attempts_do_not_end_each_other(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     let clock = world.clock.clone();

@@ -10,6 +10,7 @@ use crate::suite::world::{VISIBILITY, World, numbers};
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    queues_dead_letters:
     a_rejected_message_goes_to_the_dead_letters_at_once,
     a_rejection_keeps_its_reason,
     a_rejection_lets_its_story_go_on,
@@ -35,7 +36,7 @@ async fn receives(world: &World, queue: &QueueKey, max_receives: u32, times: usi
 }
 
 /// Rejected, a message is a dead letter and comes no more.
-pub async fn a_rejected_message_goes_to_the_dead_letters_at_once(world: &mut World) {
+async fn a_rejected_message_goes_to_the_dead_letters_at_once(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let held = world.receive(&queue, 1).await;
     assert_eq!(world.reject(&queue, &held, "bad").await, [Settled::Done]);
@@ -48,7 +49,7 @@ pub async fn a_rejected_message_goes_to_the_dead_letters_at_once(world: &mut Wor
 }
 
 /// What the consumer said is kept, to the last character.
-pub async fn a_rejection_keeps_its_reason(world: &mut World) {
+async fn a_rejection_keeps_its_reason(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let held = world.receive(&queue, 10).await;
     let reason = "ü\"'\\\n😀".repeat(166);
@@ -67,7 +68,7 @@ pub async fn a_rejection_keeps_its_reason(world: &mut World) {
 }
 
 /// One bad message does not hold its story back.
-pub async fn a_rejection_lets_its_story_go_on(world: &mut World) {
+async fn a_rejection_lets_its_story_go_on(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1)]).await;
     let held = world.receive(&queue, 1).await;
     assert!(next(world, &queue).await.is_empty());
@@ -76,7 +77,7 @@ pub async fn a_rejection_lets_its_story_go_on(world: &mut World) {
 }
 
 /// A second rejection within the visibility is done, and makes no second dead letter.
-pub async fn a_rejection_can_be_repeated_within_the_visibility(world: &mut World) {
+async fn a_rejection_can_be_repeated_within_the_visibility(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     for _ in 0..2 {
@@ -86,7 +87,7 @@ pub async fn a_rejection_can_be_repeated_within_the_visibility(world: &mut World
 }
 
 /// A handle that has ended rejects nothing.
-pub async fn an_expired_handle_rejects_nothing(world: &mut World) {
+async fn an_expired_handle_rejects_nothing(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.clock.advance(VISIBILITY);
@@ -96,7 +97,7 @@ pub async fn an_expired_handle_rejects_nothing(world: &mut World) {
 }
 
 /// After `max_receives` receives a message is a dead letter instead of being received once more.
-pub async fn a_message_received_too_often_goes_to_the_dead_letters(world: &mut World) {
+async fn a_message_received_too_often_goes_to_the_dead_letters(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     assert_eq!(receives(world, &queue, 3, 3).await, 3);
     assert_eq!(
@@ -113,7 +114,7 @@ pub async fn a_message_received_too_often_goes_to_the_dead_letters(world: &mut W
 }
 
 /// What is behind a new dead letter comes in the same receive.
-pub async fn a_dead_letter_lets_its_story_go_on_in_the_same_receive(world: &mut World) {
+async fn a_dead_letter_lets_its_story_go_on_in_the_same_receive(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1)]).await;
     assert_eq!(receives(world, &queue, 2, 2).await, 2);
     let limited = world.limited(&queue, 2).await;
@@ -122,14 +123,14 @@ pub async fn a_dead_letter_lets_its_story_go_on_in_the_same_receive(world: &mut 
 }
 
 /// With a limit of one a message comes once.
-pub async fn a_limit_of_one_receive_holds(world: &mut World) {
+async fn a_limit_of_one_receive_holds(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     assert_eq!(receives(world, &queue, 1, 3).await, 1);
     assert_eq!(world.counts(&queue).await.dead_lettered, 1);
 }
 
 /// A dead letter keeps its count; it has no reason but the limit.
-pub async fn a_dead_letter_says_how_often_it_was_received(world: &mut World) {
+async fn a_dead_letter_says_how_often_it_was_received(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     receives(world, &queue, 2, 3).await;
     let letters = world.dead_letters(&queue).await;
@@ -142,7 +143,7 @@ pub async fn a_dead_letter_says_how_often_it_was_received(world: &mut World) {
 }
 
 /// The limit is the one of the receive that would be one too many.
-pub async fn a_raised_limit_counts_from_then_on(world: &mut World) {
+async fn a_raised_limit_counts_from_then_on(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     assert_eq!(receives(world, &queue, 1, 1).await, 1);
     assert_eq!(receives(world, &queue, 4, 9).await, 3);

@@ -11,6 +11,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{VISIBILITY, World, numbers};
 
 behaviours![
+    queues_keeping:
     consumers_have_queues_of_their_own,
     messages_are_kept_for_fourteen_days needs Time,
     a_message_that_is_kept_no_more_holds_nothing_back needs Time,
@@ -22,7 +23,7 @@ behaviours![
 ];
 
 /// What one consumer does is not seen by the other.
-pub async fn consumers_have_queues_of_their_own(world: &mut World) {
+async fn consumers_have_queues_of_their_own(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     world.send_to(&one, 1, 1).await;
@@ -37,7 +38,7 @@ pub async fn consumers_have_queues_of_their_own(world: &mut World) {
 }
 
 /// A message waits for 14 days, and is gone then.
-pub async fn messages_are_kept_for_fourteen_days(world: &mut World) {
+async fn messages_are_kept_for_fourteen_days(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     world.clock.advance(RETENTION - VISIBILITY - SECOND);
     assert_eq!(next(world, &queue).await, [1]);
@@ -49,7 +50,7 @@ pub async fn messages_are_kept_for_fourteen_days(world: &mut World) {
 }
 
 /// A message that is gone by age, hidden or not, does not block its group.
-pub async fn a_message_that_is_kept_no_more_holds_nothing_back(world: &mut World) {
+async fn a_message_that_is_kept_no_more_holds_nothing_back(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     world.clock.advance(RETENTION - SECOND);
     world.send_to(&queue, 2, 1).await;
@@ -60,7 +61,7 @@ pub async fn a_message_that_is_kept_no_more_holds_nothing_back(world: &mut World
 }
 
 /// Dead letters are gone after 14 days too.
-pub async fn dead_letters_are_kept_for_fourteen_days(world: &mut World) {
+async fn dead_letters_are_kept_for_fourteen_days(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.reject(&queue, &held, "bad").await;
@@ -71,7 +72,7 @@ pub async fn dead_letters_are_kept_for_fourteen_days(world: &mut World) {
 }
 
 /// Every message is visible, in flight or dead; the oldest that lives says since when.
-pub async fn counts_are_exact(world: &mut World) {
+async fn counts_are_exact(world: &mut World) {
     let queue = world.queue().await;
     let began = world.now();
     for n in 1..=5 {
@@ -111,7 +112,7 @@ pub async fn counts_are_exact(world: &mut World) {
 }
 
 /// What is hidden stays hidden, and counted, when the engine is opened again.
-pub async fn receives_survive_a_reopening(world: &mut World) {
+async fn receives_survive_a_reopening(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 2)]).await;
     assert_eq!(numbers(&world.receive(&queue, 1).await), [1]);
     world.reopen().await;
@@ -126,7 +127,7 @@ pub async fn receives_survive_a_reopening(world: &mut World) {
 }
 
 /// A handle from before settles its message after the engine was opened again, and so does a second acknowledgement.
-pub async fn handles_survive_a_reopening(world: &mut World) {
+async fn handles_survive_a_reopening(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let held = world.receive(&queue, 10).await;
     world.acknowledge(&queue, &held[..1]).await;
@@ -139,7 +140,7 @@ pub async fn handles_survive_a_reopening(world: &mut World) {
 }
 
 /// A receive whose answer was lost because the bus stopped can be repeated.
-pub async fn a_repeated_receive_survives_a_reopening(world: &mut World) {
+async fn a_repeated_receive_survives_a_reopening(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
     world.reopen().await;

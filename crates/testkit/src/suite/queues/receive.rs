@@ -9,6 +9,7 @@ use crate::suite::world::{VISIBILITY, World, handles, numbers};
 use crate::suite::{behaviours, sample};
 
 behaviours![
+    queues_receive:
     an_empty_queue_gives_nothing,
     an_unknown_queue_gives_nothing,
     a_delivery_says_all_about_its_message,
@@ -23,14 +24,14 @@ behaviours![
 ];
 
 /// Nothing there, nothing received.
-pub async fn an_empty_queue_gives_nothing(world: &mut World) {
+async fn an_empty_queue_gives_nothing(world: &mut World) {
     let queue = world.queue().await;
     assert!(world.receive(&queue, 10).await.is_empty());
     assert_eq!(world.counts(&queue).await, QueueCounts::default());
 }
 
 /// A queue that does not exist (any more) is an empty one; a long poll at it does not wait.
-pub async fn an_unknown_queue_gives_nothing(world: &mut World) {
+async fn an_unknown_queue_gives_nothing(world: &mut World) {
     let queue = world.queue().await;
     let unknown = QueueKey {
         consumer: "c9".parse().unwrap(),
@@ -54,7 +55,7 @@ pub async fn an_unknown_queue_gives_nothing(world: &mut World) {
 }
 
 /// Message, handle and count.
-pub async fn a_delivery_says_all_about_its_message(world: &mut World) {
+async fn a_delivery_says_all_about_its_message(world: &mut World) {
     let queue = world.queue().await;
     let letter = sample::Letter::new(1, 1);
     world.send(&queue.workspace, &letter).await;
@@ -73,7 +74,7 @@ pub async fn a_delivery_says_all_about_its_message(world: &mut World) {
 }
 
 /// The time at which it came into the queue.
-pub async fn a_delivery_says_when_its_message_came(world: &mut World) {
+async fn a_delivery_says_when_its_message_came(world: &mut World) {
     let queue = world.queue().await;
     world.clock.advance(SECOND);
     let sent_at = world.now();
@@ -83,7 +84,7 @@ pub async fn a_delivery_says_when_its_message_came(world: &mut World) {
 }
 
 /// `max` is the most; what is left comes with the next receive.
-pub async fn a_receive_gives_no_more_than_asked(world: &mut World) {
+async fn a_receive_gives_no_more_than_asked(world: &mut World) {
     let messages: Vec<_> = (0..13).map(|n| (n, n)).collect();
     let queue = filled(world, &messages).await;
     assert_eq!(world.receive(&queue, 1).await.len(), 1);
@@ -92,7 +93,7 @@ pub async fn a_receive_gives_no_more_than_asked(world: &mut World) {
 }
 
 /// As many of a group as asked for come at once, oldest first.
-pub async fn one_receive_holds_several_of_one_story_in_order(world: &mut World) {
+async fn one_receive_holds_several_of_one_story_in_order(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let received = world.receive(&queue, 10).await;
     assert_eq!(numbers(&received), [1, 2, 3]);
@@ -102,7 +103,7 @@ pub async fn one_receive_holds_several_of_one_story_in_order(world: &mut World) 
 }
 
 /// The group with the oldest message is served first.
-pub async fn oldest_groups_come_first(world: &mut World) {
+async fn oldest_groups_come_first(world: &mut World) {
     let queue = filled(world, &[(1, 2), (2, 1), (3, 2), (4, 3)]).await;
     assert_eq!(numbers(&world.receive(&queue, 1).await), [1]);
     assert_eq!(numbers(&world.receive(&queue, 1).await), [2]);
@@ -110,7 +111,7 @@ pub async fn oldest_groups_come_first(world: &mut World) {
 }
 
 /// Nothing more of a group comes until everything received of it is acknowledged.
-pub async fn a_group_waits_until_all_is_acknowledged(world: &mut World) {
+async fn a_group_waits_until_all_is_acknowledged(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let held = world.receive(&queue, 2).await;
     assert!(next(world, &queue).await.is_empty());
@@ -121,7 +122,7 @@ pub async fn a_group_waits_until_all_is_acknowledged(world: &mut World) {
 }
 
 /// What came back of a group waits too, as long as another message of the group is hidden.
-pub async fn a_group_waits_for_what_is_hidden_though_a_part_is_visible(world: &mut World) {
+async fn a_group_waits_for_what_is_hidden_though_a_part_is_visible(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let held = world.receive(&queue, 2).await;
     world.release(&queue, &held[..1], Duration::ZERO).await;
@@ -134,7 +135,7 @@ pub async fn a_group_waits_for_what_is_hidden_though_a_part_is_visible(world: &m
 }
 
 /// A group that waits does not hold up the others.
-pub async fn other_groups_go_on(world: &mut World) {
+async fn other_groups_go_on(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 2)]).await;
     assert_eq!(numbers(&world.receive(&queue, 1).await), [1]);
     assert_eq!(next(world, &queue).await, [3]);
@@ -144,7 +145,7 @@ pub async fn other_groups_go_on(world: &mut World) {
 }
 
 /// Two receives at the same moment share what is there.
-pub async fn no_message_goes_to_two_receivers(world: &mut World) {
+async fn no_message_goes_to_two_receivers(world: &mut World) {
     let messages: Vec<_> = (0..8).map(|n| (n, n)).collect();
     let queue = filled(world, &messages).await;
     let (a, b) = futures::join!(world.receive(&queue, 5), world.receive(&queue, 5));

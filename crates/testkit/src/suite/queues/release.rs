@@ -10,6 +10,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{VISIBILITY, World, handles, numbers};
 
 behaviours![
+    queues_release:
     a_release_makes_visible_at_once,
     a_released_message_keeps_its_place,
     a_handle_ends_with_its_release,
@@ -20,7 +21,7 @@ behaviours![
 ];
 
 /// Given back without a delay, a message comes with the next receive.
-pub async fn a_release_makes_visible_at_once(world: &mut World) {
+async fn a_release_makes_visible_at_once(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     assert_eq!(
@@ -33,7 +34,7 @@ pub async fn a_release_makes_visible_at_once(world: &mut World) {
 }
 
 /// Given back, a message is where it was: in front of the later ones of its group.
-pub async fn a_released_message_keeps_its_place(world: &mut World) {
+async fn a_released_message_keeps_its_place(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let held = world.receive(&queue, 2).await;
     world.send_to(&queue, 4, 2).await;
@@ -42,7 +43,7 @@ pub async fn a_released_message_keeps_its_place(world: &mut World) {
 }
 
 /// With the visibility ends the handle, also when it was ended on purpose.
-pub async fn a_handle_ends_with_its_release(world: &mut World) {
+async fn a_handle_ends_with_its_release(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.release(&queue, &held, Duration::ZERO).await;
@@ -51,7 +52,7 @@ pub async fn a_handle_ends_with_its_release(world: &mut World) {
 }
 
 /// Given back with a delay, a message stays hidden, its group waits, and its handle stays good.
-pub async fn a_release_with_a_delay_hides_that_long(world: &mut World) {
+async fn a_release_with_a_delay_hides_that_long(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 2)]).await;
     let held = world.receive(&queue, 1).await;
     world.release(&queue, &held, SECOND * 10).await;
@@ -72,7 +73,7 @@ pub async fn a_release_with_a_delay_hides_that_long(world: &mut World) {
 }
 
 /// A delay longer than what is left of the visibility gives the consumer more time.
-pub async fn a_release_asks_for_more_time(world: &mut World) {
+async fn a_release_asks_for_more_time(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.clock.advance(VISIBILITY - MS);
@@ -86,7 +87,7 @@ pub async fn a_release_asks_for_more_time(world: &mut World) {
 }
 
 /// However often it is prolonged, a message is hidden no longer than 12 hours from its receive.
-pub async fn a_release_is_cut_at_twelve_hours_from_the_receive(world: &mut World) {
+async fn a_release_is_cut_at_twelve_hours_from_the_receive(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.clock.advance(SECOND);
@@ -108,7 +109,7 @@ pub async fn a_release_is_cut_at_twelve_hours_from_the_receive(world: &mut World
 }
 
 /// What was acknowledged cannot be given back or rejected.
-pub async fn a_release_of_what_was_acknowledged_brings_nothing_back(world: &mut World) {
+async fn a_release_of_what_was_acknowledged_brings_nothing_back(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.acknowledge(&queue, &held).await;

@@ -11,6 +11,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{VISIBILITY, World, handles, numbers, receive};
 
 behaviours![
+    queues_visibility:
     an_acknowledged_message_never_comes_back needs Time,
     a_message_comes_back_when_its_visibility_ends needs Time,
     messages_come_back_in_order needs Time,
@@ -26,7 +27,7 @@ behaviours![
 ];
 
 /// What was acknowledged is gone for good.
-pub async fn an_acknowledged_message_never_comes_back(world: &mut World) {
+async fn an_acknowledged_message_never_comes_back(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     assert_eq!(world.acknowledge(&queue, &held).await, [Settled::Done]);
@@ -36,7 +37,7 @@ pub async fn an_acknowledged_message_never_comes_back(world: &mut World) {
 }
 
 /// A message is hidden for its visibility, and not a millisecond longer.
-pub async fn a_message_comes_back_when_its_visibility_ends(world: &mut World) {
+async fn a_message_comes_back_when_its_visibility_ends(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     assert_eq!(next(world, &queue).await, [1]);
     world.clock.advance(VISIBILITY - MS);
@@ -46,7 +47,7 @@ pub async fn a_message_comes_back_when_its_visibility_ends(world: &mut World) {
 }
 
 /// A batch that comes back comes in its order, in front of what came later.
-pub async fn messages_come_back_in_order(world: &mut World) {
+async fn messages_come_back_in_order(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     assert_eq!(numbers(&world.receive(&queue, 2).await), [1, 2]);
     world.send_to(&queue, 4, 1).await;
@@ -55,7 +56,7 @@ pub async fn messages_come_back_in_order(world: &mut World) {
 }
 
 /// Each receive says how long what it takes is hidden.
-pub async fn a_receive_sets_its_own_visibility(world: &mut World) {
+async fn a_receive_sets_its_own_visibility(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let short = Receive {
         visibility: SECOND,
@@ -77,7 +78,7 @@ pub async fn a_receive_sets_its_own_visibility(world: &mut World) {
 }
 
 /// The count rises with each receive of a message, however it came back, and not with those of others.
-pub async fn receives_are_counted(world: &mut World) {
+async fn receives_are_counted(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let counts = |deliveries: &[Delivery]| deliveries.iter().map(|d| d.receive_count).collect::<Vec<_>>();
     assert_eq!(counts(&world.receive(&queue, 10).await), [1]);
@@ -90,7 +91,7 @@ pub async fn receives_are_counted(world: &mut World) {
 }
 
 /// A handle is good until the visibility ends, though nobody received the message since.
-pub async fn a_handle_ends_with_its_visibility(world: &mut World) {
+async fn a_handle_ends_with_its_visibility(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     world.clock.advance(VISIBILITY);
@@ -103,7 +104,7 @@ pub async fn a_handle_ends_with_its_visibility(world: &mut World) {
 }
 
 /// The handle of an earlier receive has no power over the message.
-pub async fn a_handle_ends_with_the_next_receive(world: &mut World) {
+async fn a_handle_ends_with_the_next_receive(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let first = world.receive(&queue, 10).await;
     world.clock.advance(VISIBILITY);
@@ -123,7 +124,7 @@ pub async fn a_handle_ends_with_the_next_receive(world: &mut World) {
 }
 
 /// A second acknowledgement within the visibility is done, and a later one is not.
-pub async fn an_acknowledgement_can_be_repeated_within_the_visibility(world: &mut World) {
+async fn an_acknowledgement_can_be_repeated_within_the_visibility(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     let twice = [held.clone(), held.clone()].concat();
@@ -139,7 +140,7 @@ pub async fn an_acknowledgement_can_be_repeated_within_the_visibility(world: &mu
 }
 
 /// A later message of a batch can be acknowledged alone; the earlier one comes again, behind it.
-pub async fn an_acknowledgement_out_of_order_breaks_only_its_own_order(world: &mut World) {
+async fn an_acknowledgement_out_of_order_breaks_only_its_own_order(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let held = world.receive(&queue, 2).await;
     assert_eq!(world.acknowledge(&queue, &held[1..]).await, [Settled::Done]);
@@ -149,7 +150,7 @@ pub async fn an_acknowledgement_out_of_order_breaks_only_its_own_order(world: &m
 }
 
 /// Text that was never a handle settles nothing and is no error.
-pub async fn malformed_handles_are_invalid(world: &mut World) {
+async fn malformed_handles_are_invalid(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     let handle = &held[0].receipt_handle;
@@ -183,7 +184,7 @@ pub async fn malformed_handles_are_invalid(world: &mut World) {
 }
 
 /// A handle works at its own queue alone.
-pub async fn handles_of_another_queue_are_invalid(world: &mut World) {
+async fn handles_of_another_queue_are_invalid(world: &mut World) {
     let one = world.queue().await;
     let two = world.consumer("c2", &one.workspace, Filter::default()).await;
     let workspace = world.workspace("w2").await;
@@ -204,7 +205,7 @@ pub async fn handles_of_another_queue_are_invalid(world: &mut World) {
 }
 
 /// Good and bad handles of one call are answered one by one, in order.
-pub async fn answers_come_in_the_order_of_the_handles(world: &mut World) {
+async fn answers_come_in_the_order_of_the_handles(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let held = world.receive(&queue, 10).await;
     let mixed = ["x", &held[1].receipt_handle, "y", &held[0].receipt_handle].map(str::to_owned);

@@ -10,6 +10,7 @@ use crate::suite::behaviours;
 use crate::suite::world::{VISIBILITY, World, numbers};
 
 behaviours![
+    queues_waiting:
     a_long_poll_comes_back_empty_after_its_wait needs Time,
     a_long_poll_does_not_wait_for_what_is_there needs Time,
     a_long_poll_ends_with_a_publication needs Time,
@@ -40,7 +41,7 @@ async fn poll_while(
 }
 
 /// Nothing came: an empty list at the end of the wait, not before.
-pub async fn a_long_poll_comes_back_empty_after_its_wait(world: &mut World) {
+async fn a_long_poll_comes_back_empty_after_its_wait(world: &mut World) {
     let queue = world.queue().await;
     let clock = world.clock.clone();
     let (received, took) = poll_while(world, &queue, 20, async || {
@@ -55,20 +56,20 @@ pub async fn a_long_poll_comes_back_empty_after_its_wait(world: &mut World) {
 }
 
 /// With a message there, nobody waits.
-pub async fn a_long_poll_does_not_wait_for_what_is_there(world: &mut World) {
+async fn a_long_poll_does_not_wait_for_what_is_there(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     assert_eq!(numbers(&world.receive_as(&queue, &polling(20)).await), [1]);
 }
 
 /// A publication ends the wait at once.
-pub async fn a_long_poll_ends_with_a_publication(world: &mut World) {
+async fn a_long_poll_ends_with_a_publication(world: &mut World) {
     let queue = world.queue().await;
     let (received, took) = poll_while(world, &queue, 20, async || world.send_to(&queue, 1, 1).await).await;
     assert_eq!((received, took), (vec![1], Duration::ZERO));
 }
 
 /// A message given back ends the wait at once.
-pub async fn a_long_poll_ends_with_a_release(world: &mut World) {
+async fn a_long_poll_ends_with_a_release(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     let release = async || {
@@ -81,7 +82,7 @@ pub async fn a_long_poll_ends_with_a_release(world: &mut World) {
 }
 
 /// A message that comes back ends the wait at that moment.
-pub async fn a_long_poll_ends_when_a_visibility_ends(world: &mut World) {
+async fn a_long_poll_ends_when_a_visibility_ends(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     world.receive(&queue, 10).await;
     world.clock.advance(VISIBILITY - SECOND * 5);
@@ -91,7 +92,7 @@ pub async fn a_long_poll_ends_when_a_visibility_ends(world: &mut World) {
 }
 
 /// A delay that was set while somebody waits ends the wait when it is over.
-pub async fn a_long_poll_ends_when_a_delay_ends(world: &mut World) {
+async fn a_long_poll_ends_when_a_delay_ends(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let held = world.receive(&queue, 10).await;
     let clock = world.clock.clone();
@@ -109,7 +110,7 @@ pub async fn a_long_poll_ends_when_a_delay_ends(world: &mut World) {
 }
 
 /// An acknowledgement that frees a group ends the wait at once.
-pub async fn a_long_poll_ends_when_an_acknowledgement_frees_the_group(world: &mut World) {
+async fn a_long_poll_ends_when_an_acknowledgement_frees_the_group(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1)]).await;
     let held = world.receive(&queue, 1).await;
     let acknowledge = async || {
@@ -122,7 +123,7 @@ pub async fn a_long_poll_ends_when_an_acknowledgement_frees_the_group(world: &mu
 }
 
 /// A rejection that frees a group ends the wait at once.
-pub async fn a_long_poll_ends_when_a_rejection_frees_the_group(world: &mut World) {
+async fn a_long_poll_ends_when_a_rejection_frees_the_group(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1)]).await;
     let held = world.receive(&queue, 1).await;
     let reject = async || {
@@ -135,7 +136,7 @@ pub async fn a_long_poll_ends_when_a_rejection_frees_the_group(world: &mut World
 }
 
 /// What happens elsewhere, or is held back, does not end the wait.
-pub async fn a_long_poll_sleeps_through_what_is_not_for_it(world: &mut World) {
+async fn a_long_poll_sleeps_through_what_is_not_for_it(world: &mut World) {
     let queue = filled(world, &[(1, 1)]).await;
     let workspace = world.workspace("w2").await;
     let other = world.consumer("c2", &workspace, Filter::default()).await;
@@ -154,7 +155,7 @@ pub async fn a_long_poll_sleeps_through_what_is_not_for_it(world: &mut World) {
 }
 
 /// Of two that wait one gets the message, and the other waits on.
-pub async fn of_two_long_polls_one_gets_the_message(world: &mut World) {
+async fn of_two_long_polls_one_gets_the_message(world: &mut World) {
     let queue = world.queue().await;
     let waiting = polling(20);
     let clock = world.clock.clone();

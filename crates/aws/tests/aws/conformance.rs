@@ -1,0 +1,52 @@
+//! Every behaviour of every port, over AWS.
+
+use std::collections::BTreeMap;
+
+use storybus_testkit::suite::{Behaviour, SUITES, check};
+
+use crate::engine::AwsFactory;
+
+#[tokio::main(flavor = "current_thread")]
+async fn on_aws(behaviour: &Behaviour) {
+    check(&AwsFactory, behaviour).await;
+}
+
+storybus_testkit::conformance_tests!(
+    on_aws,
+    Time: "a test cannot move the clock of AWS",
+    Reopen: "AWS has nothing to close and open again",
+    Claims: "SNS cannot check a claim in the same transaction",
+    Counts: "the counts of SQS are approximate",
+    Arrivals: "SQS forgets when a dead letter entered its queue",
+    Traces: "SQS does not show where in a queue a message is",
+    Purges: "SQS accepts the deletion of a message that a purge took",
+    Turns: "on AWS a job has one runner, so nothing fences its deliveries",
+    Forward: "SQS remembers the deliveries of 5 minutes, not a job's progress",
+    Compaction: "the archive on DynamoDB is never compacted",
+);
+
+/// A behaviour that AWS skips is a promise that no test checks there. These numbers grow only on purpose.
+#[test]
+fn the_skipped_behaviours_are_counted() {
+    let mut skipped = BTreeMap::new();
+    for behaviour in SUITES.iter().copied().flatten() {
+        if let Some(ability) = behaviour.needs.iter().find(|need| LACKS.contains(need)) {
+            *skipped.entry(format!("{ability:?}")).or_insert(0) += 1;
+        }
+    }
+    let known = [
+        ("Arrivals", 1),
+        ("Claims", 7),
+        ("Compaction", 52),
+        ("Forward", 1),
+        ("Purges", 1),
+        ("Reopen", 19),
+        ("Time", 76),
+        ("Traces", 6),
+        ("Turns", 1),
+    ];
+    assert_eq!(
+        skipped,
+        known.map(|(name, count)| (name.to_owned(), count)).into()
+    );
+}

@@ -1,0 +1,10 @@
+//! The ports on AWS, against one emulator that this program starts.
+#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+
+mod archive;
+mod conformance;
+mod engine;
+mod lossy;
+mod proxy;
+mod registry;
+mod wire;

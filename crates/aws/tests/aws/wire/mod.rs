@@ -1,0 +1,46 @@
+//! What goes over the wire: how many requests a publish takes, and what is sure when one of them is lost, late, refused or throttled.
+
+mod faults;
+mod foreign;
+mod forged;
+mod gone;
+mod rates;
+mod requests;
+mod signing_keys;
+mod topic;
+
+use crate::engine;
+use storybus_aws::Aws;
+
+use crate::proxy::Proxy;
+
+/// A fresh deployment, reached through a proxy of its own and past it.
+pub(crate) struct Wire {
+    /// Through the proxy.
+    pub(crate) aws: Aws,
+    /// Past it.
+    pub(crate) direct: Aws,
+    pub(crate) proxy: Proxy,
+}
+
+impl Wire {
+    pub(crate) async fn new() -> Self {
+        let direct = engine::deployment().await;
+        let proxy = Proxy::start(engine::address()).await;
+        let aws = Aws::new(&engine::shared_at(proxy.address()), direct.config().clone());
+        Self { aws, direct, proxy }
+    }
+
+    /// Makes a workspace's topic.
+    pub(crate) async fn topic(&self, workspace: &str) {
+        let name = self.direct.config().topic_name(&workspace.parse().unwrap());
+        aws_sdk_sns::Client::new(&engine::shared())
+            .create_topic()
+            .name(name)
+            .attributes("FifoTopic", "true")
+            .attributes("FifoThroughputScope", "MessageGroup")
+            .send()
+            .await
+            .unwrap();
+    }
+}

@@ -1,0 +1,223 @@
+//! Whether each target can be reached. The operator learns of an outage from the log and from `/healthz`.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+use storybus_protocol::time::Millis;
+use storybus_sender::answer::{About, Answer, Outcome, Retry};
+use storybus_sender::outbox::AWAITING_RECEIPT;
+
+/// How long an outage lasts before it is reported. A restart of a bus is shorter.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
+
+/// The availability of the relay's targets.
+#[derive(Debug)]
+pub(super) struct Availability(Mutex<BTreeMap<String, Target>>);
+
+#[derive(Debug, Default)]
+struct Target {
+    last_delivered_at: Option<Millis>,
+    failing: Option<Failing>,
+}
+
+#[derive(Debug)]
+struct Failing {
+    since: Duration,
+    since_time: Millis,
+    why: String,
+    reported: bool,
+}
+
+/// A moment, by the clock that only goes forward and by the one on the wall.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) elapsed: Duration,
+    pub(super) time: Millis,
+}
+
+/// A target that cannot be reached.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Outage {
+    pub(super) target: String,
+    pub(super) since: String,
+    pub(super) why: String,
+}
+
+/// A target in `/healthz`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(super) struct View {
+    target: String,
+    /// By this relay, since it started.
+    last_delivered_at: Option<String>,
+    /// Nothing has got through since.
+    unreachable_since: Option<String>,
+    /// Why the last attempt failed.
+    detail: Option<String>,
+}
+
+impl Availability {
+    pub(super) fn new(targets: &[String]) -> Self {
+        let known = targets.iter().map(|name| (name.clone(), Target::default()));
+        Self(Mutex::new(known.collect()))
+    }
+
+    fn targets(&self) -> MutexGuard<'_, BTreeMap<String, Target>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds these targets, and forgets all others.
+    pub(super) fn serve(&self, targets: &[String]) {
+        let mut known = self.targets();
+        let kept = targets
+            .iter()
+            .map(|name| (name.clone(), known.remove(name).unwrap_or_default()));
+        *known = kept.collect();
+    }
+
+    /// Records an answer. If it ends an outage that was reported, returns how long that lasted.
+    pub(super) fn answered(&self, target: &str, answer: &Answer, now: Moment) -> Option<Duration> {
+        let mut targets = self.targets();
+        let known = targets.entry(target.to_owned()).or_default();
+        match (answer.about, answer.outcome, answer.retry) {
+            _ if answer.rule.as_deref() == Some(AWAITING_RECEIPT) => {}
+            (_, Outcome::Accepted | Outcome::Duplicate, _) => known.last_delivered_at = Some(now.time),
+            (About::Moment, _, Retry::Backoff) => {
+                let why = why(answer);
+                let failing = known.failing.get_or_insert_with(|| Failing {
+                    since: now.elapsed,
+                    since_time: now.time,
+                    why: String::new(),
+                    reported: false,
+                });
+                failing.why = why;
+                return None;
+            }
+            // Also a refusal shows that the target can be reached.
+            (About::Moment | About::Message | About::Sender, _, _) => {}
+        }
+        let failing = known.failing.take()?;
+        failing
+            .reported
+            .then(|| now.elapsed.saturating_sub(failing.since))
+    }
+
+    /// The outages that have lasted for a while, each once.
+    pub(super) fn outages(&self, now: Duration) -> Vec<Outage> {
+        let mut outages = Vec::new();
+        for (target, known) in self.targets().iter_mut() {
+            if let Some(failing) = &mut known.failing
+                && !failing.reported
+                && now.saturating_sub(failing.since) >= REPORT_AFTER
+            {
+                failing.reported = true;
+                outages.push(Outage {
+                    target: target.clone(),
+                    since: failing.since_time.to_rfc3339(),
+                    why: failing.why.clone(),
+                });
+            }
+        }
+        outages
+    }
+
+    /// All targets.
+    pub(super) fn views(&self) -> Vec<View> {
+        let targets = self.targets();
+        let view = |(target, known): (&String, &Target)| View {
+            target: target.clone(),
+            last_delivered_at: known.last_delivered_at.map(|at| at.to_rfc3339()),
+            unreachable_since: known.failing.as_ref().map(|f| f.since_time.to_rfc3339()),
+            detail: known.failing.as_ref().map(|f| f.why.clone()),
+        };
+        targets.iter().map(view).collect()
+    }
+}
+
+/// An answer in words.
+fn why(answer: &Answer) -> String {
+    let parts = [
+        answer.status.map(|status| status.to_string()),
+        answer.rule.clone(),
+        answer.detail.clone(),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    parts.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use storybus_sender::answer::Left;
+
+    use super::*;
+
+    fn answer(outcome: Outcome, about: About, retry: Retry) -> Answer {
+        Answer {
+            outcome,
+            status: None,
+            rule: None,
+            detail: Some("the connection was refused".to_owned()),
+            retry,
+            retry_after: None,
+            about,
+            left: Left::Nothing,
+        }
+    }
+
+    fn at(seconds: u64) -> Moment {
+        Moment {
+            elapsed: Duration::from_secs(seconds),
+            time: Millis(i64::try_from(seconds).unwrap() * 1000),
+        }
+    }
+
+    #[test]
+    fn an_outage_is_reported_once_and_so_is_its_end() {
+        let availability = Availability::new(&["bus".to_owned()]);
+        let away = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
+        let yes = answer(Outcome::Accepted, About::Message, Retry::No);
+        assert_eq!(availability.answered("bus", &yes, at(1)), None);
+        assert_eq!(availability.answered("bus", &away, at(5)), None);
+        assert_eq!(availability.answered("bus", &away, at(9)), None);
+        assert!(availability.outages(at(14).elapsed).is_empty(), "a short while");
+        let lost = availability.outages(at(15).elapsed);
+        assert_eq!(lost.len(), 1);
+        assert_eq!(
+            (lost[0].since.as_str(), lost[0].why.as_str()),
+            ("1970-01-01T00:00:05.000Z", "the connection was refused")
+        );
+        assert!(availability.outages(at(100).elapsed).is_empty(), "once");
+        let view = &availability.views()[0];
+        assert_eq!(
+            (
+                view.last_delivered_at.as_deref(),
+                view.unreachable_since.as_deref()
+            ),
+            (Some("1970-01-01T00:00:01.000Z"), Some("1970-01-01T00:00:05.000Z"))
+        );
+        assert_eq!(
+            availability.answered("bus", &yes, at(105)),
+            Some(Duration::from_secs(100))
+        );
+        assert_eq!(availability.answered("bus", &yes, at(106)), None);
+        assert_eq!(availability.views()[0].detail, None);
+    }
+
+    #[test]
+    fn a_target_that_refuses_can_be_reached() {
+        for no in [
+            answer(Outcome::Refused, About::Message, Retry::No),
+            answer(Outcome::Refused, About::Moment, Retry::No),
+            answer(Outcome::TokenError, About::Sender, Retry::No),
+        ] {
+            let availability = Availability::new(&[]);
+            let away = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
+            availability.answered("bus", &away, at(0));
+            availability.answered("bus", &no, at(5));
+            availability.answered("bus", &away, at(9));
+            assert!(availability.outages(at(15).elapsed).is_empty(), "{no:?}");
+            assert_eq!(availability.outages(at(19).elapsed).len(), 1, "{no:?}");
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The relay: sends what is in an outbox, for as long as it runs.
+//!
+//! The sending itself is [`storybus_sender::relay`]. Here is what a long-running process adds to it: `/healthz` and
+//! `/metrics`, the log, the directory of files that it watches (`spool`), and an end in good order.
+
+mod availability;
+mod edi;
+pub mod events;
+mod health;
+mod metrics;
+mod monitoring;
+mod observer;
+mod receipts;
+mod replaced;
+mod spool;
+mod unroutable;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use storybus_edi::{Partner, Receipts, Store};
+use storybus_sender::outbox::{Outbox, OutboxError};
+use storybus_sender::ports::SystemClock;
+use storybus_sender::relay::Relay;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+
+use self::availability::Availability;
+use self::health::Health;
+use self::metrics::Metrics;
+use self::monitoring::Monitoring;
+use self::observer::RelayObserver;
+use self::replaced::OpenFile;
+use self::spool::Spool;
+use storybus_host::listener::Socket;
+use storybus_host::logging::NonBlockingWriter;
+use storybus_host::signals::Stop;
+
+/// The target that is the bus.
+pub const BUS: &str = "bus";
+
+/// How a relay runs.
+pub struct Options {
+    /// What it begins with.
+    pub setup: Setup,
+    /// What replaces that while it runs.
+    pub reloads: mpsc::Receiver<Setup>,
+    /// Its outbox.
+    pub outbox: Outbox,
+    /// Serves `/healthz` and `/metrics`.
+    pub listener: Option<TcpListener>,
+    /// A directory whose files are sent.
+    pub spool: Option<PathBuf>,
+    /// Gets one line of JSON for each attempt.
+    pub attempts: Option<NonBlockingWriter>,
+    /// The EDI tables of the outbox.
+    pub store: Store,
+    /// Where asynchronous MDNs arrive.
+    pub receipts_listener: Option<Socket>,
+}
+
+/// What follows from the file of partners.
+pub struct Setup {
+    /// What sends, with a transport for each target.
+    pub relay: Relay,
+    /// The names of its targets.
+    pub targets: Vec<String>,
+    /// The EDI partners, whose receipts, acknowledgments and certificates are watched.
+    pub partners: Vec<Arc<Partner>>,
+    /// Applies their asynchronous MDNs.
+    pub receipts: Arc<Receipts>,
+}
+
+/// Why a relay ended before it was stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum RelayError {
+    /// The directory of files cannot be used; nothing was sent.
+    #[error(transparent)]
+    Spool(anyhow::Error),
+    /// The outbox is another file by now.
+    #[error(
+        "{outbox}: the file was replaced or removed while the relay had it open, so what is there now was not looked at"
+    )]
+    Replaced {
+        /// The outbox's address.
+        outbox: String,
+    },
+    /// The outbox fails in a way that waiting does not mend.
+    #[error(transparent)]
+    Outbox(#[from] OutboxError),
+}
+
+/// Runs a relay until it is stopped.
+///
+/// # Errors
+///
+/// See [`RelayError`].
+pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
+    let Options {
+        mut setup,
+        mut reloads,
+        outbox,
+        listener,
+        spool,
+        attempts,
+        store,
+        receipts_listener,
+    } = options;
+    let clock = SystemClock;
+    let metrics = Arc::new(Metrics::new(&setup.targets));
+    let health = Arc::new(Health::new(clock, Availability::new(&setup.targets)));
+    let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
+    let spool = match &spool {
+        Some(folder) => {
+            Some(Spool::open(folder, outbox.clone(), clock, metrics.clone()).map_err(RelayError::Spool)?)
+        }
+        None => None,
+    };
+    let spooling = spool.map(|spool| {
+        let (ended, keys) = tokio::sync::mpsc::channel(spool::ENDED);
+        observer.spool = Some(ended);
+        let (handle, stop) = (tokio::runtime::Handle::current(), stop.clone());
+        tokio::task::spawn_blocking(move || spool.run(&handle, &stop, keys))
+    });
+    let receipts = watch::Sender::new(setup.receipts.clone());
+    let endpoint =
+        receipts_listener.map(|socket| receipts::serve(socket, receipts.subscribe(), metrics.clone()));
+    let monitoring = listener
+        .map(|socket| Monitoring::new(outbox.clone(), metrics.clone(), health.clone(), clock).serve(socket));
+    let observer = Arc::new(observer);
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        outbox = outbox.address(),
+        targets = setup.targets.join(","),
+        owner = setup.relay.owner(),
+        "relaying"
+    );
+    let file = outbox.file().and_then(OpenFile::of);
+    let replaced = async {
+        match file {
+            Some(file) => file.replaced(clock).await,
+            None => std::future::pending().await,
+        }
+    };
+    let mut replaced = std::pin::pin!(replaced);
+    // After a reload, the earlier relay ends its attempts while the new one already claims messages.
+    let (mut relays, mut lost) = (JoinSet::new(), false);
+    let ran = loop {
+        let mut watchers = JoinSet::new();
+        watchers.spawn(unroutable::watch(outbox.clone(), setup.targets, clock));
+        watchers.spawn(edi::watch(
+            store.clone(),
+            setup.partners,
+            metrics.edi.clone(),
+            clock,
+        ));
+        let relay = setup.relay.observer(observer.clone());
+        // The relay stops when `_running` is dropped.
+        let ((_running, retired), (ending, mut ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        relays.spawn(async move { ending.send(relay.run(async { drop(retired.await) }).await) });
+        setup = tokio::select! {
+            Some(setup) = reloads.recv() => setup,
+            ran = &mut ended => break Ok(ran),
+            () = stop.requested() => break Err(ended),
+            () = &mut replaced => {
+                lost = true;
+                stop.request();
+                break Err(ended);
+            }
+        };
+        if outbox.file().is_some()
+            && !setup.partners.is_empty()
+            && let Err(error) = store.migrate().await
+        {
+            tracing::error!(%error, "messages to AS2 and AS4 partners wait; other targets go on");
+        }
+        metrics.serve(&setup.targets);
+        health.serve(&setup.targets);
+        receipts.send_replace(setup.receipts.clone());
+        tracing::info!(
+            targets = setup.targets.join(","),
+            owner = setup.relay.owner(),
+            "reloaded the partners"
+        );
+    };
+    relays.join_all().await;
+    let ran = match ran {
+        Ok(ran) => ran,
+        Err(ended) => ended.await,
+    };
+    tracing::info!("stopping");
+    // The spool hears of the last messages, and then of the end.
+    drop(observer);
+    if let Some(spooling) = spooling
+        && spooling.await.is_err()
+    {
+        tracing::warn!("the spool broke off; the next start tidies up");
+    }
+    for listener in [endpoint, monitoring].into_iter().flatten() {
+        listener.stop().await;
+    }
+    outbox.close().await;
+    if let Some(attempts) = attempts
+        && let Ok(false) = tokio::task::spawn_blocking(move || attempts.finish()).await
+    {
+        tracing::warn!("the last lines of --json were not written: nobody reads them");
+    }
+    if lost {
+        return Err(RelayError::Replaced {
+            outbox: outbox.address().to_owned(),
+        });
+    }
+    ran.unwrap_or(Ok(()))?;
+    tracing::info!("stopped");
+    Ok(())
+}
