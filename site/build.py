@@ -11,14 +11,12 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import tomllib
 from pathlib import Path
 
 import reference
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
-PROJECT = tomllib.loads((ROOT / "Cargo.toml").read_text("utf-8"))["workspace"]["package"]
 FOR_CONTRIBUTORS = [
     "ARCHITECTURE.md",
     "docs/state-machine.md",
@@ -26,7 +24,9 @@ FOR_CONTRIBUTORS = [
     "CHANGELOG.md",
 ]
 RENAMED = {"README.md": "overview.md", "docs/start.md": "index.md"}
-LINK_OR_CODE = re.compile(r"^ *```.*?^ *```|]\((?![a-z]+:)([^)\s#]+)(#[^)\s]*)?\)", re.S | re.M)
+LINK_OR_CODE = re.compile(
+    r"^ *```.*?^ *```|\[((?:`[^`]*`|[^][`])*)]\((?![a-z]+:)([^)\s#]+)(#[^)\s]*)?\)", re.S | re.M
+)
 
 
 def place(file: Path) -> str:
@@ -36,17 +36,17 @@ def place(file: Path) -> str:
 
 
 def for_book(page: Path, pages: dict[Path, str]) -> str:
-    """A page without front matter. Links to source files lead to the repository."""
+    """A page without front matter. A link to a source file keeps only its text."""
 
     def link(match: re.Match[str]) -> str:
-        if not match[1]:
+        if not match[2]:
             return match[0]
-        target, anchor = (page.parent / match[1]).resolve(), match[2] or ""
+        target, anchor = (page.parent / match[2]).resolve(), match[3] or ""
         if target in pages or (DOCS in target.parents and target.is_file()):
-            return f"]({os.path.relpath(place(target), Path(place(page)).parent)}{anchor})"
+            return f"[{match[1]}]({os.path.relpath(place(target), Path(place(page)).parent)}{anchor})"
         if not target.exists():
-            sys.exit(f"{page.relative_to(ROOT)}: the link to {match[1]} leads nowhere")
-        return f"]({PROJECT['repository']}/blob/main/{target.relative_to(ROOT)}{anchor})"
+            sys.exit(f"{page.relative_to(ROOT)}: the link to {match[2]} leads nowhere")
+        return match[1]
 
     return LINK_OR_CODE.sub(link, re.sub(r"\A---\n.*?\n---\n", "", pages[page], flags=re.S))
 
