@@ -73,13 +73,13 @@ conformance SOM_DIR:
 
 # A bus by its own OpenAPI document: thousands of requests, right and wrong
 schemathesis:
-    cargo build --release -p storybus-cli --no-default-features
-    tests/openapi/run target/release/storybus
+    cargo build --profile quick -p storybus-cli --no-default-features
+    tests/openapi/run target/quick/storybus
 
 # Packages, AWS SDKs, Prometheus, shells and the site, with the real tools; as root in a container
 ecosystem *ARGS:
-    cargo build --release -p storybus-cli --no-default-features
-    .ci/ecosystem target/release/storybus {{ ARGS }}
+    cargo build --profile quick -p storybus-cli --no-default-features
+    .ci/ecosystem target/quick/storybus {{ ARGS }}
 
 # The manual as a web site, in target/site
 site:
@@ -91,8 +91,8 @@ rules CONTRACT:
 
 # The wire contract from outside: ACCEPT is the path of accept.py
 accept ACCEPT *ARGS:
-    cargo build --release -p storybus-cli --no-default-features
-    python3 {{ ACCEPT }} --serve target/release/storybus {{ ARGS }}
+    cargo build --profile quick -p storybus-cli --no-default-features
+    python3 {{ ACCEPT }} --serve target/quick/storybus {{ ARGS }}
 
 # Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
 explore:
@@ -113,8 +113,8 @@ chaos LENGTH="whole":
 
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000":
-    cargo build --release -p storybus-cli --no-default-features
-    STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/release/storybus
+    cargo build --profile quick -p storybus-cli --no-default-features
+    STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus
 
 # AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
 as4-interop INVOICES="300":
@@ -187,4 +187,4 @@ template:
 
 # The bus on this machine, with something to try it with
 demo:
-    cargo run --release -p storybus-cli --no-default-features -- serve --demo
+    cargo run --profile quick -p storybus-cli --no-default-features -- serve --demo

@@ -4,6 +4,7 @@ import configparser
 import contextlib
 import json
 import os
+import re
 import shlex
 import shutil
 import socket
@@ -68,6 +69,11 @@ def test_archive(dynamic_packages, tmp_path):
     assert "or by its name" in (share / "man/man1/storybus-redrive.1").read_text()
     assert not list(share.glob("man/man1/*help*"))
     assert (share / "zsh/site-functions/_storybus").read_text().startswith("#compdef")
+    for page in (share / "doc/storybus").rglob("*.md"):
+        text = re.sub(r"(?ms)^ *```.*?^ *```", "", page.read_text())
+        for target in re.findall(r"]\((?![a-z]+:)([^)\s#]+)", text):
+            assert (page.parent / target).exists(), f"{page.name}: {target}"
+    assert "](docs/start.md)" in (share / "doc/storybus/README.md").read_text()
     licenses = (share / "doc/storybus/THIRD-PARTY-LICENSES").read_text()
     assert "Tokio Contributors" in licenses and "aws-sdk" not in licenses
     main_job(tmp_path / "bin/storybus", cwd=tempfile.mkdtemp(dir=tmp_path))

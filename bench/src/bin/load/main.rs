@@ -2,8 +2,8 @@
 //!
 //! ```sh
 //! # a bus of its own, in a directory for temporary files
-//! cargo build --release -p storybus-cli
-//! cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/release/storybus
+//! cargo build --profile dist -p storybus-cli
+//! cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/dist/storybus
 //! # a bus that runs; the file is of the first start of its directory
 //! storybus serve --demo --credentials-file demo.json &
 //! cargo run --profile dist -p storybus-bench --bin bench-load -- demo.json

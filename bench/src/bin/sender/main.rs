@@ -1,8 +1,8 @@
 //! The sender measured from outside: `storybus relay` between an outbox and the embedded bus, all on this machine.
 //!
 //! ```sh
-//! cargo build --release -p storybus-cli
-//! cargo run --profile dist -p storybus-bench --bin bench-sender -- --storybus target/release/storybus
+//! cargo build --profile dist -p storybus-cli
+//! cargo run --profile dist -p storybus-bench --bin bench-sender -- --storybus target/dist/storybus
 //! ```
 //!
 //! Prints what was measured beside its bar, and ends with 1 when one is missed. PostgreSQL is one of its own, with every commit synced.
@@ -27,7 +27,7 @@ use crate::table::Table;
 #[derive(Debug, Parser)]
 struct Args {
     /// The program
-    #[arg(long, value_name = "PATH", default_value = "target/release/storybus")]
+    #[arg(long, value_name = "PATH", default_value = "target/dist/storybus")]
     storybus: PathBuf,
     /// Messages of each measurement
     #[arg(long, default_value_t = 20_000)]
