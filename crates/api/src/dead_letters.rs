@@ -40,7 +40,7 @@ pub(crate) fn cause(cause: dead_letter::Cause, receives: u32) -> (Cause, String)
 }
 
 /// A dead letter, still without its envelope.
-fn dead_letter(letter: dead_letter::DeadLetter) -> (DeadLetter<()>, Bytes) {
+fn dead_letter((letter, outdated): (dead_letter::DeadLetter, bool)) -> (DeadLetter<()>, Bytes) {
     let (cause, reason) = cause(letter.cause, letter.receive_count);
     let shown = DeadLetter {
         message_id: letter.message_id,
@@ -54,7 +54,7 @@ fn dead_letter(letter: dead_letter::DeadLetter) -> (DeadLetter<()>, Bytes) {
         cause,
         reason,
         redelivery: letter.redelivery,
-        job_id: letter.taken_by,
+        job_id: letter.taken_by,outdated,
         envelope: (),
     };
     (shown, letter.body)
@@ -63,8 +63,13 @@ fn dead_letter(letter: dead_letter::DeadLetter) -> (DeadLetter<()>, Bytes) {
 /// `GET …/dead-letters?max=&after=&message_id=`: oldest first. They stay where they are.
 pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     operator(bus, call, outcome).await?;
-    let [tenant, consumer] = call.path();
-    let mut query = Query::of(call);
+page(bus, call).await
+}
+
+/// The same for a caller that may read them.
+pub(crate) async fn page(bus: &Bus, call: &Call) -> Answer {
+let [tenant, consumer] = call.path();
+let mut query = Query::of(call);
     let (after, max) = (query.text("after"), query.number("max", 1..=MAX_DEAD_LETTERS));
     let message = query.text("message_id").and_then(|text| {
         let message: Option<MessageId> = text.parse().ok();
@@ -80,7 +85,7 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
     let found = bus
         .dead_letter_list(tenant, consumer, message, after.as_deref(), max)
         .await?;
-    messages(found.letters.into_iter().map(dead_letter), found.next.as_deref())
+    messages(found.letters.into_iter().zip(found.outdated).map(dead_letter), found.next.as_deref())
 }
 
 /// Which dead letters a request to redrive or delete selects.

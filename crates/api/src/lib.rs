@@ -41,10 +41,12 @@ mod health;
 mod history;
 mod jobs;
 mod members;
+mod own_queue;
 mod publish;
 mod pull;
 mod push;
 mod refusal;
+mod snapshots;
 mod stories;
 mod token;
 
@@ -194,6 +196,14 @@ static TABLE: &[Route] = table! {
     POST "/tenants/{tenant}/consumers/{consumer}/nack" => pull::release;
     POST "/tenants/{tenant}/consumers/{consumer}/reject" => pull::reject;
     GET "/tenants/{tenant}/consumers/{consumer}/skills" => pull::skills;
+    GET "/tenants/{tenant}/consumers/{consumer}/queue" => own_queue::queue;
+    GET "/tenants/{tenant}/consumers/{consumer}/dead-letters" => own_queue::dead_letters;
+    POST "/tenants/{tenant}/consumers/{consumer}/redrives" => own_queue::redrive;
+    POST "/tenants/{tenant}/consumers/{consumer}/redrive-previews" => own_queue::redrive_preview;
+    POST "/tenants/{tenant}/consumers/{consumer}/replays" => own_queue::replay;
+    GET "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => own_queue::job_get;
+    DELETE "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => own_queue::job_cancel;
+    GET "/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get;
 
     POST "/admin/tenants" => admin::tenant_create;
     GET "/admin/tenants" => admin::tenant_list, Viewer;
@@ -223,6 +233,7 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}/consumers/{consumer}/dead-letter-groups" => dead_letters::group_list, Viewer;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/dead-letter-deletions" => dead_letters::delete, Operator;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/redrives" => jobs::redrive, Operator;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/redrive-previews" => jobs::redrive_preview, Viewer;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/replays" => jobs::replay, Operator;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/replay-previews" => jobs::replay_preview, Viewer;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/secrets" => admin::consumer_secret_create, Admin;
@@ -235,11 +246,16 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}/jobs" => jobs::job_list, Viewer;
     GET "/admin/tenants/{tenant}/jobs/{job}" => jobs::job_get, Viewer;
     DELETE "/admin/tenants/{tenant}/jobs/{job}" => jobs::job_cancel, Operator;
+    GET "/admin/tenants/{tenant}/erasures" => jobs::erasure_list, Viewer;
     GET "/admin/tenants/{tenant}/activity" => history::activity_list, Viewer;
     GET "/admin/tenants/{tenant}/refusals" => history::refusal_counts, Viewer;
     GET "/admin/tenants/{tenant}/health" => health::list_page, Viewer;
     GET "/admin/tenants/{tenant}/stories" => stories::story_list, Viewer;
     GET "/admin/tenants/{tenant}/stories/{story}" => stories::story_get, Viewer;
+    DELETE "/admin/tenants/{tenant}/stories/{story}" => jobs::erase, Admin;
+    GET "/admin/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get_as_operator, Reader;
+    POST "/admin/tenants/{tenant}/stories/{story}/reset" => stories::reset, Operator;
+    POST "/admin/tenants/{tenant}/stories/{story}/handover" => stories::hand_over, Operator;
     GET "/admin/tenants/{tenant}/story-history" => stories::story_history, Viewer;
     GET "/admin/tenants/{tenant}/messages/{message}" => history::message_trace, Viewer;
     GET "/admin/tenants/{tenant}/messages/{message}/envelope" => history::envelope, Reader;

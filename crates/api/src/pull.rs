@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::StatusCode;
 use storybus_core::Bus;
+use storybus_core::domain::connection::Role;
 use storybus_core::domain::delivery::{Delivery, Settled};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::pull::{MAX_BATCH, MAX_REASON, MAX_WAIT, ReceiveRequest};
@@ -121,8 +122,8 @@ pub(crate) async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
 
 /// `GET …/skills`.
 pub(crate) async fn skills(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    consumer(bus, call, outcome).await?;
-    json(StatusCode::OK, &serde_json::json!({ "registrations": [] }))
+    let Role::Consumer(consumer) = consumer(bus, call, outcome).await?.connection.role else { return Err(Refusal::internal()); };
+    json(StatusCode::OK, &serde_json::json!({ "registrations": consumer.registrations }))
 }
 
 /// The handles of a call. A repeated one is settled and answered once.

@@ -105,7 +105,9 @@ impl Config {
     /// The queue that drives the jobs of a kind: `replay` or `redrive`.
     #[must_use]
     pub fn job_queue_name(&self, kind: &str) -> String {
-        format!("{}-{kind}.fifo", self.prefix)
+        // The function that replays also erases: it has the archive.
+let kind = if kind == "erasure" { "replay" } else { kind };
+format!("{}-{kind}.fifo", self.prefix)
     }
 
     /// The URL of a queue of this account.

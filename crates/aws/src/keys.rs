@@ -38,6 +38,9 @@
 //! | publication | `<workspace>#<hour since 1970, 7 digits>#<shard>` | its place: `<time, ms>-<shard>-<sequence>-<message id>` | `b` body, `h` head without keys, `t` trace context, `m`, `s`, `c` |
 //! | that a partition exists | `<workspace>#buckets` | `<hour>#<shard>` | |
 //! | up to when all is archived | `#watermark` | `-` | `until` |
+//! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`; `p` its place, `k` its `c` |
+//! | how far older stories got theirs | `<workspace>#snapshots` | `fill` | `after`, `done` |
+//! | how far they have the workspace's retention | `<workspace>#snapshots` | `retention` | `seconds`, `after`, `done` |
 //!
 //! | index | key | value |
 //! |---|---|---|
@@ -261,4 +264,14 @@ pub(crate) fn ordered(at: Millis) -> String {
 /// Lower-case hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A partition of a workspace's last snapshots.
+pub(crate) fn snapshots(workspace: &WorkspaceId, shard: u8) -> String {
+    format!("{workspace}#snapshots#{shard}")
+}
+
+/// How far a task of their upkeep is.
+pub(crate) fn snapshot_upkeep(workspace: &WorkspaceId, task: &str) -> Item {
+    key(format!("{workspace}#snapshots"), task)
 }

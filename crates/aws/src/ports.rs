@@ -43,7 +43,7 @@ impl Aws {
             queues: Arc::new(queues),
             queue_control: Arc::new(self.queue_control(clock.clone())),
             dead_letters: Arc::new(self.dead_letters(clock.clone())),
-            archive,
+snapshots: archive.clone(), eraser: archive.clone(), archive,
             stories: Arc::new(self.stories()),
             jobs: Arc::new(self.jobs(clock.clone(), random.clone())),
             activity: Arc::new(self.activity(clock.clone())),

@@ -24,6 +24,7 @@ pub(crate) struct Range {
     bound: Option<(&'static str, String)>,
     backwards: bool,
     limit: usize,
+is_one_page: bool,
 }
 
 impl Range {
@@ -34,6 +35,7 @@ impl Range {
             bound: None,
             backwards: false,
             limit: usize::MAX,
+is_one_page: false,
         }
     }
 
@@ -50,7 +52,10 @@ impl Range {
         self
     }
 
-    /// Not more than so many.
+    /// Not more than one answer has, which is 1 MB. Only an empty result is the end then.
+pub(crate) fn one_page(mut self) -> Self { self.is_one_page = true; self }
+
+/// Not more than so many.
     pub(crate) fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
@@ -60,9 +65,14 @@ impl Range {
 impl Aws {
     /// One item of the bus's table.
     pub(crate) async fn item(&self, key: Item) -> Result<Option<Item>, StoreError> {
+self.item_of(&self.config.table, key).await
+}
+
+/// One item of a table.
+pub(crate) async fn item_of(&self, table: &str, key: Item) -> Result<Option<Item>, StoreError> {
         self.caller
             .read(async || {
-                let get = self.dynamodb.get_item().table_name(&self.config.table);
+                let get = self.dynamodb.get_item().table_name(table);
                 let got = get.set_key(Some(key.clone())).consistent_read(true).send().await;
                 got.map(|got| got.item).map_err(Failed::from)
             })
@@ -71,7 +81,12 @@ impl Aws {
 
     /// The items of a range of the bus's table, through as many pages as it takes.
     pub(crate) async fn range(&self, range: Range) -> Result<Vec<Item>, StoreError> {
-        let mut all = Vec::new();
+self.range_of(&self.config.table, range).await
+}
+
+/// The same of any table.
+pub(crate) async fn range_of(&self, table: &str, range: Range) -> Result<Vec<Item>, StoreError> {
+let mut all = Vec::new();
         let mut start: Option<Item> = None;
         while all.len() < range.limit {
             let left = i32::try_from(range.limit - all.len()).unwrap_or(i32::MAX);
@@ -81,8 +96,7 @@ impl Aws {
                     let mut condition = "pk = :pk".to_owned();
                     let mut query = self
                         .dynamodb
-                        .query()
-                        .table_name(&self.config.table)
+                        .query().table_name(table)
                         .expression_attribute_values(":pk", s(&range.pk));
                     if let Some((bound, sk)) = &range.bound {
                         condition = format!("{condition} AND {bound}");
@@ -101,7 +115,7 @@ impl Aws {
                 .await?;
             all.extend(page.items.unwrap_or_default());
             start = page.last_evaluated_key;
-            if start.is_none() {
+            if start.is_none() || (range.is_one_page && !all.is_empty()) {
                 break;
             }
         }

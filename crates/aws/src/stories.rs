@@ -8,7 +8,9 @@ use std::collections::HashMap;
 use async_trait::async_trait;
 use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use storybus_core::domain::archived::Position;
-use storybus_core::domain::record::StoryKey;
+use storybus_core::domain::record::{Story, StoryKey, Token};
+use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::ledger::Written;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
@@ -19,6 +21,7 @@ use crate::call::{Failed, Outcome};
 use crate::item::{Attributes, Item, s, unreadable};
 use crate::keys;
 use crate::ledger::story;
+use crate::writes::{Committed, client_token};
 
 /// How many items one request reads at most.
 /// <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchGetItem.html>
@@ -65,6 +68,7 @@ impl Stories for DynamoStories {
                 if let Some(item) = found.remove(listed.need_text("pk")?)
                     // begun again meanwhile: it has another place
                     && item.text("list_sk") == Some(place)
+&& item.contains_key("list_pk")
                 {
                     stories.push(named(&item, Position(place.to_owned()))?);
                 }
@@ -95,7 +99,19 @@ impl Stories for DynamoStories {
         .transpose()
     }
 
-    fn is_position(&self, position: &Position) -> bool {
+    async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
+    let mut actions = vec![story::replace(key, read, story)?];
+    actions.extend(audit.map(crate::audit::write).transpose()?);
+    let (table, version) = (&self.aws.config.table, story.map_or([0; 16], |story| story.version.0));
+    let at = audit.map_or(0, |entry| entry.at.0).to_be_bytes();
+    let token = client_token(table, &[b"REPLACE", &key.digest, &read.0, &version, &at]);
+    Ok(match self.aws.write_together(table, token, actions).await? {
+        Committed::Done => Written::Done,
+        Committed::Refused { .. } => Written::Lost,
+    })
+}
+
+fn is_position(&self, position: &Position) -> bool {
         keys::is_place_of_story(&position.0)
     }
 }

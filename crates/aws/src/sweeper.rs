@@ -22,6 +22,8 @@ const SILENT_FOR: Duration = Duration::from_secs(3 * 60);
 const STUCK_FOR: Duration = Duration::from_secs(20 * 60);
 /// What was begun so long ago has nobody any more who works at it.
 const LEFT_FOR: Duration = Duration::from_secs(15 * 60);
+/// How long one sweep works at the upkeep of snapshots.
+const SNAPSHOT_UPKEEP: Duration = Duration::from_secs(40);
 
 /// Looks after what nobody works at any more. Two at once do no harm.
 #[derive(Clone)]
@@ -127,10 +129,23 @@ impl Sweeper {
                 tracing::error!(%error, "nobody could look for what was deleted by hand");
             }
         }
-        Ok(swept)
+        if let Err(error) = self.keep_up_snapshots().await {
+    tracing::error!(%error, "the upkeep of snapshots failed; the next sweep continues it");
+}
+Ok(swept)
     }
 
-    async fn settle(&self, pending: &Pending) -> Result<(), RegistryError> {
+    /// Gives older stories their last snapshots, and applies a changed `snapshot_days`.
+async fn keep_up_snapshots(&self) -> Result<(), StoreError> {
+    let (archive, deadline) = (self.aws.archive(self.clock.clone()), self.clock.now().plus(SNAPSHOT_UPKEEP));
+    for workspace in self.workspaces.list(None, usize::MAX).await? {
+        if self.clock.now() >= deadline { break; }
+        archive.keep_up_snapshots(&workspace, deadline).await?;
+    }
+    Ok(())
+}
+
+async fn settle(&self, pending: &Pending) -> Result<(), RegistryError> {
         let doing = match pending.doing {
             // it is not in the registry, and once the note is ours it cannot come there
             Doing::Making => Doing::Removing,

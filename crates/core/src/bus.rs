@@ -10,8 +10,8 @@ use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
 use crate::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Jobs, Ledger, Memos, QueueControl,
-    Queues, Random, Rates, SecretHasher, SigningKeys, Stories, Topic, Workspaces,
+    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos, QueueControl,
+    Queues, Random, Rates, SecretHasher, SigningKeys, Snapshots, Stories, Topic, Workspaces,
 };
 
 /// What the bus runs on.
@@ -35,6 +35,10 @@ pub struct Ports {
     pub archive: Arc<dyn Archive>,
     /// The stories.
     pub stories: Arc<dyn Stories>,
+    /// The last snapshot of each story.
+    pub snapshots: Arc<dyn Snapshots>,
+    /// Erasure of stories.
+    pub eraser: Arc<dyn Eraser>,
     /// Replays and redrives.
     pub jobs: Arc<dyn Jobs>,
     /// What was refused.

@@ -98,6 +98,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         &[
             ("queues", grants::QUEUES),
             ("memos", grants::MEMOS_PUT),
+("snapshots", grants::SNAPSHOT_ONE),
             ("archive, for what is rejected", grants::ARCHIVE_ONE),
             ("workspaces", grants::REGISTRY_LOOK),
             ("connections", grants::REGISTRY_LOOK),
@@ -142,6 +143,9 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("dead_letters", grants::DEAD_LETTERS_READ),
             ("archive", grants::ARCHIVE_LISTS),
             ("stories", grants::STORIES),
+("stories, to repair them", grants::STORY_REPLACE),
+("snapshots", grants::SNAPSHOT_ONE),
+("snapshots, for previews", grants::SNAPSHOTS_READ),
             ("jobs", grants::JOBS),
             ("activity", grants::ACTIVITY_READ),
             ("workspaces", grants::REGISTRY),
@@ -161,6 +165,12 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         &[
             ("queue_control", grants::QUEUE_DELIVER),
             ("archive", grants::ARCHIVE_RANGES),
+("snapshots", grants::SNAPSHOTS_READ),
+("snapshots, of one story", grants::SNAPSHOT_ONE),
+("snapshots, of older stories", grants::SNAPSHOTS_FILL),
+("stories", grants::STORY_REPLACE),
+("eraser", grants::ERASER),
+("workspaces", grants::REGISTRY_LOOK),
             ("jobs", grants::JOBS_STEP),
             ("connections", grants::REGISTRY_LOOK),
             ("messages of its queue", grants::FED_BY_REPLAYS),
@@ -172,6 +182,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         &[
             ("queue_control", grants::QUEUE_DELIVER),
             ("dead_letters", grants::DEAD_LETTERS_TAKE),
+("stories", grants::STORY_ONE),
             ("jobs", grants::JOBS_STEP),
             ("connections", grants::REGISTRY_LOOK),
             ("messages of its queue", grants::FED_BY_REDRIVES),
@@ -204,6 +215,8 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("tags of the stack", grants::TAGS),
             ("tags that it no longer has", grants::TAGS_REMOVE),
             ("how far the archive is whole", grants::ARCHIVE_WATERMARK),
+("snapshots of older stories", grants::SNAPSHOTS_FILL),
+("retention of snapshots", grants::SNAPSHOTS_RETENTION),
         ],
     ),
 ];

@@ -11,6 +11,7 @@ pub mod pull;
 pub mod push;
 pub mod rights;
 pub mod rule;
+pub mod skills;
 pub mod time;
 mod violation;
 

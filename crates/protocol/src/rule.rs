@@ -40,10 +40,14 @@ rules! {
     PRODUCER_SYSTEM_ID_NOT_ALLOWED = "producer.system_id_not_allowed": Policy, [Refusal(403)], Operator, No;
     /// 403: the producer may not publish this type.
     PRODUCER_MESSAGE_TYPE_NOT_ALLOWED = "producer.message_type_not_allowed": Policy, [Refusal(403)], Operator, No;
+    /// 403: the story belongs to another producer.
+    STORY_NOT_OWNER = "story.not_owner": Policy, [Refusal(403)], Operator, No;
     /// 401: no token, or one that does not hold, where a consumer is asked for.
     CONSUMER_UNAUTHENTICATED = "consumer.unauthenticated": Policy, [Refusal(401)], Caller, NewToken;
     /// 403: not that consumer.
     CONSUMER_NOT_REGISTERED = "consumer.not_registered": Policy, [Refusal(403)], Caller, No;
+    /// 403: an operator has turned off this consumer's own replays and redrives.
+    CONSUMER_SELF_SERVICE_DISABLED = "consumer.self_service_disabled": Policy, [Refusal(403)], Operator, No;
     /// 401: no token, or one that does not hold, where an operator is asked for.
     OPERATOR_UNAUTHENTICATED = "operator.unauthenticated": Policy, [Refusal(401)], Caller, NewToken;
     /// 403: not an operator.
@@ -78,6 +82,8 @@ rules! {
     MESSAGE_ID_REUSED = "message_id.reused": Policy, [Refusal(409)], Caller, No;
     /// 400: a type that SOM 1.0 does not know, where it must.
     MESSAGE_TYPE_UNKNOWN = "message_type.unknown": Policy, [Refusal(400)], Caller, No;
+    /// Tolerated: a type of SOM with `som.` in front, which makes it another type.
+    MESSAGE_TYPE_PREFIXED = "message_type.prefixed": Policy, [Tolerated], Caller, No;
     /// 400: older than SOM 1.0.0.
     SOM_VERSION_PRE_1_0 = "som_version.pre_1_0": Conformance, [Refusal(400)], Caller, No;
     /// 400: from a later major version.
@@ -96,6 +102,10 @@ rules! {
     SEQUENCE_NUMBER_GAP = "sequence_number.gap": Sequence, [Tolerated], Caller, No;
     /// 409: earlier than the story's last.
     UPDATED_AT_BACKWARDS = "updated_at.backwards": Sequence, [Refusal(409)], Caller, No;
+    /// Tolerated: more than a year ahead of the bus's clock.
+    UPDATED_AT_FUTURE = "updated_at.future": Sequence, [Tolerated], Caller, No;
+    /// 409: an admin has erased the story.
+    STORY_ERASED = "story.erased": Policy, [Refusal(409)], Operator, No;
     /// 409: a member of the last snapshot is absent.
     SNAPSHOT_MEMBERS_MISSING = "snapshot.members_missing": Sequence, [Refusal(409)], Caller, No;
     /// 409: an asset of the last snapshot is absent.
@@ -140,6 +150,8 @@ rules! {
     JOB_NOT_FOUND = "job.not_found": Policy, [Refusal(404)], Caller, No;
     /// 409: the job is over.
     JOB_FINISHED = "job.finished": Policy, [Refusal(409)], Caller, No;
+    /// 409: the consumer has an unfinished job of its own.
+    JOB_LIMIT = "job.limit": Policy, [Refusal(409)], Caller, No;
     /// 413: a batch has too many lines or bytes.
     BATCH_TOO_LARGE = "batch.too_large": Policy, [Refusal(413)], Caller, No;
     /// 503, for a line of a batch: an earlier line of its story was not accepted, or the time was over.

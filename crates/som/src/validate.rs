@@ -102,10 +102,15 @@ pub fn validate<'d>(envelope: Value<'d>, options: Options) -> Result<Checked<'d>
     }
     if family.is_none() && message_type.is_some_and(is_well_formed) {
         let reserved = version == Some(Version::OneZero) && message_type.is_some_and(in_own_namespace);
-        if reserved || options.strict_message_types {
-            refused.push(unknown_type(reserved));
-        } else {
-            tolerated.push(unvalidated());
+        let real = message_type.and_then(|sent| sent.strip_prefix("som."));
+        let real = real.filter(|real| Family::of(real).is_some());
+        match (reserved || options.strict_message_types, real) {
+            (true, Some(real)) => refused.push(prefixed(rule::MESSAGE_TYPE_UNKNOWN, real)),
+            (true, None) => refused.push(unknown_type(reserved)),
+            (false, _) => {
+                tolerated.extend(real.map(|real| prefixed(rule::MESSAGE_TYPE_PREFIXED, real)));
+                tolerated.push(unvalidated());
+            }
         }
     }
     if !refused.is_empty() {
@@ -201,6 +206,13 @@ fn unknown_type(reserved: bool) -> Violation {
         "this workspace takes only types that have a schema"
     };
     Violation::new(Source::Policy, rule::MESSAGE_TYPE_UNKNOWN, message).at("/message_type")
+}
+
+/// The standard's README names three families by their topics, such as `som.link.*`.
+fn prefixed(rule: &'static str, real: &str) -> Violation {
+    let message =
+        format!("SOM calls this type {real}; with the prefix it is another type, which its consumers do not get");
+    Violation::new(Source::Policy, rule, message).at("/message_type")
 }
 
 fn unvalidated() -> Violation {

@@ -17,6 +17,8 @@
 
 pub(crate) mod block;
 mod compact;
+pub(crate) mod erase;
+mod fill;
 mod heads;
 mod index;
 mod lookup;
@@ -37,7 +39,8 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 use self::block::{Block, Packer};
 pub(crate) use self::compact::{Compactor, channel};
 pub use self::index::ArchiveLimits;
-pub(crate) use self::retention::Retention;
+pub(crate) use self::fill::fill_snapshots;
+pub(crate) use self::retention::{Retention, is_referred_to};
 pub(crate) use self::verify::verify;
 use crate::error::Failure;
 use crate::inner::Inner;
@@ -233,8 +236,9 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
     Ok(None)
 }
 
-/// Whether a block holds the place of a message: none is ever taken out of it, so its bounds tell,
-/// and the writer need not unpack it.
+/// Whether a block holds the place of a message: its bounds and the list of erased messages tell,
+/// so the writer need not unpack it.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {
-    Ok(block_of(rows, workspace, seq)?.is_some())
+    let erased = "SELECT 1 FROM erased_message WHERE seq = ?1";
+Ok(block_of(rows, workspace, seq)?.is_some() && rows.find(erased, [seq], |_| Ok(()))?.is_none())
 }

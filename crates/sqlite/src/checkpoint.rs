@@ -49,6 +49,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 /// How long it waits when a reader is in the way.
 const BEHIND_A_READER: Duration = Duration::from_millis(100);
+/// How long the writer waits for readers before it empties the WAL. Publishes wait with it.
+const WAIT_FOR_READERS: Duration = Duration::from_millis(250);
 
 /// What SQLite says of the WAL after a checkpoint.
 #[derive(Debug, Clone, Copy)]
@@ -139,7 +141,20 @@ impl Checkpoints {
         }
     }
 
-    /// Whether a checkpoint has met a full disk since the last call.
+    /// The writer copies all of the WAL and cuts its file to nothing. `false` if a reader is in the way.
+pub(crate) fn truncate(&self, connection: &Connection) -> rusqlite::Result<bool> {
+    let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
+    let usual: u32 = connection.pragma_query_value(None, "busy_timeout", |row| row.get(0))?;
+    connection.busy_timeout(WAIT_FOR_READERS)?;
+    let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get::<_, bool>(0));
+    connection.busy_timeout(Duration::from_millis(usual.into()))?;
+    if is_busy == Ok(false) {
+        self.grown(0);
+    }
+    is_busy.map(|is_busy| !is_busy)
+}
+
+/// Whether a checkpoint has met a full disk since the last call.
     pub(crate) fn met_full_disk(&self) -> bool {
         self.full.swap(false, Ordering::AcqRel)
     }

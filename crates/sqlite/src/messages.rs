@@ -1,8 +1,8 @@
-//! Reads messages by their position, from rows and from blocks.
+//! Reads messages by their position, from rows, copies of snapshots and blocks.
 
 use storybus_core::domain::archived::Archived;
 
-use crate::archive;
+use crate::{archive, snapshot_copy};
 use crate::error::Failure;
 use crate::reader::View;
 use crate::rows::{Rows, head_columns, read_archived};
@@ -20,14 +20,18 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
     )?;
     match row {
         Some((_, message)) => Ok(Some(message)),
-        None => archive::load(view, workspace, seq),
+        None => match snapshot_copy::load(view, workspace, seq)? {
+Some(copy) => Ok(Some(copy)),
+None => archive::load(view, workspace, seq),
+},
     }
 }
 
 /// Whether there is a message at a place of a workspace.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {
     let found = rows.find(
-        "SELECT 1 FROM message WHERE seq = ?1 AND workspace = ?2",
+        "SELECT 1 FROM message WHERE seq = ?1 AND workspace = ?2
+         UNION ALL SELECT 1 FROM snapshot_copy WHERE seq = ?1 AND workspace = ?2",
         [seq, workspace],
         |_| Ok(()),
     )?;

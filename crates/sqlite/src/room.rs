@@ -60,7 +60,9 @@ impl Room {
         Ok(room)
     }
 
-    fn tell_full(&self) {
+    pub(crate) fn directory(&self) -> &Path { &self.directory }
+
+fn tell_full(&self) {
         tracing::error!(
             directory = %self.directory.display(),
             "no room on the disk: messages are refused until there is some; consumers can go on"

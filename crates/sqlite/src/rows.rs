@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rusqlite::types::Type;
-use rusqlite::{Params, Row};
+use rusqlite::{Params, Row, Statement};
 use storybus_core::domain::archived::{Archived, Head, Position};
 use storybus_core::domain::message::{About, Attributes};
 use storybus_core::domain::time::Millis;
@@ -110,3 +110,29 @@ pub(crate) fn read_archived(row: &Row<'_>) -> rusqlite::Result<(i64, Archived)> 
     };
     Ok((row.get(0)?, message))
 }
+
+/// Adds a message to a table that has the columns of `message`, with the statement [`insert_message`].
+pub(crate) fn write_message(
+    statement: &mut Statement<'_>,
+    (workspace, seq): (i64, i64),
+    (message_id, published_at): (MessageId, Millis),
+    (attributes, about): (&Attributes, &About),
+    body: &[u8],
+) -> rusqlite::Result<()> {
+    statement.execute((
+        seq, message_id.as_bytes(), published_at.0, about.story, &about.story_id, &about.sequence_number,
+        &attributes.message_type, &attributes.family, &attributes.topic, &attributes.correlation_id,
+        attributes.producer_id.as_str(), &attributes.system_id, &attributes.som_version,
+        attributes.trace.as_ref().map(|trace| trace.stored()), body, workspace,
+    ))?;
+    Ok(())
+}
+
+/// The statement of [`write_message`].
+macro_rules! insert_message {
+    ($table:literal) => {
+        concat!("INSERT INTO ", $table, " (", $crate::rows::head_columns!(),
+            ", body, workspace) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16)")
+    };
+}
+pub(crate) use insert_message;

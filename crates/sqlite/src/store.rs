@@ -21,6 +21,8 @@ use crate::dead_letters::SqliteDeadLetters;
 use crate::directory::{self, Directory};
 use crate::durability::{Durability, Point};
 use crate::error::{Failure, OpenError};
+use crate::eraser::SqliteEraser;
+use crate::snapshots::SqliteSnapshots;
 use crate::inner::Inner;
 use crate::jobs::SqliteJobs;
 use crate::ledger::SqliteLedger;
@@ -138,15 +140,13 @@ impl Store {
             connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
         }
         schema::migrate(&mut connection)?;
+archive::fill_snapshots(&connection).map_err(unreadable)?;
         let room = Room::open(path, options.reserve, options.max_pages, &connection)?;
         let clock = Arc::new(EngineClock::new(
             Arc::clone(&options.clock),
             latest_time(&connection)?,
         ));
-        let registry = Arc::new(Registry::load(&connection).map_err(|failure| match failure {
-            Failure::Sqlite(error) => error.into(),
-            other => OpenError::Corrupt(StoreError::from(&other).to_string()),
-        })?);
+        let registry = Arc::new(Registry::load(&connection).map_err(unreadable)?);
         let durability = Arc::new(Durability::new());
         let checkpoints = Arc::new(Checkpoints::new(options.checkpoints, Arc::clone(&durability)));
         let notes = Arc::new(Notes::default());
@@ -236,7 +236,15 @@ impl Store {
         SqliteStories::new(Arc::clone(&self.inner))
     }
 
-    /// The registry of workspaces.
+    /// The last snapshot of each story.
+#[must_use]
+pub fn snapshots(&self) -> SqliteSnapshots { SqliteSnapshots::new(Arc::clone(&self.inner)) }
+
+/// Erasure of stories.
+#[must_use]
+pub fn eraser(&self) -> SqliteEraser { SqliteEraser::new(Arc::clone(&self.inner)) }
+
+/// The registry of workspaces.
     #[must_use]
     pub fn workspaces(&self) -> SqliteWorkspaces {
         SqliteWorkspaces::new(Arc::clone(&self.inner))
@@ -430,6 +438,13 @@ impl Drop for Threads {
     // opening failed half-way, or the end
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+fn unreadable(failure: Failure) -> OpenError {
+    match failure {
+        Failure::Sqlite(error) => error.into(),
+        other => OpenError::Corrupt(StoreError::from(&other).to_string()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Lists of stories, for operators.
+//! Stories, as operators list and repair them.
 
 use std::sync::Arc;
 
@@ -8,11 +8,14 @@ use storybus_core::domain::archived::Position;
 use storybus_core::domain::record::{Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::stories::NamedStory;
+use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{StoreError, Stories};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::error::Failure;
 use crate::inner::Inner;
+use crate::writer::Tx;
 use crate::rows::{self, Rows as _};
 
 const COLUMNS: &str = "SELECT id, story_id, begun_at, state, head, version FROM story";
@@ -52,7 +55,7 @@ impl Stories for SqliteStories {
                     return Ok(Vec::new());
                 };
                 let found = view.all(
-                    &format!("{COLUMNS} INDEXED BY story_workspace WHERE workspace = ?1 AND id < ?2 ORDER BY id DESC LIMIT ?3"),
+                    &format!("{COLUMNS} INDEXED BY story_workspace WHERE workspace = ?1 AND id < ?2 AND NOT erased ORDER BY id DESC LIMIT ?3"),
                     (workspace, before, rows::limit(limit)),
                     Found::read,
                 )?;
@@ -76,7 +79,28 @@ impl Stories for SqliteStories {
             .await
     }
 
-    fn is_position(&self, position: &Position) -> bool {
+    async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
+    let (key, story, audit) = (key.clone(), story.cloned(), audit.cloned());
+    let write = move |tx: &mut Tx<'_>| {
+        let sql = "SELECT id FROM story WHERE workspace = ?1 AND digest = ?2 AND version = ?3";
+        let values = (tx.known_number(&key.workspace)?, key.digest, read.0);
+        let Some(id) = tx.find(sql, values, |row| row.get::<_, i64>(0))? else {
+            return Ok(Written::Lost);
+        };
+        match &story {
+            Some(Story { state, head, version }) => tx.execute(
+                "UPDATE story SET head = ?2, version = ?3, state = ?4, erased = ?5 WHERE id = ?1",
+                (id, head.as_bytes(), version.0, serde_json::to_vec(state)?, state.is_erased()),
+            )?,
+            None => tx.execute("DELETE FROM story WHERE id = ?1", [id])?,
+        };
+        audit.iter().try_for_each(|entry| crate::audit::write(tx, entry))?;
+        Ok(Written::Done)
+    };
+    self.inner.writer.call(write).await
+}
+
+fn is_position(&self, position: &Position) -> bool {
         rows::place(position).is_some()
     }
 }

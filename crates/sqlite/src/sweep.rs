@@ -13,6 +13,7 @@ use crate::error::Failure;
 use crate::queues::purge::Removal;
 use crate::queues::{drop_expired, redeliver, show_due};
 use crate::rows::{self, Rows as _};
+use crate::snapshots::Expiry;
 use crate::writer::{Sweep, Tx};
 use crate::{activity, dead_letters, jobs};
 
@@ -31,6 +32,7 @@ pub(crate) struct Sweeper {
     record: i64,
     purged: Removal,
     archive: Retention,
+snapshots: Expiry,
     archive_retention: Duration,
 }
 
@@ -43,6 +45,7 @@ impl Sweeper {
             record: 0,
             purged: Removal::default(),
             archive: Retention::new(archive_retention),
+snapshots: Expiry::default(),
             archive_retention,
         }
     }
@@ -53,7 +56,7 @@ impl Sweeper {
             && self.queue == 0
             && self.record == 0
             && self.purged.is_at_start()
-            && self.archive.is_at_start()
+            && self.archive.is_at_start()&& self.snapshots.is_at_start()
     }
 
     /// Looks at the next few queues. A round over all of them is made of several steps, each a
@@ -106,7 +109,7 @@ impl Sweep for Sweeper {
             | redeliver::sweep(tx, BUDGET)?
             | activity::sweep(tx, BUDGET)?
             | self.queues(tx)?
-            | self.records(tx)?
+            | self.records(tx)?| self.snapshots.step(tx, self.archive_retention, BUDGET)?
             | self.archive.step(tx)?;
         Ok(())
     }

@@ -17,6 +17,7 @@ use crate::ledger::{self, RECORDED};
 use crate::queues::{Arrival, enqueue};
 use crate::registry::Route;
 use crate::rows::{self, Rows as _};
+use crate::snapshots;
 use crate::writer::Tx;
 
 /// [`Topic`] on SQLite: the message and its place in every queue are one transaction, which also checks the claim.
@@ -189,28 +190,9 @@ struct Right {
 fn insert(tx: &mut Tx<'_>, workspace: i64, publication: &Publication) -> Result<i64, Failure> {
     let (attributes, about) = (&publication.attributes, &publication.about);
     let seq = tx.next_position()?;
-    tx.execute(
-        "INSERT INTO message (seq, workspace, message_id, published_at, story, message_type, family, topic, correlation_id,
-                              producer, system_id, som_version, body, story_id, sequence_number, trace)
-         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16)",
-        (
-            seq,
-            workspace,
-            publication.message_id.as_bytes(),
-            tx.now().0,
-            about.story,
-            &attributes.message_type,
-            &attributes.family,
-            &attributes.topic,
-            &attributes.correlation_id,
-            attributes.producer_id.as_str(),
-            &attributes.system_id,
-            &attributes.som_version,
-            publication.body.as_ref(),
-            &about.story_id,
-            &about.sequence_number,
-            attributes.trace.as_ref().map(|trace| trace.stored()),
-        ),
-    )?;
+let (place, published) = ((workspace, seq), (publication.message_id, tx.now()));
+let mut statement = tx.prepare(rows::insert_message!("message"))?;
+rows::write_message(&mut statement, place, published, (attributes, about), &publication.body)?;
+if let Some(story) = &publication.story { snapshots::point_to(tx, workspace, story, seq)?; }
     Ok(seq)
 }

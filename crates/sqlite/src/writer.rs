@@ -11,6 +11,7 @@
 //! database goes into [`Tx::after_commit`].
 
 mod batch;
+mod maintenance;
 mod positions;
 pub(crate) mod tx;
 
@@ -22,6 +23,7 @@ use storybus_core::ports::StoreError;
 use tokio::sync::oneshot;
 
 pub(crate) use self::batch::{Batches, Sweep};
+pub(crate) use self::maintenance::Maintenance;
 pub(crate) use self::tx::{Change, Tx};
 use crate::error::{Failure, closed};
 
@@ -102,6 +104,7 @@ where
 
 enum Order {
     Run(Box<dyn Command>),
+Maintain(Maintenance, oneshot::Sender<Result<(), StoreError>>),
     Close(oneshot::Sender<()>),
 }
 
@@ -182,7 +185,14 @@ impl Writer {
         Ok(answer)
     }
 
-    /// Finishes what was sent before and ends the thread; returns when the database is closed.
+    /// Does the work after the commands that were sent before.
+pub(crate) async fn maintain(&self, work: Maintenance) -> Result<(), StoreError> {
+    let (reply, answer) = oneshot::channel();
+    self.orders.send(Order::Maintain(work, reply)).map_err(|_| closed())?;
+    answer.await.map_err(|_| ended())?
+}
+
+/// Finishes what was sent before and ends the thread; returns when the database is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
         if self.orders.send(Order::Close(done)).is_ok() {
@@ -221,9 +231,11 @@ impl Orders {
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => break,
             };
-            while let Some(order) = next {
+            let mut maintenance = None;
+while let Some(order) = next {
                 match order {
                     Order::Run(command) => waiting.push(command),
+Order::Maintain(work, reply) => { maintenance = Some((work, reply)); break; }
                     Order::Close(done) => {
                         closing.push(done);
                         open = false;
@@ -240,6 +252,7 @@ impl Orders {
             // replies drop
             let work = || {
                 batches.run(&mut waiting);
+if let Some((work, reply)) = maintenance { reply.send(batches.maintain(work)).ok(); }
                 batches.sweep(&mut sweeper);
             };
             if catch_unwind(AssertUnwindSafe(work)).is_err() {
@@ -250,6 +263,7 @@ impl Orders {
         while let Ok(order) = self.orders.try_recv() {
             match order {
                 Order::Run(command) => command.answer(Err(closed())),
+Order::Maintain(_, reply) => drop(reply.send(Err(closed()))),
                 Order::Close(done) => closing.push(done),
             }
         }

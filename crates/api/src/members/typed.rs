@@ -1,9 +1,10 @@
 //! Reads a request type through serde. Unlike a JSON library it does not stop at the first fault: it
 //! notes the fault, and continues with an empty value of the expected type.
 
-use serde::de::value::{Error, SeqDeserializer};
-use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer as _, MapAccess, Visitor};
+use serde::de::value::Error;
+use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer as _, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
+use storybus_core::domain::message::MAX_DEPTH;
 use storybus_json::Value;
 
 use super::{Members, whole_number};
@@ -80,7 +81,8 @@ impl<'de> MapAccess<'de> for Fields<'_, '_> {
 /// One member of an object.
 struct Field<'m, 'd> {
     members: &'m mut Members<'d>,
-    name: &'static str,
+    /// Its place in the object: a name, or a name with an index.
+    name: &'m str,
     value: Option<Value<'d>>,
     is_nullable: bool,
 }
@@ -138,10 +140,17 @@ impl<'de> Deserializer<'de> for Field<'_, '_> {
         visitor.visit_str(self.read("a string", Value::as_str).unwrap_or_default())
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let strings = self.members.strings(self.name).unwrap_or_default();
-        visitor.visit_seq(SeqDeserializer::new(strings.into_iter()))
-    }
+    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
+        let array = self.read("a list", Value::as_array);
+visitor.visit_seq(Elements { values: array.into_iter().flat_map(|array| array.iter()).enumerate(), list: self })
+}
+
+/// An object with any members.
+fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
+    let object = self.read("an object whose numbers fit a double", |value| value.as_object().and(plain(value, MAX_DEPTH)));
+    let object = object.unwrap_or_else(|| serde_json::json!({}));
+    object.deserialize_map(visitor).map_err(Error::custom)
+}
 
     fn deserialize_struct<V: Visitor<'de>>(
         mut self,
@@ -160,12 +169,44 @@ impl<'de> Deserializer<'de> for Field<'_, '_> {
         });
         if object.is_some() {
             self.members.faults.extend(members.finish());
+self.members.faults.truncate(super::MAX_FAULTS);
         }
         value
     }
 
     forward_to_deserialize_any! {
         i8 i16 i32 u8 u16 u32 u64 f32 f64 char str bytes byte_buf unit unit_struct tuple tuple_struct
-        map enum identifier ignored_any
+        enum identifier ignored_any
+    }
+}
+
+/// The elements of a list.
+struct Elements<'m, 'd, I> {
+    list: Field<'m, 'd>,
+    values: I,
+}
+
+impl<'de, 'd, I: Iterator<Item = (usize, Value<'d>)>> SeqAccess<'de> for Elements<'_, 'd, I> {
+    type Error = Error;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+        let Some((n, value)) = self.values.next() else { return Ok(None) };
+        let name = &format!("{}/{n}", self.list.name);
+        seed.deserialize(Field { members: self.list.members, name, value: Some(value), is_nullable: false }).map(Some)
+    }
+}
+
+/// The same value as `serde_json` has it. What lies deeper than `depth` becomes `null`: the checks of
+/// the core refuse such a value for its depth.
+fn plain(value: Value<'_>, depth: usize) -> Option<serde_json::Value> {
+    let Some(depth) = depth.checked_sub(1) else { return Some(serde_json::Value::Null) };
+    if let Some(object) = value.as_object() {
+        object.iter().map(|(name, value)| Some((name, plain(value, depth)?))).collect()
+    } else if let Some(array) = value.as_array() {
+        array.iter().map(|value| plain(value, depth)).collect()
+    } else if let Some(number) = value.as_number() {
+        serde_json::from_str(number.text()).ok()
+    } else {
+        Some(value.as_str().map_or_else(|| value.as_bool().into(), Into::into))
     }
 }

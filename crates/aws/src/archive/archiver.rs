@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use storybus_core::domain::message::About;
+use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
-use storybus_json::Document;
 use storybus_protocol::id::{CorrelationId, WorkspaceId};
-use storybus_som::Family;
 
 use super::place::{Place, behind, end_of, hour, shard, sixteen, time};
-use super::{BODY, CORRELATION, HEAD, MESSAGE, STORY, TRACE, item_place, pack, sixteen_of};
+use super::{BODY, CORRELATION, HEAD, MESSAGE, STORY, TRACE, item_place, pack, sixteen_of, snapshot_item};
 use crate::arrived::Arrived;
 use crate::clients::Aws;
 use crate::item::{Item, b, key, n, s, unreadable};
@@ -38,6 +37,8 @@ struct Ready {
     workspace: WorkspaceId,
     place: Place,
     item: Item,
+/// The story, if it is a snapshot.
+story: Option<[u8; 16]>,
 }
 
 impl Archiver {
@@ -96,7 +97,8 @@ impl Archiver {
             .workspace()
             .parse()
             .map_err(|_| unreadable("MessageGroupId"))?;
-        let about = about(message, attributes.family.as_deref());
+        // The topic carries only what consumers see.
+let about = About::of_message(message.body.as_bytes(), &attributes);
         let mut place = Place {
             at: message.sent_at,
             shard: shard(&correlation),
@@ -129,7 +131,7 @@ impl Archiver {
         item.insert(BODY.to_owned(), b(pack::pack(message.body.as_bytes())?));
         item.insert("expires_at".to_owned(), n(seconds(gone)));
         Ok(Ready {
-            workspace,
+story: about.story.filter(|_| attributes.is_snapshot()), workspace,
             place,
             item,
         })
@@ -181,8 +183,15 @@ impl Archiver {
 
     async fn store(&self, ready: &Ready) -> Result<(), StoreError> {
         self.list(ready).await?;
-        self.put(&ready.item).await
-    }
+        let snapshot = async {
+    let Some(digest) = ready.story else { return Ok(()) };
+    let story = StoryKey { workspace: ready.workspace.clone(), digest };
+    let retention = snapshot_item::retention(&self.aws, &story.workspace).await?;
+    snapshot_item::store(&self.aws, &story, ready.item.clone(), retention).await
+};
+let (archived, copied) = futures::join!(self.put(&ready.item), snapshot);
+archived.and(copied)
+}
 
     /// Lists a message's partition, before the first message is in it: no reader misses one.
     async fn list(&self, ready: &Ready) -> Result<(), StoreError> {
@@ -221,18 +230,6 @@ impl Archiver {
         };
         self.aws.caller.write(call).await.map(drop)
     }
-}
-
-/// What a message is about, read again from its body: the topic carries only what consumers see.
-fn about(message: &Arrived, family: Option<&str>) -> About {
-    let snapshot = family == Some(Family::StoryContext.name());
-    let document = Document::parse(message.body.as_bytes()).ok();
-    let payload = document
-        .as_ref()
-        .and_then(|document| document.root().get("payload"));
-    payload
-        .map(|payload| About::of(payload, snapshot))
-        .unwrap_or_default()
 }
 
 /// The second in which that time has surely passed.

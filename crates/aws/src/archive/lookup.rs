@@ -21,7 +21,7 @@ const BATCH: usize = 100;
 const MANY: usize = 1000;
 
 impl DynamoArchive {
-    fn key(workspace: &WorkspaceId, place: &Place) -> Item {
+    pub(super) fn key(workspace: &WorkspaceId, place: &Place) -> Item {
         let partition = keys::archive_partition(workspace.as_str(), place.hour(), place.shard);
         key(partition, place.text())
     }
@@ -90,7 +90,7 @@ impl DynamoArchive {
     }
 
     /// Up to `limit` places of an index, from a text on.
-    async fn index(
+    pub(super) async fn index(
         &self,
         (index, attribute): (&str, &str),
         value: &str,
@@ -132,7 +132,7 @@ impl DynamoArchive {
     }
 
     /// The heads at these places, in their order; what is gone meanwhile is left out.
-    async fn heads(&self, workspace: &WorkspaceId, places: &[Place]) -> Result<Vec<Head>, StoreError> {
+    pub(super) async fn heads(&self, workspace: &WorkspaceId, places: &[Place]) -> Result<Vec<Head>, StoreError> {
         let mut found = HashMap::new();
         for places in places.chunks(BATCH) {
             let keys = places.iter().map(|place| Self::key(workspace, place));
@@ -187,18 +187,8 @@ impl DynamoArchive {
         if place.at < self.begin() {
             return Ok(None);
         }
-        let call = || async {
-            let request = self
-                .aws
-                .dynamodb
-                .get_item()
-                .table_name(&self.aws.config.archive_table);
-            let key = Self::key(workspace, place);
-            Ok(request.set_key(Some(key)).consistent_read(true).send().await?)
-        };
-        let Some(item) = self.aws.caller.read(call).await?.item else {
-            return Ok(None);
-        };
+let item = self.aws.item_of(&self.aws.config.archive_table, Self::key(workspace, place));
+let Some(item) = item.await? else { return Ok(None); };
         Ok(Some(Archived {
             head: item_head(&item)?,
             body: Bytes::from(item_body(&item)?),

@@ -9,11 +9,15 @@
 
 mod archiver;
 mod buckets;
+mod eraser;
 mod lookup;
 mod merge;
 mod pack;
 mod place;
 mod read;
+mod snapshot_item;
+mod snapshot_upkeep;
+mod snapshots;
 mod watermark;
 
 use std::sync::Arc;

@@ -22,6 +22,8 @@ use storybus_core::domain::archived::Position;
 use storybus_core::domain::dead_letter::DeadLetter;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
+use storybus_core::domain::message::About;
+use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
@@ -32,6 +34,7 @@ use crate::Aws;
 use crate::call::Failed;
 use crate::item::{Attributes as _, Item, key, n, s};
 use crate::keys;
+use crate::query::Range;
 use crate::writes::{Action, client_token};
 pub(crate) use item::Letter;
 pub use mover::{Moved, Mover};
@@ -311,6 +314,20 @@ impl DeadLetters for DynamoDeadLetters {
     fn is_position(&self, position: &Position) -> bool {
         item::is_position(&position.0)
     }
+}
+
+/// Deletes a story's dead letters in the next page, also those that a job holds. Returns the position of
+/// the page's last one, or `None` at the end.
+pub(crate) async fn erase(aws: &Aws, consumer: &ConnectionId, scope: &ErasureScope, after: Option<String>) -> Result<Option<String>, StoreError> {
+    let (pk, mut last) = (keys::dead_letters(consumer), None);
+    for item in aws.range(Range::of(&pk).after(after).limit(200).one_page()).await? {
+        let letter = item::letter(&item)?;
+        if scope.covers(&letter.attributes, &About::of_message(&letter.body, &letter.attributes)) {
+            aws.write_one(&aws.config.table, Action::delete(key(&pk, &letter.position.0))).await?;
+        }
+        last = Some(letter.position.0);
+    }
+    Ok(last)
 }
 
 /// Removes what a consumer that is no more has left.

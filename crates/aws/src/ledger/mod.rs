@@ -3,7 +3,7 @@
 //! RECORD, CLAIM, REMOVE, GIVE BACK and MARK of an event are one conditional write of one item; where a story takes part, they are
 //! one transaction. Each decides by the items that its conditions failed on, so that our own repetition never looks like a rival.
 
-mod record;
+pub(crate) mod record;
 pub(crate) mod story;
 
 use std::collections::HashMap;

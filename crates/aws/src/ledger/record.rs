@@ -138,3 +138,12 @@ pub(super) fn mark(marking: &Marking) -> Action {
         .value(":at", n(marking.published_at.0))
         .value(":expires", expiry(marking.expires_at))
 }
+
+/// Marks the record of an archived message, whichever attempt holds it, so that no retry publishes it again.
+pub(crate) fn settle(key: &RecordKey, published_at: Millis) -> Action {
+    Action::update(keys::record(key), "SET #state = :published, published_at = :at")
+        .when("#state = :recorded")
+        .value(":recorded", s(RECORDED))
+        .value(":published", s(PUBLISHED))
+        .value(":at", n(published_at.0))
+}

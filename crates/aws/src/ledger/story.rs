@@ -81,15 +81,21 @@ pub(super) fn renew(key: &StoryKey, read: Token, version: Token) -> Action {
 
 /// REMOVE's part: the story as it was read, its name, its beginning and its place untouched; or gone, if it was not there.
 pub(super) fn put_back(back: &PutBack) -> Result<Action, StoreError> {
-    let action = match &back.story {
+    replace(&back.key, back.version, back.story.as_ref())
+}
+
+/// Replaces or deletes a story that has the version `read`. An erased one leaves the list.
+pub(crate) fn replace(key: &StoryKey, read: Token, story: Option<&Story>) -> Result<Action, StoreError> {
+    let action = match story {
         Some(story) => {
-            let set = "SET head = :head, #version = :version, #state = :state";
-            Action::update(keys::story(&back.key), set)
+            let unlist = if story.state.is_erased() { " REMOVE list_pk" } else { "" };
+            let set = format!("SET head = :head, #version = :version, #state = :state{unlist}");
+            Action::update(keys::story(key), set)
                 .value(":head", s(story.head.to_string()))
                 .value(":version", b(story.version.0))
                 .value(":state", json(&story.state)?)
         }
-        None => Action::delete(keys::story(&back.key)),
+        None => Action::delete(keys::story(key)),
     };
-    Ok(action.when("#version = :read").value(":read", b(back.version.0)))
+    Ok(action.when("#version = :read").value(":read", b(read.0)))
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use storybus_protocol::id::{CorrelationId, MessageId};
 
 use super::filter::{Filter, TypePattern};
@@ -36,6 +37,15 @@ pub struct Archived {
     pub head: Head,
     /// The producer's bytes, unchanged.
     pub body: Bytes,
+}
+
+impl Archived {
+    /// 32 hex digits that change with the bytes. A message id would not do: it can be used again.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let digest = Sha256::digest(&self.body);
+        digest[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
 }
 
 /// A half-open range of publication times.

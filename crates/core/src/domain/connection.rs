@@ -7,6 +7,7 @@ pub use storybus_protocol::admin::Rate;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId, WorkspaceId};
 use storybus_protocol::push::PushSecret;
 use storybus_protocol::rights::Rights;
+use storybus_protocol::skills::Registration;
 
 use super::filter::{Filter, TypePattern};
 use super::message::Attributes;
@@ -25,10 +26,25 @@ pub struct Workspace {
     pub name: String,
     /// Whether types without a schema are refused.
     pub strict_message_types: bool,
+    /// How many days a story's last snapshot is kept. `None`: as long as the archive keeps a message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_days: Option<u32>,
+    /// Whether only a story's owner may publish its snapshots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub enforce_story_owner: bool,
     /// When it was made.
     pub created_at: Millis,
     /// Grows with every write; an update names the one it read.
     pub version: u64,
+}
+
+impl Workspace {
+    /// How long a story's last snapshot is kept after its publication, given the archive's time.
+    #[must_use]
+    pub fn snapshot_retention(&self, archive: Duration) -> Duration {
+        self.snapshot_days
+            .map_or(archive, |days| Duration::from_secs(u64::from(days) * 86_400))
+    }
 }
 
 /// A client of the bus.
@@ -253,6 +269,11 @@ pub struct Consumer {
     /// Its endpoint, if the bus pushes its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
+    /// Whether it may start replays and redrives of its own queue.
+    pub self_service: bool,
+    /// The skills that an operator has registered for it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub registrations: Vec<Registration>,
 }
 
 impl Default for Consumer {
@@ -266,6 +287,7 @@ impl Default for Consumer {
             paused: false,
             former_filters: Vec::new(),
             push: None,
+self_service: true, registrations: Vec::new(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Jobs: replays and redrives, which work in the background.
+//! Jobs: replays, redrives and erasures, which work in the background.
 
 use serde::{Deserialize, Serialize};
 pub use storybus_protocol::admin::{JobError, JobState};
@@ -17,11 +17,11 @@ pub struct Job {
     pub id: JobId,
     /// The workspace.
     pub workspace: WorkspaceId,
-    /// The consumer into whose queue it delivers.
-    pub consumer: ConnectionId,
+    /// The consumer into whose queue it delivers. An erasure has none.
+    pub consumer: Option<ConnectionId>,
     /// What it does.
     pub work: Work,
-    /// The id of the operator who made it.
+    /// The id of the operator or the consumer that made it.
     pub created_by: String,
     /// When it was made.
     pub created_at: Millis,
@@ -37,7 +37,7 @@ pub struct Job {
     pub cancel_requested: bool,
     /// How many messages were looked at.
     pub scanned: u64,
-    /// How many were put into the queue.
+    /// How many were put into the queue, or erased.
     pub moved: u64,
     /// How many messages there were when it was made, if that is known.
     pub total: Option<u64>,
@@ -79,6 +79,9 @@ pub enum Work {
         /// Narrows "all".
         #[serde(default)]
         filter: DeadLetterFilter,
+        /// Whether outdated snapshots stay dead letters.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        skip_outdated: bool,
     },
     /// Delivers archived messages again.
     Replay {
@@ -93,6 +96,74 @@ pub enum Work {
         /// Empty: all.
         correlation_ids: Vec<CorrelationId>,
     },
+    /// Delivers the last snapshot of each story.
+    Latest(Latest),
+    /// Erases a story.
+    Erasure(Erasure),
+}
+
+/// A replay of the last snapshot of each story, with its progress.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Latest {
+    /// Empty: all.
+    pub story_ids: Vec<String>,
+    /// Empty: all.
+    pub correlation_ids: Vec<CorrelationId>,
+    /// Whether killed, spiked and archived stories are left out.
+    pub skip_ended: bool,
+    /// Until when the consumer may miss live messages, because its filter is new.
+    pub settled_by: Option<Millis>,
+    /// The walk that is under way.
+    pub walk: Walk,
+    /// The last snapshot that this walk has looked at.
+    pub after: Option<Position>,
+    /// How far the first walk is, in thousandths.
+    pub permille: u16,
+    /// Deliveries that may have arrived behind a newer snapshot.
+    pub doubtful: Vec<Doubtful>,
+}
+
+/// A walk through the snapshots of a workspace.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Walk {
+    /// Delivers every story.
+    #[default]
+    All,
+    /// Delivers the stories that changed while the consumer's filter was settling.
+    Missed,
+    /// Both are over.
+    Over,
+}
+
+/// A snapshot that was delivered when its story had accepted a newer one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Doubtful {
+    /// The story's digest.
+    pub story: [u8; 16],
+    /// The snapshot.
+    pub delivered: MessageId,
+    /// A time after its delivery.
+    pub at: Millis,
+    /// Whether the job had delivered the story before.
+    pub is_repeated: bool,
+    /// Whether the next step delivers the story again.
+    pub is_due: bool,
+}
+
+/// The erasure of a story, with its progress.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Erasure {
+    /// The story.
+    pub story_id: String,
+    /// The correlation ids of its snapshots.
+    pub correlation_ids: Vec<CorrelationId>,
+    /// When the ledger began to refuse the story's snapshots.
+    pub closed_at: Option<Millis>,
+    /// Where the pass that is under way continues.
+    pub after: Option<Position>,
+    /// Whether the first pass is over.
+    pub is_repeating: bool,
 }
 
 impl Job {
@@ -104,11 +175,18 @@ impl Job {
 
     /// The queue it delivers into.
     #[must_use]
-    pub fn queue(&self) -> QueueKey {
-        QueueKey {
+    pub fn queue(&self) -> Option<QueueKey> {
+        Some(QueueKey {
             workspace: self.workspace.clone(),
-            consumer: self.consumer.clone(),
-        }
+            consumer: self.consumer.clone()?,
+        })
+    }
+
+    /// The ids that its audit entries name, outermost first.
+    pub(crate) fn subject(&self) -> Vec<String> {
+        let consumer = self.consumer.iter().map(ToString::to_string);
+        let ids = [self.workspace.to_string()].into_iter().chain(consumer);
+        ids.chain([self.id.to_string()]).collect()
     }
 
     /// The turn of a runner that has read this version.
@@ -120,12 +198,13 @@ impl Job {
         }
     }
 
-    /// `replay` or `redrive`.
+    /// `replay`, `redrive` or `erasure`.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self.work {
             Work::Redrive { .. } => "redrive",
-            Work::Replay { .. } => "replay",
+            Work::Replay { .. } | Work::Latest(_) => "replay",
+Work::Erasure(_) => "erasure",
         }
     }
 
@@ -136,6 +215,8 @@ impl Job {
             return 1.0;
         }
         match &self.work {
+Work::Latest(latest) => ratio(latest.permille.into(), 1000.0),
+Work::Erasure(erasure) => if erasure.is_repeating { 0.5 } else { 0.0 },
             Work::Replay { from, to, .. } => {
                 let at = self.position_at.unwrap_or(*from);
                 ratio(from.until(at).as_secs_f64(), from.until(*to).as_secs_f64())

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use storybus_json::Value;
+use storybus_json::{Document, Value};
 use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
+use storybus_som::Family;
 
 use super::record::{Token, story_digest};
 use super::time::Millis;
@@ -69,6 +70,12 @@ pub struct Attributes {
 }
 
 impl Attributes {
+    /// Whether the message is a `story.context`.
+    #[must_use]
+    pub fn is_snapshot(&self) -> bool {
+        self.family.as_deref() == Some(Family::StoryContext.name())
+    }
+
     /// Names and values, in the order of the contract.
     pub fn pairs(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.members()
@@ -130,6 +137,14 @@ pub struct About {
 pub const MAX_STORY_ID: usize = 1024;
 
 impl About {
+    /// Reads it from the bytes of a message that the bus has accepted.
+    #[must_use]
+    pub fn of_message(body: &[u8], attributes: &Attributes) -> Self {
+        let document = Document::parse(body).ok();
+        let payload = document.as_ref().and_then(|document| document.root().get("payload"));
+        payload.map_or_else(Self::default, |payload| Self::of(payload, attributes.is_snapshot()))
+    }
+
     /// Reads it from a payload. `snapshot` says whether the payload is that of a `story.context`.
     #[must_use]
     pub fn of(payload: Value<'_>, snapshot: bool) -> Self {

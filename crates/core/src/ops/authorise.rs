@@ -159,6 +159,23 @@ impl Bus {
         caller.map_err(|refusal| refusal.of_client(&claims.sub))
     }
 
+    /// The producer or consumer of the token, for a read of a snapshot in this workspace.
+    ///
+    /// # Errors
+    ///
+    /// `401 consumer.unauthenticated`; `403` for a disabled client; `404 story.not_found` for an
+    /// operator or a client of another workspace.
+    pub async fn snapshot_reader(&self, bearer: Option<&str>, tenant: &str) -> Result<Caller, Refusal> {
+        let claims = self.claims(bearer, &CONSUMER).await?;
+        let is_member = claims.tenant.as_ref().is_some_and(|own| own.as_str() == tenant);
+        let caller = match claims.kind {
+            ConnectionKind::Producer if is_member => self.member(&claims, None, &PRODUCER).await,
+            ConnectionKind::Consumer if is_member => self.member(&claims, None, &CONSUMER).await,
+            _ => Err(super::story::snapshot_not_found()),
+        };
+        caller.map_err(|refusal| refusal.of_client(&claims.sub))
+    }
+
     /// An operator.
     ///
     /// # Errors

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use storybus_protocol::id::{ConnectionId, MessageId};
+use storybus_protocol::admin::RedrivePreview;
+use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 
 use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
 use super::jobs::{DeadLetterSelection as _, RedriveMembers};
@@ -14,6 +15,7 @@ use crate::bus::Bus;
 use crate::domain::archived::Position;
 use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterHead};
 use crate::domain::delivery::QueueKey;
+use crate::domain::message::About;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
@@ -24,6 +26,10 @@ use crate::ports::queues::RETENTION;
 const WORKING_TIME: Duration = Duration::from_secs(10);
 /// The most bytes of an export. With base64, it must fit the 6 MB of a Lambda function's answer.
 const EXPORT_BYTES: usize = 4_000_000;
+/// A preview counts so many dead letters, for so long, and names so many.
+const PREVIEW_LETTERS: usize = 10_000;
+const PREVIEW_TIME: Duration = Duration::from_secs(3);
+const PREVIEW_IDS: usize = 100;
 const PART: DeadLetterLimits = DeadLetterLimits {
     letters: CHUNK,
     bytes: EXPORT_BYTES,
@@ -120,6 +126,59 @@ impl Bus {
         }
     }
 
+    /// For each dead letter, whether it is a snapshot and its story has accepted another one since.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub async fn dead_letters_outdated(&self, workspace: &WorkspaceId, letters: &[DeadLetter]) -> Result<Vec<bool>, Refusal> {
+        let found = self.outdated(workspace, letters).await;
+        found.map_err(|e| refused_by_store("dead_letters_outdated", &e))
+    }
+
+    /// Compares with the ledger, which neither lags nor forgets a story.
+    pub(super) async fn outdated(&self, workspace: &WorkspaceId, letters: &[DeadLetter]) -> Result<Vec<bool>, StoreError> {
+        let story = |letter: &DeadLetter| {
+            let attributes = Some(&letter.attributes).filter(|attributes| attributes.is_snapshot())?;
+            About::of_message(&letter.body, attributes).story
+        };
+        let stories: Vec<_> = letters.iter().map(story).collect();
+        let heads = self.story_heads(workspace, stories.iter().flatten().copied().collect()).await?;
+        let is_outdated = |(letter, story): (&DeadLetter, Option<[u8; 16]>)| {
+            story.and_then(|story| heads.get(&story)).is_some_and(|head| *head != letter.message_id)
+        };
+        Ok(letters.iter().zip(stories).map(is_outdated).collect())
+    }
+
+    /// Counts what a redrive would find, and the outdated snapshots among it. Writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
+    pub async fn redrive_preview(&self, tenant: &str, consumer: &str, members: &RedriveMembers) -> Result<RedrivePreview, Refusal> {
+        let selected = selection(members)?;
+        let queue = self.queue_key(tenant, consumer).await?;
+        let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
+        let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
+        while !preview.complete && counted < PREVIEW_LETTERS && self.ports.clock.now() < deadline {
+            let listed = self.ports.dead_letters.list(&queue, None, after.as_ref(), PART).await;
+            let (mut letters, more) = listed.map_err(|e| refused_by_store("redrive_preview", &e))?;
+            counted += letters.len();
+            after = letters.last().map(|letter| letter.position.clone());
+            letters.retain(|letter| selected(&letter.head()));
+            let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
+            for (letter, is_outdated) in letters.iter().zip(outdated) {
+                preview.count += 1;
+                preview.outdated += u64::from(is_outdated);
+                if is_outdated && preview.outdated_message_ids.len() < PREVIEW_IDS {
+                    preview.outdated_message_ids.push(letter.message_id);
+                }
+            }
+            preview.complete = !more;
+        }
+        Ok(preview)
+    }
+
     /// The dead letters of one message.
     ///
     /// # Errors
@@ -197,7 +256,10 @@ impl Bus {
         members: &RedriveMembers,
         after: Option<&str>,
     ) -> Result<Deleted, Refusal> {
-        let selected = selection(members)?;
+        if members.skip_outdated.is_some() {
+return Err(Refusal::request_invalid("/skip_outdated", "is not a member of this request"));
+}
+let selected = selection(members)?;
         let queue = self.queue_key(tenant, consumer).await?;
         let mut after = self.dead_letter_position(after)?;
         let subject = vec![queue.workspace.to_string(), queue.consumer.to_string()];

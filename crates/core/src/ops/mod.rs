@@ -12,6 +12,7 @@ pub mod pull;
 pub mod push;
 mod scan;
 pub mod session;
+pub mod story;
 pub mod submission;
 pub mod token;
 pub(crate) mod token_cache;

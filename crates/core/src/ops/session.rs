@@ -13,7 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use storybus_protocol::id::{ConnectionId, ConnectionKind};
+use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
 use super::admin::{Actor, refused_by_registry};
@@ -75,6 +75,8 @@ pub enum Access {
     Operator(Grants),
     /// See and send the messages of this producer.
     Producer(Box<Caller>),
+/// See and repair the queue of this consumer.
+Consumer(Box<Caller>),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -125,17 +127,14 @@ fn provider_key(session: &str) -> String {
 }
 
 impl Bus {
-    /// Begins a session for an operator or a producer.
+    /// Begins a session for a client.
     ///
     /// # Errors
     ///
     /// Those of [`token_issue`](Self::token_issue), whose limits it shares.
-    /// [`TokenRefusal::InvalidScope`] for a consumer.
     pub async fn session_by_secret(&self, request: &TokenRequest) -> Result<String, TokenRefusal> {
         let (client, secret) = self.authenticate(request).await?;
-        if client.kind() == ConnectionKind::Consumer {
-            return Err(TokenRefusal::InvalidScope);
-        }
+        
         let identity = Identity::Client {
             id: client.id.clone(),
             credential: Credential::Secret(secret),
@@ -362,10 +361,11 @@ impl Bus {
         let name = connection.name.clone();
         let access = match (&connection.role, &connection.workspace) {
             (Role::Operator(operator), _) => Some(Access::Operator(operator.rights.clone().into())),
-            (Role::Producer(_), Some(workspace)) => {
-                let workspace = self.ports.workspaces.get(workspace).await?;
+            (role, Some(workspace)) => {
+let access = if matches!(role, Role::Producer(_)) { Access::Producer } else { Access::Consumer };
+let workspace = self.ports.workspaces.get(workspace).await?;
                 workspace.map(|workspace| {
-                    Access::Producer(Box::new(Caller {
+                    access(Box::new(Caller {
                         workspace,
                         connection,
                     }))

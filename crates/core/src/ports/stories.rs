@@ -1,11 +1,13 @@
-//! Lists of stories, for operators.
+//! Stories, as operators list and repair them.
 
 use async_trait::async_trait;
 use storybus_protocol::id::WorkspaceId;
 
 use super::StoreError;
+use super::audit::AuditEntry;
+use super::ledger::Written;
 use crate::domain::archived::Position;
-use crate::domain::record::{Story, StoryKey};
+use crate::domain::record::{Story, StoryKey, Token};
 use crate::domain::time::Millis;
 
 /// A story with its name.
@@ -24,7 +26,8 @@ pub struct NamedStory {
 /// The stories that the ledger keeps.
 #[async_trait]
 pub trait Stories: Send + Sync {
-    /// Lists up to `limit` stories of a workspace after `after`, the newest first.
+    /// Lists up to `limit` stories of a workspace after `after`, the newest first. Erased ones are
+    /// left out.
     async fn list(
         &self,
         workspace: &WorkspaceId,
@@ -32,8 +35,18 @@ pub trait Stories: Send + Sync {
         limit: usize,
     ) -> Result<Vec<NamedStory>, StoreError>;
 
-    /// Gets a story.
+    /// Gets a story, also an erased one. Sees every write of the ledger that was answered before the call.
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError>;
+
+    /// Replaces a story, or with `None` deletes it, in one write with the audit entry. `Lost` unless it
+    /// has the version `read`.
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError>;
 
     /// Whether the text is a position of this list.
     fn is_position(&self, position: &Position) -> bool;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Warning, members, nullable};
 use crate::id::{ConnectionId, WorkspaceId};
+use crate::skills::Registration;
 use crate::time::{Millis, rfc3339};
 
 /// A consumer. An empty list in its filter matches everything.
@@ -30,6 +31,12 @@ pub struct Consumer {
     /// The endpoint that the bus posts its messages to. Only admins see its path and query.
     #[serde(default)]
     pub push_url: Option<String>,
+    /// Whether it may start replays and redrives of its own queue.
+    #[serde(default)]
+    pub self_service: bool,
+    /// What it reads at `…/skills`.
+    #[serde(default)]
+    pub registrations: Vec<Registration>,
     /// Whether receives find nothing for now.
     pub paused: bool,
     /// Whether its access is blocked.
@@ -64,6 +71,10 @@ members! {
         reader_role_arn: Option<String> = "nullable",
         /// The endpoint that the bus posts its messages to. Without one, the consumer pulls.
         push_url: Option<String> = "nullable",
+        /// Whether it may start replays and redrives of its own queue. The default is `true`.
+        self_service: Option<bool> = "nullable",
+        /// What it reads at `…/skills`: at most 100, and 32 KiB as JSON.
+        registrations: Vec<Registration>,
         /// Whether receives find nothing while messages wait. Only in a change.
         paused: bool,
         /// Whether its access is blocked. Only in a change.

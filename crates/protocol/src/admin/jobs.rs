@@ -49,6 +49,15 @@ pub struct Job {
     /// Of a replay: the chosen correlation ids. Empty: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub correlation_ids: Option<Vec<CorrelationId>>,
+    /// Whether it is a replay of the last snapshot of each story, which has no range.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub latest: bool,
+    /// Whether such a replay leaves out killed, spiked and archived stories.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_ended: bool,
+    /// Whether a redrive leaves out outdated snapshots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_outdated: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
     pub created_at: Millis,
@@ -58,13 +67,37 @@ pub struct Job {
     /// When it ended.
     #[serde(default, with = "rfc3339::option")]
     pub finished_at: Option<Millis>,
-    /// The operator who made it.
+    /// The operator or the consumer that made it.
     pub created_by: String,
     /// Whether an operator has asked it to end.
     pub cancel_requested: bool,
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<JobError>,
+}
+
+/// The job that erases a story. It has no queue, so it is not a [`Job`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Erasure {
+    /// Its id.
+    pub job_id: JobId,
+    /// The workspace.
+    pub tenant: WorkspaceId,
+    /// The story.
+    pub story_id: String,
+    /// Its state. It cannot be cancelled.
+    pub state: JobState,
+    /// How many archived messages it has erased.
+    pub erased: u64,
+    /// When it was made.
+    #[serde(with = "rfc3339")]
+    pub created_at: Millis,
+    /// When it ended.
+    #[serde(default, with = "rfc3339::option")]
+    pub finished_at: Option<Millis>,
+    /// The admin who made it.
+    pub created_by: String,
 }
 
 /// What a job does.
@@ -105,7 +138,7 @@ pub struct JobError {
 members! {
     /// Selects dead letters to redrive or delete. The default selects all.
     RedriveMembers {
-        /// Only those of these messages, 1 to 1,000. It excludes the other members.
+        /// Only those of these messages, 1 to 1,000. It excludes `until`, `cause` and `reason`.
         message_ids: Vec<String>,
         /// Only those that were dead letters at this time, in RFC 3339.
         until: String,
@@ -113,15 +146,19 @@ members! {
         cause: String,
         /// Only those that the consumer rejected with exactly this reason.
         reason: String,
+        /// Of a redrive: leaves out snapshots whose story has accepted another one since. They stay
+        /// dead letters.
+        skip_outdated: bool,
     }
 }
 
 members! {
-    /// Selects archived messages to replay.
+    /// Selects archived messages to replay: a range of time, or the last snapshot of each story.
     ReplayMembers {
-        /// The start of the range in RFC 3339, inclusive. Required.
+        /// The start of the range in RFC 3339, inclusive. Required without `latest`.
         from: String,
-        /// The end of the range in RFC 3339, exclusive. Required. A time in the future means now.
+        /// The end of the range in RFC 3339, exclusive. Required without `latest`. A time in the
+        /// future means now.
         to: String,
         /// Exact types, `family.*` or `*`. Empty: all.
         message_types: Vec<String>,
@@ -129,6 +166,10 @@ members! {
         story_ids: Vec<String>,
         /// Correlation ids. Empty: all.
         correlation_ids: Vec<String>,
+        /// Delivers the last snapshot of each story. It excludes `from`, `to` and `message_types`.
+        latest: bool,
+        /// With `latest`: leaves out killed, spiked and archived stories.
+        skip_ended: bool,
     }
 }
 
@@ -148,4 +189,18 @@ pub struct ReplayPreview {
     pub first: Vec<StoryMessage>,
     /// The last messages that are not among the first.
     pub last: Vec<StoryMessage>,
+}
+
+/// What a redrive would find.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RedrivePreview {
+    /// How many of the counted dead letters the request selects, outdated ones included.
+    pub count: u64,
+    /// How many of them are snapshots whose story has accepted another one since.
+    pub outdated: u64,
+    /// The first 100 of those.
+    pub outdated_message_ids: Vec<MessageId>,
+    /// Whether all dead letters were counted.
+    pub complete: bool,
 }

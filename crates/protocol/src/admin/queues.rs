@@ -60,6 +60,9 @@ pub struct DeadLetter<E> {
     /// The redrive that is moving it now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_id: Option<JobId>,
+    /// Whether it is a snapshot, and its story has accepted another one since.
+    #[serde(default)]
+    pub outdated: bool,
     /// The producer's bytes. The last member, so that the bus can append them without parsing them.
     pub envelope: E,
 }

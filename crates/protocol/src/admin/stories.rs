@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::members::members;
 use super::messages::ConsumerTrace;
 use crate::id::{ConnectionId, MessageId};
 use crate::time::{Millis, rfc3339};
@@ -33,6 +34,21 @@ pub struct Story {
     /// When the bus saw it first.
     #[serde(default, with = "rfc3339::option")]
     pub begun_at: Option<Millis>,
+    /// The producer of its first snapshot, or the one that it was handed over to. Absent if a release
+    /// without owners accepted its last snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<ConnectionId>,
+    /// Whether the bus takes its next snapshot as a first one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reset: bool,
+}
+
+members! {
+    /// The new owner of a story.
+    HandoverMembers {
+        /// A producer of the workspace. Required.
+        producer_id: String,
+    }
 }
 
 /// A message of a story.
@@ -127,4 +143,28 @@ pub struct Change {
     /// The start of its new value, as JSON text. Absent if it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
+}
+
+/// What the API, the command line and the console say about a reset.
+pub const RESET_NOTE: &str = "The bus takes the story's next snapshot as a first one. Consumers that keep the highest \
+    sequence_number need a reset of their own, or they ignore snapshots with lower numbers.";
+
+/// The answer to a reset of a story.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoryReset {
+    /// The story.
+    pub story_id: String,
+    /// [`RESET_NOTE`], for people.
+    pub note: String,
+}
+
+/// The answer to a handover of a story.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoryOwner {
+    /// The story.
+    pub story_id: String,
+    /// The producer that it belongs to now.
+    pub owner: ConnectionId,
 }

@@ -15,6 +15,13 @@ pub struct Tenant {
     pub name: String,
     /// Whether message types without a schema are rejected.
     pub strict_message_types: bool,
+    /// How many days a story's last snapshot is kept after its last change. `None`: as long as the
+    /// archive keeps a message.
+    #[serde(default)]
+    pub snapshot_days: Option<u32>,
+    /// Whether only a story's owner may publish its snapshots.
+    #[serde(default)]
+    pub enforce_story_owner: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
     pub created_at: Millis,
@@ -27,5 +34,10 @@ members! {
         name: String,
         /// Whether message types without a schema are rejected. The default is `false`.
         strict_message_types: Option<bool> = "nullable",
+        /// How many days a story's last snapshot is kept after its last change: 1 to 3,650. The
+        /// default is the archive's time.
+        snapshot_days: Option<i64> = "nullable",
+        /// Whether only a story's owner may publish its snapshots. The default is `false`.
+        enforce_story_owner: Option<bool> = "nullable",
     }
 }

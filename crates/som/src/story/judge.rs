@@ -1,7 +1,7 @@
 //! The rules of story order.
 
 use storybus_json::{Number, Value};
-use storybus_protocol::time::Timestamp;
+use storybus_protocol::time::{Millis, Timestamp, ceil_millis};
 use storybus_protocol::{Source, Violation, rule};
 
 use super::digests::Digests;
@@ -11,6 +11,8 @@ use crate::schema::quoted;
 
 /// How many missing members a message names.
 const NAMED: usize = 5;
+/// How far `updated_at` may be ahead of the clock. Planning systems set times that are weeks ahead.
+const YEAR: std::time::Duration = std::time::Duration::from_secs(365 * 86_400);
 
 /// What is to be said of a snapshot that wants to follow another.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +26,32 @@ pub struct Judgement {
 }
 
 impl StoryState {
+    /// Judges a story's next snapshot at the time `now`. Without a `last` state, or after a reset, it is
+    /// a first one. A time that is more than a year ahead is tolerated, and blocks no later snapshot.
+    pub fn judge(last: Option<&Self>, payload: Value<'_>, correlation_id: &str, now: Millis) -> Judgement {
+        let is_ahead = |state: &Self| {
+            let time = state.updated_at.as_deref().and_then(ceil_millis);
+            time.is_some_and(|time| Millis(time) > now.plus(YEAR))
+        };
+        let mut judgement = match last.filter(|last| !last.is_reset()) {
+            Some(last) => last.next(payload, correlation_id),
+            None => Judgement {
+                refused: Vec::new(),
+                tolerated: Vec::new(),
+                next: Self::first(payload, correlation_id),
+            },
+        };
+        // Earlier releases stored such a time without marking it.
+        if !judgement.refused.is_empty() && last.is_some_and(is_ahead) {
+            judgement.refused.retain(|found| found.rule != rule::UPDATED_AT_BACKWARDS);
+        }
+        if is_ahead(&judgement.next) {
+            judgement.next.is_misdated = true;
+            judgement.tolerated.push(future());
+        }
+        judgement
+    }
+
     /// Judges a snapshot against the last accepted one, by all rules at once.
     ///
     /// - Sequence numbers compare as exact decimals of any size, times as instants to their last digit, correlation
@@ -49,7 +77,7 @@ impl StoryState {
         let last_time = self.updated_at.as_deref().and_then(Timestamp::parse);
         let time = snapshot.updated_at().and_then(Timestamp::parse);
         if let (Some(last), Some(time)) = (last_time, time)
-            && time < last
+            && time < last && !self.is_misdated
         {
             refused.push(backwards());
         }
@@ -146,6 +174,11 @@ fn backwards() -> Violation {
         "/payload/updated_at",
         message.to_owned(),
     )
+}
+
+fn future() -> Violation {
+    let message = "more than a year ahead; the next snapshot is not compared with this time";
+    violation(rule::UPDATED_AT_FUTURE, "/payload/updated_at", message.to_owned())
 }
 
 /// Both sorted.

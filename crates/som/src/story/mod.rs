@@ -17,8 +17,8 @@
 //! assert_eq!(judgement.refused[0].rule, "snapshot.members_missing");
 //! ```
 //!
-//! The rules are about two snapshots, whatever is true of other stories, of time, or of what has been published; that
-//! is the bus's to know.
+//! The rules are about two snapshots, whatever is true of other stories or of what has been published; that is the
+//! bus's to know. Only [`StoryState::judge`] takes the time.
 
 mod difference;
 mod digests;
@@ -29,5 +29,5 @@ mod title;
 
 pub use difference::{Change, Difference};
 pub use judge::Judgement;
-pub use state::StoryState;
+pub use state::{StoryState, has_ended};
 pub use title::Title;

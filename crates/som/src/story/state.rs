@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use storybus_json::Value;
+use storybus_protocol::id::ConnectionId;
 
 use super::digests::Digests;
 use super::snapshot::{ASSET, ID, Snapshot};
@@ -13,7 +14,7 @@ use super::title::Title;
 /// member that is absent is empty, so that later versions can add some. Its size follows the payload's number of
 /// members, assets and reviewed assertions (32 characters an asset, 22 an assertion), never the length of their values.
 /// Exact things stay exact: the numbers as decimal text, the time as the producer wrote it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoryState {
     /// In canonical form.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
@@ -42,6 +43,22 @@ pub struct StoryState {
     /// Absent in what release 0.1 has stored.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub(super) title: Option<Box<Title>>,
+    /// `updated_at` was too far ahead to be compared with.
+    #[serde(rename = "f", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_misdated: bool,
+    /// Absent in what releases 0.1 and 0.2 have stored.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub(super) owner: Option<ConnectionId>,
+    #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
+    pub(super) repair: Option<Repair>,
+}
+
+/// What an operator has done to a story since its last snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Repair {
+    Reset,
+    Erased,
 }
 
 /// The story types that a story does not come back from.
@@ -92,6 +109,7 @@ impl StoryState {
             correlation_id,
             decided: snapshot.reviews().decided,
             title: Some(Box::new(Title::of(snapshot.0))),
+ is_misdated: false, owner: None, repair: None,
         }
     }
 
@@ -115,6 +133,45 @@ impl StoryState {
         self.title.as_deref()
     }
 
+    /// The producer that the story belongs to.
+    pub fn owner(&self) -> Option<&ConnectionId> {
+        self.owner.as_ref()
+    }
+
+    /// The same story with this owner.
+    #[must_use]
+    pub fn with_owner(mut self, owner: ConnectionId) -> Self {
+        self.owner = Some(owner);
+        self
+    }
+
+    /// The same story, whose next snapshot counts as a first one. Its owner stays.
+    #[must_use]
+    pub fn reset(mut self) -> Self {
+        self.repair = Some(Repair::Reset);
+        self
+    }
+
+    /// Whether the next snapshot counts as a first one.
+    pub fn is_reset(&self) -> bool {
+        self.repair == Some(Repair::Reset)
+    }
+
+    /// What is left of the story after an erasure: its correlation id, and nothing of its payload.
+    #[must_use]
+    pub fn erased(self) -> Self {
+        Self {
+            correlation_id: self.correlation_id,
+            repair: Some(Repair::Erased),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the story was erased.
+    pub fn is_erased(&self) -> bool {
+        self.repair == Some(Repair::Erased)
+    }
+
     /// About how many bytes it takes.
     pub fn weight(&self) -> usize {
         let texts = [&self.sequence_number, &self.updated_at, &self.story_type];
@@ -128,4 +185,9 @@ impl StoryState {
     pub fn correlation_id(&self) -> &str {
         &self.correlation_id
     }
+}
+
+/// Whether a snapshot's story is killed, spiked or archived.
+pub fn has_ended(payload: Value<'_>) -> bool {
+    Snapshot(payload).story_type().and_then(End::of).is_some()
 }

@@ -8,22 +8,17 @@ use bytes::Bytes;
 use rusqlite::{Params, Row};
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::time::Millis;
-use zstd::bulk::{Compressor, Decompressor};
+use zstd::bulk::Compressor;
 
 use super::heads::{Encoder, HeadRef, Heads};
 use crate::error::Failure;
 use crate::rows::{self, Rows};
 use crate::writer::Tx;
+use crate::zstd_context;
 
-/// zstd's level: measured, see `bench/src/bin/archive`. Higher ones take twice the time and save nothing.
-const LEVEL: i32 = 1;
 /// What is not believed of a block's size, in bytes: only damage says so.
 const MOST_BYTES: i64 = 64 * 1024 * 1024;
 
-thread_local! {
-    /// Kept, because a new one asks the processor for its features, which is slow in a virtual machine.
-    static ZSTD: RefCell<Decompressor<'static>> = RefCell::default();
-}
 
 /// The columns of a [`Block`].
 pub(super) const COLUMNS: &str =
@@ -84,7 +79,14 @@ impl Block {
         Ok(BlockHeads { block: self, bytes })
     }
 
-    /// Reads its bodies, as one.
+    /// Reads its messages.
+pub(super) fn messages(self, rows: &impl Rows) -> Result<Vec<Placed>, Failure> {
+    let (heads, bodies, id) = (self.heads(rows)?, self.bodies(rows)?);
+    let message = |head: HeadRef<'_>| Ok((head.seq, heads.archived(&head, &bodies)?));
+    heads.iter().map(|head| head.and_then(message)).collect()
+}
+
+/// Reads its bodies, as one.
     pub(super) fn bodies(self, rows: &impl Rows) -> Result<Vec<u8>, Failure> {
         self.part(rows, "bodies", self.bodies_bytes)
     }
@@ -94,7 +96,7 @@ impl Block {
         let sql = format!("SELECT {column} FROM archive_block WHERE id = ?1");
         let part = rows.find(&sql, [self.id], |row| {
             let compressed = row.get_ref(0)?.as_blob()?;
-            Ok(ZSTD.with_borrow_mut(|zstd| zstd.decompress(compressed, size)))
+            Ok(zstd_context::decompress(compressed, size))
         })?;
         let part = part.ok_or_else(|| self.damaged("it is not there"))?;
         let part = part.map_err(|error| self.damaged(&format!("its {column}: {error}")))?;
@@ -166,7 +168,8 @@ pub(super) struct Whole {
     pub(super) bodies: Vec<u8>,
 }
 
-/// The blocks that were read last. They never change, and no id is used twice.
+/// The blocks that were read last. No id is used twice, and a block changes only by an erasure, which makes it
+/// smaller.
 pub(crate) struct BlockCache {
     kept: RefCell<VecDeque<Rc<Whole>>>,
     most_bytes: usize,
@@ -195,7 +198,7 @@ impl BlockCache {
 
     pub(super) fn whole(&self, rows: &impl Rows, block: Block) -> Result<Rc<Whole>, Failure> {
         let mut kept = self.kept.borrow_mut();
-        if let Some(at) = kept.iter().position(|whole| whole.heads.block.id == block.id)
+        if let Some(at) = kept.iter().position(|whole| (whole.heads.block.id, whole.heads.block.bodies_bytes) == (block.id, block.bodies_bytes))
             && let Some(whole) = kept.remove(at)
         {
             kept.push_front(Rc::clone(&whole));
@@ -235,9 +238,7 @@ pub(super) struct Packer(Compressor<'static>);
 
 impl Packer {
     pub(super) fn new() -> std::io::Result<Self> {
-        let mut compressor = Compressor::new(LEVEL)?;
-        compressor.include_checksum(true)?;
-        Ok(Self(compressor))
+        zstd_context::compressor().map(Self)
     }
 
     /// Makes one of messages of a workspace, with their places; `None` of none.
@@ -288,11 +289,16 @@ impl NewBlock {
     }
 
     /// Adds it.
-    pub(super) fn insert(&self, tx: &Tx<'_>) -> Result<(), Failure> {
+pub(super) fn insert(&self, tx: &Tx<'_>) -> Result<(), Failure> {
+    self.insert_as(tx, None)
+}
+
+/// Adds it with the id of a block that was deleted, so that the index finds it.
+pub(super) fn insert_as(&self, tx: &Tx<'_>, id: Option<i64>) -> Result<(), Failure> {
         tx.execute(
             "INSERT INTO archive_block (workspace, first_seq, last_seq, first_at, last_at, count, heads_bytes, bodies_bytes,
                                         heads, bodies)
-             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
             (
                 self.workspace,
                 self.first.0,
@@ -303,7 +309,7 @@ impl NewBlock {
                 rows::limit(self.sizes.0),
                 rows::limit(self.sizes.1),
                 &self.heads,
-                &self.bodies,
+                &self.bodies,id,
             ),
         )?;
         Ok(())

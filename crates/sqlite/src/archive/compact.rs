@@ -17,6 +17,7 @@ use crate::error::{Failure, closed};
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::rows::{self, Rows as _, head_columns, read_archived};
+use crate::snapshot_copy::{self, SnapshotCopy};
 
 /// How often it looks whether there is something to do. Pacing alone: nothing waits for it.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -136,8 +137,18 @@ impl Archiving<'_> {
             let Some(block) = packer.pack(workspace, &messages).map_err(failed)? else {
                 break;
             };
-            // when they were not all there any more, the sweeper has been faster, and the next look sees what it left
-            self.inner.writer.call_blocking(move |tx| block.replace(tx))?;
+            let mut copies = Vec::new();
+for (seq, message) in &messages {
+    copies.extend(SnapshotCopy::of(&self.view, workspace, *seq, message)?);
+}
+// when they were not all there any more, the sweeper has been faster, and the next look sees what it left
+            self.inner.writer.call_blocking(move |tx| {
+    if block.replace(tx)? {
+        let mut statement = tx.prepare(snapshot_copy::INSERT)?;
+        copies.iter().try_for_each(|copy| copy.insert(&mut statement))?;
+    }
+    Ok(())
+})?;
         }
         Ok(())
     }

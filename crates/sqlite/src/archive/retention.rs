@@ -12,7 +12,8 @@ use storybus_core::ports::queues::RETENTION;
 use super::block::{Block, COLUMNS};
 use super::index;
 use crate::error::Failure;
-use crate::rows::{self, Rows as _};
+use crate::rows::{self, BODY, Rows as _, head_columns, read_archived};
+use crate::snapshot_copy::{self, SnapshotCopy};
 use crate::writer::Tx;
 
 /// Messages looked at in one step.
@@ -67,7 +68,8 @@ impl Retention {
             if *at > cutoff {
                 all_old = false;
             } else if !is_referred_to(tx, *seq)? {
-                tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
+                copy_snapshot(tx, *seq)?;
+tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
             }
         }
         let more = all_old && old.len() == MESSAGES;
@@ -97,6 +99,18 @@ impl Retention {
     }
 }
 
+/// A story's last snapshot may be kept longer than the archive.
+fn copy_snapshot(tx: &Tx<'_>, seq: i64) -> Result<(), Failure> {
+    let sql = concat!("SELECT ", head_columns!(), ", body, workspace FROM message WHERE seq = ?1");
+    let found = tx.find(sql, [seq], |row| Ok((row.get(BODY + 1)?, read_archived(row)?.1)))?;
+    if let Some((workspace, message)) = found
+        && let Some(copy) = SnapshotCopy::of(tx, workspace, seq, &message)?
+    {
+        copy.insert(&mut *tx.prepare(snapshot_copy::INSERT)?)?;
+    }
+    Ok(())
+}
+
 const FIRST: (i64, i64) = (i64::MIN, 0);
 
 const REFERRED_TO: &str = "SELECT 1 FROM dead_letter INDEXED BY dead_letter_message WHERE message BETWEEN ?1 AND ?2
@@ -104,7 +118,7 @@ const REFERRED_TO: &str = "SELECT 1 FROM dead_letter INDEXED BY dead_letter_mess
      SELECT 1 FROM queue_message INDEXED BY queue_redelivery WHERE redelivery IS NOT NULL AND message BETWEEN ?1 AND ?2
      LIMIT 1";
 
-fn is_referred_to(tx: &Tx<'_>, seq: i64) -> Result<bool, Failure> {
+pub(crate) fn is_referred_to(tx: &Tx<'_>, seq: i64) -> Result<bool, Failure> {
     Ok(tx.find(REFERRED_TO, [seq, seq], |_| Ok(()))?.is_some())
 }
 

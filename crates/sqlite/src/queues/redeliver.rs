@@ -13,7 +13,7 @@ use super::{Arrival, enqueue};
 use crate::error::Failure;
 use crate::rows::{self, Rows as _};
 use crate::writer::Tx;
-use crate::{dead_letters, jobs, messages};
+use crate::{dead_letters, jobs, messages, snapshots};
 
 /// How long it is remembered how far a job has delivered, from its last delivery on: longer than anything that could be
 /// delivered again is kept.
@@ -29,6 +29,8 @@ struct Source {
     message: i64,
     message_id: MessageId,
     group: CorrelationId,
+/// Whether it is delivered as the last snapshot of its story.
+is_latest: bool,
 }
 
 /// What one call of a job puts in.
@@ -60,6 +62,7 @@ impl Redeliver {
                 message: seq,
                 message_id: message.message_id,
                 group: message.correlation_id,
+is_latest: snapshots::place(&message.position).is_some(),
             })
         };
         Ok(Self {
@@ -102,7 +105,9 @@ impl Redeliver {
             if !messages::exists(tx, workspace, source.message)? {
                 continue;
             }
-            let arrival = Arrival {
+            // a newer one was published since, and is in the queue
+if source.is_latest && !snapshots::is_last(tx, source.place, source.message)? { continue; }
+let arrival = Arrival {
                 position: tx.next_position()?,
                 message: source.message,
                 message_id: source.message_id,
@@ -122,9 +127,9 @@ impl Redeliver {
     }
 }
 
-/// A place in the archive or among the dead letters, and the message that is there.
+/// A place in the archive, among the dead letters or among the snapshots, and the message that is there.
 fn source_of(position: &Position) -> Option<(i64, i64)> {
-    dead_letters::place(position).or_else(|| rows::place(position).map(|seq| (seq, seq)))
+    dead_letters::place(position).or_else(|| snapshots::place(position)).or_else(|| rows::place(position).map(|seq| (seq, seq)))
 }
 
 /// Forgets jobs that have delivered nothing for long, up to a number; whether there may be more.

@@ -9,7 +9,7 @@ use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Sel
 use storybus_core::domain::dead_letter::DeadLetter;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::{Job, Turn};
-use storybus_core::domain::record::StoryKey;
+use storybus_core::domain::record::{Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::archive::PartLimits;
@@ -266,6 +266,12 @@ impl<P: Stories + ?Sized + 'static> Stories for Faulty<P> {
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError> {
         through!(self, StoryGet, |inner, key| inner.get(&key))
     }
+
+async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
+let (story, audit) = (story.cloned(), audit.cloned());
+through!(self, StoryReplace, |inner, key| inner.replace(&key, read, story.as_ref(), audit.as_ref()))
+}
+
 
     fn is_position(&self, position: &Position) -> bool {
         self.inner.is_position(position)

@@ -8,6 +8,7 @@
 mod history;
 mod plan;
 mod ports;
+mod snapshots;
 mod switch;
 
 use std::convert::Infallible;
@@ -84,6 +85,12 @@ pub enum Call {
     ArchiveLatest,
     StoryList,
     StoryGet,
+/// `Stories::replace`.
+StoryReplace,
+/// Any method of `Snapshots`.
+SnapshotRead,
+/// `Eraser::erase`.
+Erase,
     JobCreate,
     JobGet,
     JobList,
@@ -116,7 +123,7 @@ impl Call {
             | Self::ArchiveRead
             | Self::ArchiveFind
             | Self::ArchiveAbout
-            | Self::ArchiveLatest
+            | Self::ArchiveLatest| Self::SnapshotRead
             | Self::StoryList
             | Self::StoryGet
             | Self::JobGet
@@ -253,6 +260,8 @@ pub fn stores(stores: &Stores, director: &Arc<dyn Director>) -> Stores {
         dead_letters: DeadLetters,
         archive: Archive,
         stories: Stories,
+        snapshots: Snapshots,
+        eraser: Eraser,
         jobs: Jobs,
         activity: ActivityLog,
         workspaces: Workspaces,

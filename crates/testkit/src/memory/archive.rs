@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use storybus_core::domain::message::Publication;
+use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::PartLimits;
 use storybus_core::ports::{Archive, StoreError};
@@ -18,9 +19,7 @@ const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 /// A message in the archive.
 #[derive(Clone)]
 pub(super) struct Stored {
-    number: u64,
-    workspace: WorkspaceId,
-    message: Archived,
+    number: u64, pub(super) workspace: WorkspaceId, pub(super) message: Archived,
 }
 
 impl State {
@@ -32,7 +31,12 @@ impl State {
             attributes: publication.attributes.clone(),
             about: publication.about.clone(),
         };
-        self.archive.push(Stored {
+        if let Some(digest) = publication.story {
+    let story = StoryKey { workspace: publication.workspace.clone(), digest };
+    let snapshot = Archived { head: head.clone(), body: publication.body.clone() };
+    self.snapshots.entry(story).or_default().push(snapshot);
+}
+self.archive.push(Stored {
             number,
             workspace: publication.workspace.clone(),
             message: Archived {

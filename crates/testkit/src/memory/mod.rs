@@ -9,12 +9,14 @@ mod archive;
 mod audit;
 mod connections;
 mod dead_letters;
+mod eraser;
 mod jobs;
 mod ledger;
 mod memos;
 mod queue;
 mod queue_control;
 mod queues;
+mod snapshots;
 mod stories;
 mod topic;
 mod workspaces;
@@ -23,9 +25,10 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
+use std::time::Duration;
 
 use storybus_core::domain::activity::RefusedPublish;
-use storybus_core::domain::archived::Position;
+use storybus_core::domain::archived::{Archived, Position};
 use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Job;
@@ -78,6 +81,10 @@ struct State {
     taken: Vec<Taken>,
     /// In the order of publication.
     archive: Vec<Stored>,
+/// The snapshots of each story, in the order of publication.
+snapshots: BTreeMap<StoryKey, Vec<Archived>>,
+/// How long after its publication a snapshot is stored, on an engine that lags.
+snapshot_lag: Option<Duration>,
     /// What each story is called.
     names: BTreeMap<StoryKey, Name>,
     jobs: BTreeMap<JobId, Job>,

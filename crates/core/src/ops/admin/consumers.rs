@@ -42,6 +42,7 @@ impl Members for ConsumerMembers {
             visibility_seconds: Some(Some(default.visibility_seconds.into())),
             reader_role_arn: Some(None),
             push_url: Some(None),
+self_service: Some(Some(default.self_service)), registrations: Some(Vec::new()),
             // A restart must not undo what an operator did during an incident.
             paused: None,
             disabled: None,
@@ -77,6 +78,7 @@ impl Members for ConsumerMembers {
             limits::role_arn(&mut faults, "/reader_role_arn", arn);
         }
         faults.extend(push_fault(self, &Networks::all()));
+if let Some(registrations) = &self.registrations { super::registrations::check(&mut faults, registrations); }
         limits::only_in_change(&mut faults, "/paused", self.paused, is_new);
         limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         if is_new {
@@ -126,6 +128,7 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         reader_role_arn,
         // An endpoint needs a signing secret: see `Bus::set_push`.
         push_url: _,
+self_service, registrations,
         paused,
         disabled: _,
         _non_exhaustive: (),
@@ -152,7 +155,9 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         }
         consumer.reader_role_arn.clone_from(arn);
     }
-    if let Some(paused) = *paused {
+    if let Some(allowed) = *self_service { consumer.self_service = allowed.unwrap_or(default.self_service); }
+if let Some(registrations) = registrations { consumer.registrations.clone_from(registrations); }
+if let Some(paused) = *paused {
         consumer.paused = paused;
     }
 }
@@ -172,7 +177,7 @@ impl TryFrom<Connection> for admin::Consumer {
             reader_renewals: _,
             paused,
             former_filters: _,
-            push,
+            push,self_service, registrations,
         } = consumer;
         Ok(Self {
             client_id: client.id,
@@ -184,7 +189,7 @@ impl TryFrom<Connection> for admin::Consumer {
             max_receives,
             visibility_seconds,
             reader_role_arn,
-            push_url: push.map(|push| push.url),
+            push_url: push.map(|push| push.url),self_service, registrations,
             paused,
             disabled: client.disabled,
             created_at: client.created_at,

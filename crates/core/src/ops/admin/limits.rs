@@ -45,7 +45,7 @@ pub(super) fn only_in_change(faults: &mut Vec<Violation>, path: &str, value: Opt
     }
 }
 
-fn text(faults: &mut Vec<Violation>, path: String, value: &str, longest: usize) {
+pub(super) fn text(faults: &mut Vec<Violation>, path: String, value: &str, longest: usize) {
     let length = value.chars().take(longest + 1).count();
     if !(1..=longest).contains(&length) {
         faults.push(fault(path, format!("must be 1 to {longest} characters")));

@@ -27,6 +27,7 @@ mod page_builder;
 pub mod producers;
 mod push;
 pub mod queue;
+mod registrations;
 pub mod secrets;
 mod warnings;
 mod workspaces;
@@ -59,7 +60,7 @@ pub const DEFAULT_PAGE: usize = 100;
 /// The most entries of a page.
 pub const MAX_PAGE: usize = 1000;
 /// How often a change is tried when others are faster.
-const MAX_ATTEMPTS: usize = 8;
+pub(crate) const MAX_ATTEMPTS: usize = 8;
 
 /// Whether members are those of something new or of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,10 +116,21 @@ impl Actor {
     /// An operator.
     #[must_use]
     pub fn operator(operator: &ConnectionId) -> Self {
+        Self::client(operator)
+    }
+
+    /// Any client.
+    #[must_use]
+    pub fn client(client: &ConnectionId) -> Self {
         Self {
-            id: operator.to_string(),
+            id: client.to_string(),
             person: None,
         }
+    }
+
+    /// Whether it is this client, at the API or in the console.
+    pub(crate) fn is(&self, client: &ConnectionId) -> bool {
+        self.id == client.as_str()
     }
 
     /// A person who is signed in to the console.

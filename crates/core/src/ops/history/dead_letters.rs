@@ -19,6 +19,8 @@ const PAGE_BYTES: usize = 4 * 1024 * 1024;
 pub struct DeadLetterPage {
     /// In the order of their arrival in the queue.
     pub letters: Vec<DeadLetter>,
+/// For each of them, whether it is an outdated snapshot.
+pub outdated: Vec<bool>,
     /// Give it back as `after` to read on; `None` when there is no more.
     pub next: Option<String>,
 }
@@ -60,6 +62,7 @@ impl Bus {
             .last()
             .filter(|_| more)
             .map(|letter| letter.position.0.clone());
-        Ok(DeadLetterPage { letters, next })
+        let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
+Ok(DeadLetterPage { letters, outdated, next })
     }
 }

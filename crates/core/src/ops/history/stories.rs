@@ -4,16 +4,16 @@ use futures::future::try_join_all;
 use storybus_json::Document;
 use storybus_protocol::id::WorkspaceId;
 use storybus_protocol::rights::OperatorRole;
-use storybus_protocol::rule;
 use storybus_som::story::Title;
 
 use crate::bus::Bus;
 use crate::domain::archived::{Head, Position};
 use crate::domain::record::{StoryKey, story_digest};
-use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::refusal::Refusal;
 use crate::ops::admin::{Page, PageBuilder, not_a_place};
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
+use crate::ops::story::story_not_found;
 use crate::ports::stories::NamedStory;
 
 /// A story and what was published about it.
@@ -53,15 +53,6 @@ impl TitledStory {
 
 /// How many titles are looked up at a time.
 const TITLES: usize = 50;
-
-/// `404 story.not_found`.
-pub(super) fn story_not_found() -> Refusal {
-    Refusal::policy(
-        RefusalKind::NotFound,
-        rule::STORY_NOT_FOUND,
-        "nothing is known of such a story in this workspace",
-    )
-}
 
 impl Bus {
     /// Like [`story_list`](Self::story_list), with titles, and limited to stories whose id or title
@@ -191,8 +182,7 @@ impl Bus {
             workspace,
             digest: story_digest(story_id),
         };
-        let story = self.ports.stories.get(&key).await;
-        let story = story.map_err(|e| refused_by_store("story_timeline", &e))?;
+        let story = self.story_find(&key).await?;
         let correlation = story
             .as_ref()
             .and_then(|named| named.story.state.correlation_id().parse().ok());

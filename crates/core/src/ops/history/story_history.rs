@@ -7,13 +7,14 @@ use storybus_protocol::rights::OperatorRole;
 use storybus_som::story::{Change, Title};
 
 use super::message::difference;
-use super::stories::{TitledStory, story_not_found};
+use super::stories::TitledStory;
 use super::trace::ConsumerTrace;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head, Position};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
+use crate::ops::story::story_not_found;
 use crate::ops::refused_by_store;
 
 /// The messages of a page. Each costs a trace, and a snapshot costs a comparison.
@@ -105,7 +106,7 @@ impl Bus {
                 "is not a `next` of this list",
             ));
         }
-        let story = match self.ports.stories.get(&key).await.map_err(refused)? {
+        let story = match self.story_find(&key).await? {
             Some(named) => Some(self.titled(&key.workspace, role, named).await?),
             None => None,
         };

@@ -1,19 +1,24 @@
-//! JOBS: replays and redrives. Operators make, list and cancel them; runners take their steps.
+//! JOBS: replays, redrives and erasures. Operators and consumers make them; runners take their steps.
 //!
-//! `replay` and `redrive` check the request and make the job. `step` does the work.
+//! `replay` and `redrive` check the request and make the job, and `self_service` has the limits for a
+//! consumer that asks itself. `step` does the work, with `latest` and `erasure` for those two kinds.
 
+mod erasure;
+mod latest;
 mod preview;
+mod progress;
 mod redrive;
 mod replay;
+mod self_service;
 mod step;
 
-use storybus_protocol::id::{JobId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, JobId, WorkspaceId};
 use storybus_protocol::rule;
 
 use super::admin::{Actor, Page, PageBuilder};
 use super::refused_by_store;
+use super::scan::Scan;
 use crate::bus::Bus;
-use crate::domain::connection::Connection;
 use crate::domain::job::{Job, JobState, Work};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
@@ -22,7 +27,7 @@ use crate::ports::ledger::Written;
 pub use preview::ReplayPreview;
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS};
 pub use replay::{MAX_SELECTED, replay_faults};
-pub use step::{StepFailed, Stepped};
+pub use progress::{StepFailed, Stepped};
 pub use storybus_protocol::admin::{RedriveMembers, ReplayMembers};
 
 /// The most unfinished jobs of a workspace.
@@ -83,7 +88,25 @@ impl Bus {
         Ok(page.page(|job| format!("{}.{}", job.created_at.0, job.id)))
     }
 
-    /// The unfinished jobs of a workspace, the oldest first.
+    /// The same, limited to the jobs that are wanted. A page may be short and still have a `next`.
+///
+/// # Errors
+///
+/// The same.
+pub async fn job_search(&self, tenant: &str, after: Option<&str>, limit: usize, is_wanted: impl Fn(&Job) -> bool) -> Result<Page<Job>, Refusal> {
+    let (mut after, mut scan) = (after.map(str::to_owned), Scan::begin(&*self.ports.clock));
+    loop {
+        let mut page = self.job_list(tenant, after.as_deref(), limit).await?;
+        let continues = scan.continues_after(page.entries.len());
+        page.entries.retain(&is_wanted);
+        if !page.entries.is_empty() || page.next.is_none() || !continues {
+            return Ok(page);
+        }
+        after = page.next;
+    }
+}
+
+/// The unfinished jobs of a workspace, the oldest first.
     ///
     /// # Errors
     ///
@@ -118,17 +141,15 @@ impl Bus {
                     "the job is over; there is nothing to cancel",
                 ));
             }
-            if job.cancel_requested {
+            if matches!(job.work, Work::Erasure(_)) {
+return Err(Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, "an erasure cannot be cancelled, because half of the story would stay"));
+}
+if job.cancel_requested {
                 return Ok(job);
             }
             job.cancel_requested = true;
             job.version += 1;
-            let subject = vec![
-                job.workspace.to_string(),
-                job.consumer.to_string(),
-                job.id.to_string(),
-            ];
-            let entry = self.audit_entry(actor, "job.cancel", subject, serde_json::json!({}));
+            let entry = self.audit_entry(actor, "job.cancel", job.subject(), serde_json::json!({}));
             match self.ports.jobs.update(&job, Some(&entry)).await {
                 Ok(Written::Done) => return Ok(job),
                 Ok(Written::Lost) => job = self.job_find(&job.workspace, &job.id).await?,
@@ -138,17 +159,17 @@ impl Bus {
         Err(super::admin::overtaken())
     }
 
-    /// Makes a job for a consumer.
-    async fn job_start(
-        &self,
-        actor: &Actor,
-        consumer: &Connection,
+    /// Makes a job, for a consumer unless it is an erasure.
+async fn job_start(
+&self,
+actor: &Actor,
+(workspace, consumer): (WorkspaceId, Option<ConnectionId>),
         work: Work,
         total: Option<u64>,
         details: serde_json::Value,
         now: Millis,
     ) -> Result<Job, Refusal> {
-        let workspace = consumer.workspace.clone().ok_or_else(Refusal::internal)?;
+        
         let unfinished = self.ports.jobs.unfinished(Some(&workspace)).await;
         let unfinished = unfinished.map_err(|e| refused_by_store("job_start", &e))?;
         if unfinished.len() >= MAX_UNFINISHED {
@@ -161,12 +182,12 @@ impl Bus {
         }
         let unmet = match &work {
             Work::Redrive { message_ids, .. } => message_ids.clone().unwrap_or_default(),
-            Work::Replay { .. } => Vec::new(),
+            Work::Replay { .. } | Work::Latest(_) | Work::Erasure(_) => Vec::new(),
         };
         let mut job = Job {
             id: self.fresh_id('j')?,
             workspace,
-            consumer: consumer.id.clone(),
+            consumer,
             work,
             created_by: actor.name().to_owned(),
             created_at: now,
@@ -187,13 +208,8 @@ impl Bus {
             version: 1,
         };
         for _ in 0..MAX_ATTEMPTS {
-            let subject = vec![
-                job.workspace.to_string(),
-                job.consumer.to_string(),
-                job.id.to_string(),
-            ];
             let action = format!("{}.create", job.kind());
-            let entry = self.audit_entry(actor, &action, subject, details.clone());
+            let entry = self.audit_entry(actor, &action, job.subject(), details.clone());
             match self.ports.jobs.create(&job, &entry).await {
                 Ok(Written::Done) => return Ok(job),
                 Ok(Written::Lost) => job.id = self.fresh_id('j')?,
@@ -236,7 +252,12 @@ fn weight(job: &Job) -> usize {
         } => {
             let stories: usize = story_ids.iter().map(|id| id.len() + 3).sum();
             stories + ID * (correlation_ids.len() + message_types.len())
-        }
+}
+Work::Latest(latest) => {
+let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();
+stories + ID * (latest.correlation_ids.len() + 4 * latest.doubtful.len())
+}
+Work::Erasure(erasure) => erasure.story_id.len() + ID * erasure.correlation_ids.len(),
     };
     600 + lists
 }

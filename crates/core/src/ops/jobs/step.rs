@@ -18,111 +18,23 @@
 //! step sees the cancellation. If the step was the last, the job is done.
 
 use storybus_protocol::id::{JobId, MessageId};
-use storybus_protocol::rule;
 
 use super::MAX_ATTEMPTS;
+use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive, from_dead_letter, mark};
 use crate::bus::Bus;
-use crate::domain::archived::{Archived, Position, Selection, TimeRange};
+use crate::domain::archived::{Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
-use crate::domain::dead_letter::{DeadLetter, DeadLetterFilter};
+use crate::domain::dead_letter::DeadLetterFilter;
 use crate::domain::delivery::QueueKey;
-use crate::domain::job::{Job, JobError, JobState, Work};
-use crate::domain::message::Attributes;
+use crate::domain::job::{Job, JobState, Work};
 use crate::domain::record::story_digest;
-use crate::domain::time::Millis;
-use crate::ports::StoreError;
 use crate::ports::archive::PartLimits;
 use crate::ports::dead_letters::{DeadLetterLimits, Wanted};
 use crate::ports::ledger::Written;
-use crate::ports::queue_control::{MAX_REDELIVERIES, Redelivered, Redelivery};
+use crate::ports::queue_control::MAX_REDELIVERIES;
 
-/// The most bytes of bodies in one step, unless a single message has more.
-const STEP_BYTES: usize = 4 * 1024 * 1024;
 /// The most messages that one step of a replay looks at.
 const STEP_SCANNED: usize = 10_000;
-
-/// The result of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stepped {
-    /// There is more to do.
-    Goes,
-    /// The job has ended, or does not exist.
-    Over,
-}
-
-/// A step has failed. It can be repeated later.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("the job's step was not done: {operation}: {reason}")]
-pub struct StepFailed {
-    /// The call that failed.
-    operation: &'static str,
-    /// For the log.
-    reason: String,
-}
-
-fn failed(operation: &'static str) -> impl Fn(StoreError) -> StepFailed {
-    move |error| StepFailed {
-        operation,
-        reason: error.to_string(),
-    }
-}
-
-/// What a step has done.
-#[derive(Default)]
-struct Progress {
-    scanned: u64,
-    moved: u64,
-    position: Option<Position>,
-    position_at: Option<Millis>,
-    unremoved: Vec<Position>,
-    met: Vec<MessageId>,
-    exhausted: bool,
-    end: Option<JobState>,
-    error: Option<JobError>,
-}
-
-impl Progress {
-    fn end(state: JobState) -> Self {
-        Self {
-            end: Some(state),
-            ..Self::default()
-        }
-    }
-
-    /// The consumer was deleted.
-    fn no_queue(job: &Job) -> Self {
-        if job.cancel_requested {
-            return Self::end(JobState::Cancelled);
-        }
-        Self {
-            error: Some(JobError {
-                rule: rule::CONSUMER_NOT_FOUND.to_owned(),
-                message: "the consumer was deleted; what was moved before went with its queue".to_owned(),
-            }),
-            ..Self::end(JobState::Failed)
-        }
-    }
-
-    fn apply(&self, job: &mut Job, now: Millis) {
-        job.scanned += self.scanned;
-        job.moved += self.moved;
-        if self.position.is_some() {
-            job.position.clone_from(&self.position);
-        }
-        if self.position_at.is_some() {
-            job.position_at = self.position_at;
-        }
-        job.unremoved.clone_from(&self.unremoved);
-        job.exhausted |= self.exhausted;
-        job.unmet.retain(|id| !self.met.contains(id));
-        job.started_at = job.started_at.or(Some(now));
-        job.state = self.end.unwrap_or(JobState::Running);
-        job.error.clone_from(&self.error);
-        job.finished_at = self.end.map(|_| now);
-        job.steps += 1;
-        job.version += 1;
-    }
-}
 
 impl Bus {
     /// Takes the next step of a job: at most 100 messages or about 4 MiB.
@@ -138,23 +50,23 @@ impl Bus {
         if job.is_over() {
             return Ok(Stepped::Over);
         }
-        if !job.unremoved.is_empty() {
+        let redriven = job.queue().filter(|_| matches!(job.work, Work::Redrive { .. }));
+if let Some(queue) = redriven.as_ref().filter(|_| !job.unremoved.is_empty()) {
             let removed = self
                 .ports
                 .dead_letters
-                .remove(&job.queue(), id, &job.unremoved)
+                .remove(queue, id, &job.unremoved)
                 .await;
             removed.map_err(failed("dead_letters.remove"))?;
         }
         let Some(progress) = self.advance(&job).await? else {
             return Ok(Stepped::Goes); // another runner has the turn
         };
-        let (queue, is_redrive) = (job.queue(), matches!(job.work, Work::Redrive { .. }));
-        if progress.end.is_some() && is_redrive {
-            self.letters_release(&queue, id).await?;
+        if let Some(queue) = redriven.as_ref().filter(|_| progress.end.is_some()) {
+self.letters_release(queue, id).await?;
         }
         let stepped = self.write_down(job, &progress).await?;
-        if stepped == Stepped::Over && is_redrive {
+        if let Some(queue) = redriven.filter(|_| stepped == Stepped::Over) {
             // a runner in the same turn may have taken some since; from now on none can
             self.letters_release(&queue, id).await?;
         }
@@ -168,10 +80,14 @@ impl Bus {
 
     /// Delivers the next messages. `None`: the turn is over.
     async fn advance(&self, job: &Job) -> Result<Option<Progress>, StepFailed> {
-        if job.cancel_requested && matches!(job.work, Work::Replay { .. }) {
+        if job.cancel_requested && matches!(job.work, Work::Replay { .. } | Work::Latest(_)) {
             return Ok(Some(Progress::end(JobState::Cancelled)));
         }
-        let consumer = self.ports.connections.get(&job.consumer).await;
+        if let Work::Erasure(erasure) = &job.work {
+return self.erase(job, erasure.clone()).await.map(Some);
+}
+let Some(queue) = job.queue() else { return Ok(Some(Progress::no_queue(job))); };
+let consumer = self.ports.connections.get(&queue.consumer).await;
         let Some(Connection {
             role: Role::Consumer(consumer),
             ..
@@ -180,7 +96,9 @@ impl Bus {
             return Ok(Some(Progress::no_queue(job)));
         };
         match &job.work {
-            Work::Redrive { message_ids, filter } => self.redrive(job, message_ids.as_deref(), filter).await,
+            Work::Redrive { message_ids, filter, skip_outdated } => self.redrive(job, &queue, message_ids.as_deref(), filter, *skip_outdated).await,
+Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
+Work::Erasure(_) => Ok(None),
             Work::Replay {
                 from,
                 to,
@@ -202,9 +120,7 @@ impl Bus {
 
     async fn redrive(
         &self,
-        job: &Job,
-        chosen: Option<&[MessageId]>,
-        filter: &DeadLetterFilter,
+        job: &Job, queue: &QueueKey, chosen: Option<&[MessageId]>, filter: &DeadLetterFilter, skip_outdated: bool,
     ) -> Result<Option<Progress>, StepFailed> {
         let ending = job.cancel_requested || job.exhausted;
         let until = filter
@@ -223,7 +139,7 @@ impl Bus {
         let taken = self
             .ports
             .dead_letters
-            .take(&job.queue(), &job.turn(), wanted, job.position.as_ref(), limits)
+            .take(queue, &job.turn(), wanted, job.position.as_ref(), limits)
             .await
             .map_err(failed("dead_letters.take"))?;
         let Some(mut taken) = taken else {
@@ -244,12 +160,19 @@ impl Bus {
         // that rejects it again and again would keep the job running for ever.
         let mark = mark(job);
         taken.retain(|letter| letter.redelivery.as_ref() != Some(&mark));
-        let progress = Progress {
-            scanned: count(taken.len()),
+        let (scanned, met) = (count(taken.len()), taken.iter().map(|letter| letter.message_id).collect());
+if skip_outdated {
+    // They stay taken until the job ends and releases them.
+    let outdated = self.outdated(&job.workspace, &taken).await;
+    let mut outdated = outdated.map_err(failed("stories.get"))?.into_iter();
+    taken.retain(|_| outdated.next() != Some(true));
+}
+let progress = Progress {
+scanned,
             moved: count(taken.len()),
             position,
             unremoved: taken.iter().map(|letter| letter.position.clone()).collect(),
-            met: taken.iter().map(|letter| letter.message_id).collect(),
+            met,
             ..Progress::default()
         };
         let messages = taken
@@ -292,28 +215,6 @@ impl Bus {
         self.redeliver(job, messages, progress).await
     }
 
-    /// Puts messages into the queue, and returns the progress that this makes.
-    async fn redeliver(
-        &self,
-        job: &Job,
-        messages: Vec<Redelivery>,
-        progress: Progress,
-    ) -> Result<Option<Progress>, StepFailed> {
-        if messages.is_empty() {
-            return Ok(Some(progress));
-        }
-        let redelivered = self
-            .ports
-            .queue_control
-            .redeliver(&job.queue(), &job.turn(), &mark(job), &messages)
-            .await;
-        Ok(match redelivered.map_err(failed("queue_control.redeliver"))? {
-            Redelivered::Done => Some(progress),
-            Redelivered::NoQueue => Some(Progress::no_queue(job)),
-            Redelivered::Overtaken => None,
-        })
-    }
-
     /// Saves the progress.
     async fn write_down(&self, read: Job, progress: &Progress) -> Result<Stepped, StepFailed> {
         let (id, steps) = (read.id.clone(), read.steps);
@@ -340,39 +241,3 @@ impl Bus {
     }
 }
 
-/// The `redelivery` of the job's messages.
-fn mark(job: &Job) -> String {
-    format!("{}:{}", job.kind(), job.id)
-}
-
-fn count(len: usize) -> u64 {
-    u64::try_from(len).unwrap_or(u64::MAX)
-}
-
-fn from_dead_letter(letter: DeadLetter) -> Result<Redelivery, StepFailed> {
-    redelivery(letter.position, letter.message_id, letter.body, letter.attributes)
-}
-
-fn from_archive(message: Archived) -> Result<Redelivery, StepFailed> {
-    let Archived { head, body } = message;
-    redelivery(head.position, head.message_id, body, head.attributes)
-}
-
-fn redelivery(
-    position: Position,
-    message_id: MessageId,
-    body: bytes::Bytes,
-    attributes: Attributes,
-) -> Result<Redelivery, StepFailed> {
-    let correlation_id = attributes.correlation_id.parse().map_err(|_| StepFailed {
-        operation: "correlation id",
-        reason: format!("message {message_id} is stored with one that is no UUID"),
-    })?;
-    Ok(Redelivery {
-        position,
-        message_id,
-        correlation_id,
-        body,
-        attributes,
-    })
-}

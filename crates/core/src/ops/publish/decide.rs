@@ -13,7 +13,10 @@ use super::check::Message;
 use crate::domain::record::{Record, RecordState, StoryKey, Token};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
+use crate::ops::story::erased;
 use crate::ports::ledger::Reading;
+
+const STORY_ID: &str = "/payload/story_id";
 
 /// What to do next with a message.
 #[derive(Debug)]
@@ -76,6 +79,9 @@ fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis,
             story: None,
         };
     };
+    if story.state.is_erased() {
+        return Step::Refuse(erased().at(STORY_ID));
+    }
     let version = (snapshot.story.clone(), story.version);
     if story.head == message.key.message_id {
         return Step::Claim {
@@ -101,14 +107,7 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
             tolerated: message.tolerated.clone(),
         };
     };
-    let correlation_id = &message.attributes.correlation_id;
-    let Some(story) = &reading.story else {
-        let state = StoryState::first(snapshot.payload, correlation_id);
-        return Step::Record {
-            story: Some(Move { read: None, state }),
-            tolerated: message.tolerated.clone(),
-        };
-    };
+    let (story, producer) = (reading.story.as_ref(), &message.attributes.producer_id);
     // Before any story rule: a snapshot refused as stale against a head that then fails would be refused for nothing.
     if reading
         .head
@@ -117,7 +116,17 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     {
         return Step::Contended;
     }
-    let judgement = story.state.next(snapshot.payload, correlation_id);
+    let last = story.map(|story| &story.state);
+    if last.is_some_and(StoryState::is_erased) {
+        return Step::Refuse(erased().at(STORY_ID));
+    }
+    // The owner is stored even where it is not enforced, so that the setting can be turned on later.
+    let owner = last.and_then(StoryState::owner).unwrap_or(producer);
+    if snapshot.needs_owner && owner != producer {
+        let why = format!("this story belongs to the producer {owner}; an operator can hand it over");
+        return Step::Refuse(Refusal::policy(RefusalKind::Forbidden, rule::STORY_NOT_OWNER, why).at(STORY_ID));
+    }
+    let judgement = StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now);
     if !judgement.refused.is_empty() {
         return Step::Refuse(Refusal::of(RefusalKind::Conflict, judgement.refused));
     }
@@ -125,8 +134,8 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     tolerated.extend(judgement.tolerated);
     Step::Record {
         story: Some(Move {
-            read: Some((story.version, story.head)),
-            state: judgement.next,
+            read: story.map(|story| (story.version, story.head)),
+            state: judgement.next.with_owner(owner.clone()),
         }),
         tolerated,
     }

@@ -1,0 +1,162 @@
+//! What the steps of all jobs share: their progress, their failure, and the delivery into a queue.
+
+use storybus_protocol::id::MessageId;
+use storybus_protocol::rule;
+
+use crate::bus::Bus;
+use crate::domain::archived::{Archived, Position};
+use crate::domain::dead_letter::DeadLetter;
+use crate::domain::job::{Job, JobError, JobState, Work};
+use crate::domain::message::Attributes;
+use crate::domain::time::Millis;
+use crate::ports::StoreError;
+use crate::ports::queue_control::{Redelivered, Redelivery};
+
+/// The most bytes of bodies in one step, unless a single message has more.
+pub(super) const STEP_BYTES: usize = 4 * 1024 * 1024;
+
+/// The result of a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stepped {
+    /// There is more to do.
+    Goes,
+    /// The job has ended, or does not exist.
+    Over,
+}
+
+/// A step has failed. It can be repeated later.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the job's step was not done: {operation}: {reason}")]
+pub struct StepFailed {
+    /// The call that failed.
+    operation: &'static str,
+    /// For the log.
+    reason: String,
+}
+
+pub(super) fn failed(operation: &'static str) -> impl Fn(StoreError) -> StepFailed {
+    move |error| StepFailed {
+        operation,
+        reason: error.to_string(),
+    }
+}
+
+/// What a step has done.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) scanned: u64,
+    pub(super) moved: u64,
+    pub(super) position: Option<Position>,
+    pub(super) position_at: Option<Millis>,
+    pub(super) unremoved: Vec<Position>,
+    pub(super) met: Vec<MessageId>,
+    pub(super) exhausted: bool,
+    pub(super) end: Option<JobState>,
+    pub(super) error: Option<JobError>,
+    /// The work with the progress that is kept in it.
+    pub(super) work: Option<Work>,
+}
+
+impl Progress {
+    pub(super) fn end(state: JobState) -> Self {
+        Self {
+            end: Some(state),
+            ..Self::default()
+        }
+    }
+
+    /// The consumer was deleted.
+    pub(super) fn no_queue(job: &Job) -> Self {
+        if job.cancel_requested {
+            return Self::end(JobState::Cancelled);
+        }
+        Self {
+            error: Some(JobError {
+                rule: rule::CONSUMER_NOT_FOUND.to_owned(),
+                message: "the consumer was deleted; what was moved before went with its queue".to_owned(),
+            }),
+            ..Self::end(JobState::Failed)
+        }
+    }
+
+    pub(super) fn apply(&self, job: &mut Job, now: Millis) {
+        job.scanned += self.scanned;
+        job.moved += self.moved;
+        if self.position.is_some() {
+            job.position.clone_from(&self.position);
+        }
+        if self.position_at.is_some() {
+            job.position_at = self.position_at;
+        }
+        if let Some(work) = &self.work { job.work.clone_from(work); }
+job.unremoved.clone_from(&self.unremoved);
+        job.exhausted |= self.exhausted;
+        job.unmet.retain(|id| !self.met.contains(id));
+        job.started_at = job.started_at.or(Some(now));
+        job.state = self.end.unwrap_or(JobState::Running);
+        job.error.clone_from(&self.error);
+        job.finished_at = self.end.map(|_| now);
+        job.steps += 1;
+        job.version += 1;
+    }
+}
+
+impl Bus {
+    /// Puts messages into the queue, and returns the progress that this makes.
+    pub(super) async fn redeliver(
+        &self,
+        job: &Job,
+        messages: Vec<Redelivery>,
+        progress: Progress,
+    ) -> Result<Option<Progress>, StepFailed> {
+        let Some(queue) = job.queue().filter(|_| !messages.is_empty()) else { return Ok(Some(progress)); };
+        let redelivered = self
+            .ports
+            .queue_control
+            .redeliver(&queue, &job.turn(), &mark(job), &messages)
+            .await;
+        Ok(match redelivered.map_err(failed("queue_control.redeliver"))? {
+            Redelivered::Done => Some(progress),
+            Redelivered::NoQueue => Some(Progress::no_queue(job)),
+            Redelivered::Overtaken => None,
+        })
+    }
+
+}
+
+/// The `redelivery` of the job's messages.
+pub(super) fn mark(job: &Job) -> String {
+    format!("{}:{}", job.kind(), job.id)
+}
+
+pub(super) fn count(len: usize) -> u64 {
+    u64::try_from(len).unwrap_or(u64::MAX)
+}
+
+pub(super) fn from_dead_letter(letter: DeadLetter) -> Result<Redelivery, StepFailed> {
+    redelivery(letter.position, letter.message_id, letter.body, letter.attributes)
+}
+
+pub(super) fn from_archive(message: Archived) -> Result<Redelivery, StepFailed> {
+    let Archived { head, body } = message;
+    redelivery(head.position, head.message_id, body, head.attributes)
+}
+
+fn redelivery(
+    position: Position,
+    message_id: MessageId,
+    body: bytes::Bytes,
+    attributes: Attributes,
+) -> Result<Redelivery, StepFailed> {
+    let correlation_id = attributes.correlation_id.parse().map_err(|_| StepFailed {
+        operation: "correlation id",
+        reason: format!("message {message_id} is stored with one that is no UUID"),
+    })?;
+    Ok(Redelivery {
+        position,
+        message_id,
+        correlation_id,
+        body,
+        attributes,
+    })
+}

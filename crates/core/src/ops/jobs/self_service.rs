@@ -1,0 +1,100 @@
+//! The jobs that a consumer starts for its own queue, and their limits.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use storybus_protocol::rule;
+
+use super::not_found;
+use crate::bus::Bus;
+use crate::domain::connection::{Connection, Role};
+use crate::domain::job::{Job, Work};
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::time::Millis;
+use crate::ops::admin::Actor;
+use crate::ops::{Caller, refused_by_store};
+
+/// How long a start keeps other starts of the consumer out, if its process ends before it is done.
+const LOCK: Duration = Duration::from_secs(30);
+
+fn limit(why: impl Into<String>) -> Refusal {
+    Refusal::policy(RefusalKind::Conflict, rule::JOB_LIMIT, why)
+}
+
+impl Bus {
+    /// Makes a job that delivers into a consumer's queue. The limits apply if `actor` is that consumer.
+    pub(super) async fn delivery_start(
+        &self,
+        actor: &Actor,
+        consumer: &Connection,
+        work: Work,
+        total: Option<u64>,
+        details: Value,
+        now: Millis,
+    ) -> Result<Job, Refusal> {
+        let (Role::Consumer(role), Some(workspace)) = (&consumer.role, &consumer.workspace) else {
+            return Err(Refusal::internal());
+        };
+        let queue = (workspace.clone(), Some(consumer.id.clone()));
+        let start = self.job_start(actor, queue, work, total, details, now);
+        if !actor.is(&consumer.id) {
+            return start.await;
+        }
+        if !role.self_service {
+            return Err(Refusal::policy(
+                RefusalKind::Forbidden,
+                rule::CONSUMER_SELF_SERVICE_DISABLED,
+                "an operator has turned off this consumer's own replays and redrives; ask an operator",
+            ));
+        }
+        // Workers of one consumer often start at the same moment.
+        let lock = format!("job-start/{}", consumer.id);
+        let locked = self.ports.memos.add(&lock, "", now.plus(LOCK)).await;
+        if !locked.map_err(|e| refused_by_store("job_start", &e))? {
+            return Err(limit("this consumer is starting another job; wait for that one"));
+        }
+        let started = async {
+            let running = self.jobs_running(workspace).await?;
+            match running.iter().find(|job| job.created_by == actor.name()) {
+                Some(job) => Err(limit(format!(
+                    "this consumer has the unfinished job {}; wait for it, or cancel it",
+                    job.id
+                ))),
+                None => start.await,
+            }
+        };
+        let started = started.await;
+        if let Err(error) = self.ports.memos.take(&lock).await {
+            tracing::warn!(%error, consumer = %consumer.id, "the consumer cannot start a job for 30 s");
+        }
+        started
+    }
+
+    /// A job that delivers into the caller's queue, whoever started it.
+    ///
+    /// # Errors
+    ///
+    /// `404 job.not_found`, also for the jobs of other consumers.
+    pub async fn own_job_get(&self, caller: &Caller, job: &str) -> Result<Job, Refusal> {
+        let id = job.parse().map_err(|_| not_found())?;
+        let job = Some(self.job_find(&caller.workspace.id, &id).await?);
+        job.filter(|job| job.consumer.as_ref() == Some(&caller.connection.id))
+            .ok_or_else(not_found)
+    }
+
+    /// Cancels a job that the caller has started.
+    ///
+    /// # Errors
+    ///
+    /// `403 consumer.not_registered` for an operator's job, `404 job.not_found`, `409 job.finished`.
+    pub async fn own_job_cancel(&self, actor: &Actor, caller: &Caller, job: &str) -> Result<Job, Refusal> {
+        if self.own_job_get(caller, job).await?.created_by != caller.connection.id.as_str() {
+            return Err(Refusal::policy(
+                RefusalKind::Forbidden,
+                rule::CONSUMER_NOT_REGISTERED,
+                "an operator has started this job; ask an operator to cancel it",
+            ));
+        }
+        self.job_cancel(actor, caller.workspace.id.as_str(), job).await
+    }
+}

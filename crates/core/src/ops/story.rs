@@ -1,0 +1,216 @@
+//! One STORY: its present snapshot, its reset and its owner. Its erasure is a [job](super::jobs).
+
+use std::collections::{BTreeSet, HashMap};
+
+use futures::future::try_join_all;
+use serde_json::json;
+use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_protocol::admin::HandoverMembers;
+use storybus_protocol::rights::OperatorRole;
+use storybus_protocol::rule;
+use storybus_som::story::StoryState;
+
+use super::admin::{Actor, MAX_ATTEMPTS, limits, overtaken, refused_by_registry};
+use super::{Caller, Scope, permit, refused_by_store};
+use crate::bus::Bus;
+use crate::domain::archived::{Archived, Head};
+use crate::domain::connection::{Role, Workspace};
+use crate::domain::grants::Grants;
+use crate::domain::job::Work;
+use crate::domain::record::{Story, StoryKey, story_digest};
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ports::audit::AuditEntry;
+use crate::ports::ledger::Written;
+use crate::ports::stories::NamedStory;
+use crate::ports::StoreError;
+
+const READS_AT_ONCE: usize = 50;
+
+/// `404 story.not_found`.
+pub(crate) fn story_not_found() -> Refusal {
+    Refusal::policy(
+        RefusalKind::NotFound,
+        rule::STORY_NOT_FOUND,
+        "nothing is known of such a story in this workspace",
+    )
+}
+
+/// `404 story.not_found`. It does not tell whether the story exists.
+pub(crate) fn snapshot_not_found() -> Refusal {
+    Refusal::policy(
+        RefusalKind::NotFound,
+        rule::STORY_NOT_FOUND,
+        "the bus keeps no snapshot of such a story that this client may read",
+    )
+}
+
+/// `409 story.erased`.
+pub(crate) fn erased() -> Refusal {
+    Refusal::policy(
+        RefusalKind::Conflict,
+        rule::STORY_ERASED,
+        "an admin has erased this story; the bus takes no snapshot of it until an admin resets it",
+    )
+}
+
+pub(crate) fn story_key(workspace: &Workspace, story_id: &str) -> StoryKey {
+    StoryKey {
+        workspace: workspace.id.clone(),
+        digest: story_digest(story_id),
+    }
+}
+
+impl Bus {
+    /// The last published snapshot of a story, for a consumer whose filter passes it or a producer that
+    /// may publish snapshots.
+    ///
+    /// # Errors
+    ///
+    /// `404 story.not_found`, also for every other client.
+    pub async fn snapshot_for(&self, caller: &Caller, story_id: &str) -> Result<Archived, Refusal> {
+        let snapshot = self.snapshot(&caller.workspace, story_id).await?;
+        let attributes = &snapshot.head.attributes;
+        let may_read = match &caller.connection.role {
+            Role::Consumer(consumer) => consumer.filter.matches(attributes),
+            Role::Producer(producer) => {
+                let mut grants = producer.message_types.iter();
+                grants.any(|grant| grant.matches(&attributes.message_type))
+            }
+            Role::Operator(_) => false,
+        };
+        may_read.then_some(snapshot).ok_or_else(snapshot_not_found)
+    }
+
+    /// The last published snapshot of a story.
+    ///
+    /// # Errors
+    ///
+    /// `404 story.not_found`.
+    pub async fn snapshot(&self, workspace: &Workspace, story_id: &str) -> Result<Archived, Refusal> {
+        let found = self.ports.snapshots.get(&story_key(workspace, story_id)).await;
+        found
+            .map_err(|e| refused_by_store("snapshot", &e))?
+            .filter(|snapshot| self.keeps_snapshot(workspace, &snapshot.head))
+            .ok_or_else(snapshot_not_found)
+    }
+
+    /// Whether a snapshot is younger than the workspace's limit. Engines delete it later.
+    pub(crate) fn keeps_snapshot(&self, workspace: &Workspace, head: &Head) -> bool {
+        let retention = workspace.snapshot_retention(self.ports.archive.retention());
+        self.ports.clock.now() < head.published_at.plus(retention)
+    }
+
+    /// A story, unless it was erased.
+    pub(crate) async fn story_find(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
+        let found = self.story_stored(key).await?;
+        Ok(found.filter(|named| !named.story.state.is_erased()))
+    }
+
+    /// The last accepted snapshot of each of these stories that the ledger has.
+    pub(crate) async fn story_heads(
+        &self,
+        workspace: &WorkspaceId,
+        stories: BTreeSet<[u8; 16]>,
+    ) -> Result<HashMap<[u8; 16], MessageId>, StoreError> {
+        let key = |digest| StoryKey { workspace: workspace.clone(), digest };
+        let (keys, mut heads) = (Vec::from_iter(stories.into_iter().map(key)), HashMap::new());
+        for keys in keys.chunks(READS_AT_ONCE) {
+            let found = try_join_all(keys.iter().map(|key| self.ports.stories.get(key))).await?;
+            let found = keys.iter().zip(found);
+            heads.extend(found.filter_map(|(key, named)| Some((key.digest, named?.story.head))));
+        }
+        Ok(heads)
+    }
+
+    async fn story_stored(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
+        let found = self.ports.stories.get(key).await;
+        found.map_err(|e| refused_by_store("stories.get", &e))
+    }
+
+    /// Makes the bus take the story's next snapshot as a first one. The present snapshot and the owner
+    /// stay. An admin's reset of an erased story frees its id.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`, `404 story.not_found`; for an erased story `403 operator.not_registered`,
+    /// or `409 story.erased` until the erasure is done.
+    pub async fn story_reset(
+        &self,
+        actor: &Actor,
+        grants: &Grants,
+        tenant: &str,
+        story_id: &str,
+    ) -> Result<(), Refusal> {
+        let key = story_key(&self.tenant_get(tenant).await?, story_id);
+        let running = self.jobs_running(&key.workspace).await?;
+        if (running.iter()).any(|job| matches!(&job.work, Work::Erasure(of) if of.story_id == story_id)) {
+            return Err(Refusal::policy(
+                RefusalKind::Conflict,
+                rule::STORY_ERASED,
+                "this story is being erased; reset it when that job is done",
+            ));
+        }
+        let details = json!({"story_id": story_id});
+        let entry = self.audit_entry(actor, "story.reset", vec![tenant.to_owned()], details);
+        self.story_change(&key, entry, |state, entry| {
+            if state.is_erased() {
+                return permit(grants, OperatorRole::Admin, Scope::Workspace(tenant)).map(|()| None);
+            }
+            entry.previous = Some(json!({"sequence_number": state.sequence_number()}));
+            Ok(Some(state.reset()))
+        })
+        .await
+    }
+
+    /// Makes a producer the owner of a story.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`; `404` for the workspace, the producer or the story; `409 story.erased`.
+    pub async fn story_hand_over(
+        &self,
+        actor: &Actor,
+        tenant: &str,
+        story_id: &str,
+        members: &HandoverMembers,
+    ) -> Result<(), Refusal> {
+        let missing = || Refusal::of(RefusalKind::Invalid, vec![limits::missing("/producer_id")]);
+        let producer = members.producer_id.as_deref().ok_or_else(missing)?;
+        let key = story_key(&self.tenant_get(tenant).await?, story_id);
+        let owner = self.producer_get(tenant, producer).await?.id;
+        let details = json!({"story_id": story_id, "owner": owner});
+        let entry = self.audit_entry(actor, "story.handover", vec![tenant.to_owned()], details);
+        self.story_change(&key, entry, |state, entry| {
+            if state.is_erased() {
+                return Err(erased());
+            }
+            entry.previous = Some(json!({"owner": state.owner()}));
+            Ok(Some(state.with_owner(owner.clone())))
+        })
+        .await
+    }
+
+    /// Writes what `change` makes of the story's state, or deletes the story for `None`.
+    async fn story_change(
+        &self,
+        key: &StoryKey,
+        mut entry: AuditEntry,
+        change: impl Fn(StoryState, &mut AuditEntry) -> Result<Option<StoryState>, Refusal>,
+    ) -> Result<(), Refusal> {
+        for _ in 0..MAX_ATTEMPTS {
+            let read = self.story_stored(key).await?.ok_or_else(story_not_found)?.story;
+            let changed = change(read.state, &mut entry)?.map(|state| Story {
+                state,
+                head: read.head,
+                version: self.fresh_token(),
+            });
+            let stories = &self.ports.stories;
+            match stories.replace(key, read.version, changed.as_ref(), Some(&entry)).await {
+                Ok(Written::Done) => return Ok(()),
+                Ok(Written::Lost) => {}
+                Err(error) => return Err(refused_by_registry("stories.replace", &error)),
+            }
+        }
+        Err(overtaken())
+    }
+}

@@ -1,0 +1,76 @@
+//! The present state: the last published snapshot of each story.
+
+use async_trait::async_trait;
+use storybus_protocol::id::WorkspaceId;
+
+use super::StoreError;
+use crate::domain::archived::{Archived, Position};
+use crate::domain::record::StoryKey;
+use crate::domain::time::Millis;
+
+/// What a walk through a workspace's snapshots reads next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SnapshotQuery {
+    /// Digests of the wanted stories. Empty: all.
+    pub stories: Vec<[u8; 16]>,
+    /// The position of the last snapshot that was read.
+    pub after: Option<Position>,
+    /// An engine that does not lag leaves out stories whose first snapshot came after this time, so
+    /// that a walk ends on a busy bus.
+    pub begun_by: Millis,
+    /// The most snapshots.
+    pub limit: usize,
+    /// The most bytes of their bodies together, unless the first alone has more.
+    pub bytes: usize,
+}
+
+/// The next snapshots of a walk.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SnapshotPart {
+    /// Empty at the end of the walk, and only there.
+    pub snapshots: Vec<Archived>,
+    /// About how far the walk is after them, in thousandths.
+    pub permille: u16,
+}
+
+impl SnapshotPart {
+    /// Adds a snapshot if it fits within the limits of the query, and says whether it did.
+    pub fn add(&mut self, snapshot: Archived, query: &SnapshotQuery) -> bool {
+        let bytes: usize = self.snapshots.iter().map(|other| other.body.len()).sum();
+        let fits = self.snapshots.len() < query.limit && bytes + snapshot.body.len() <= query.bytes;
+        let is_added = fits || self.snapshots.is_empty();
+        if is_added {
+            self.snapshots.push(snapshot);
+        }
+        is_added
+    }
+}
+
+/// The last published `story.context` of each story, with its bytes and attributes.
+///
+/// An engine keeps one for [`Workspace::snapshot_retention`], whatever the archive does, and deletes it
+/// some time after that. So callers check its age.
+///
+/// [`QueueControl::redeliver`](super::QueueControl::redeliver) takes the positions of this port. An
+/// engine that does not [lag](Self::lags) skips a snapshot there that is not its story's last any more.
+///
+/// [`Workspace::snapshot_retention`]: crate::domain::connection::Workspace::snapshot_retention
+#[async_trait]
+pub trait Snapshots: Send + Sync {
+    /// Gets a story's snapshot, in a time that does not depend on the number of stories.
+    async fn get(&self, story: &StoryKey) -> Result<Option<Archived>, StoreError>;
+
+    /// Reads the next snapshots. A story keeps its place in the order when it changes, so a walk meets
+    /// it once.
+    async fn read(&self, workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError>;
+
+    /// Whether a snapshot is stored some time after its publication, and not in the same transaction.
+    fn lags(&self) -> bool {
+        false
+    }
+
+    /// Whether this port and the archive have everything that was published until this time.
+    async fn is_complete(&self, _workspace: &WorkspaceId, _until: Millis) -> Result<bool, StoreError> {
+        Ok(true)
+    }
+}

@@ -1,0 +1,131 @@
+//! Erasure of a story: its rows, then its part of each block, then the bytes that are left in the files.
+//!
+//! Messages only move from rows into blocks, so this order misses none. The last stage
+//! [rewrites the database](crate::writer::Maintenance), because deleted and moved rows leave their bytes in
+//! free pages and in the free space of used pages.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use storybus_core::domain::archived::Position;
+use storybus_core::ports::eraser::{ErasedPart, ErasureScope};
+use storybus_core::ports::{Eraser, StoreError};
+use storybus_protocol::id::MessageId;
+
+use crate::archive;
+use crate::error::Failure;
+use crate::inner::Inner;
+use crate::queues::group;
+use crate::rows::{self, Rows as _};
+use crate::writer::{Change, Maintenance, Tx};
+
+/// Rows and blocks of one transaction.
+const ROWS: usize = 100;
+const BLOCKS: usize = 4;
+
+/// The positions of the stages. That of the blocks is the next block's id.
+const MORE_ROWS: &str = "rows";
+const REWRITE: &str = "rewrite";
+const EMPTY_LOG: &str = "log";
+
+/// [`Eraser`] on SQLite.
+#[derive(Clone)]
+pub struct SqliteEraser {
+    inner: Arc<Inner>,
+}
+
+impl SqliteEraser {
+    pub(crate) fn new(inner: Arc<Inner>) -> Self {
+        Self { inner }
+    }
+
+    async fn blocks(&self, scope: ErasureScope, from: i64) -> Result<(usize, Option<Position>), StoreError> {
+        let wanted = scope.clone();
+        let found = self.inner.history.call(move |view| {
+            let workspace = view.known_number(&wanted.story.workspace)?.unwrap_or_default();
+            Ok((workspace, archive::erase::candidates(view, workspace, &wanted, from)?))
+        });
+        let (workspace, blocks) = found.await?;
+        let next = blocks.get(BLOCKS).map_or_else(|| Position(REWRITE.to_owned()), |id| rows::position(*id));
+        let erased = self.inner.writer.call(move |tx| {
+            let mut erased = Vec::new();
+            for id in blocks.iter().take(BLOCKS) {
+                erased.extend(archive::erase::from_block(tx, workspace, *id, &scope)?);
+            }
+            forget(tx, &scope, workspace, &erased).map(|()| erased.len())
+        });
+        Ok((erased.await?, Some(next)))
+    }
+}
+
+#[async_trait]
+impl Eraser for SqliteEraser {
+    async fn erase(&self, scope: &ErasureScope, after: Option<&Position>) -> Result<ErasedPart, StoreError> {
+        let (scope, writer) = (scope.clone(), &self.inner.writer);
+        let (messages, next) = match after.filter(|stage| stage.0 != MORE_ROWS) {
+            None => {
+                let erased = writer.call(move |tx| erase_rows(tx, &scope)).await?;
+                (erased, Some(if erased < ROWS { rows::position(0) } else { Position(MORE_ROWS.to_owned()) }))
+            }
+            Some(stage) if stage.0 == REWRITE => {
+                writer.maintain(Maintenance::Rewrite).await?;
+                (0, Some(Position(EMPTY_LOG.to_owned())))
+            }
+            Some(stage) if stage.0 == EMPTY_LOG => {
+                writer.maintain(Maintenance::EmptyLog).await?;
+                (0, None)
+            }
+            Some(block) => self.blocks(scope, rows::place(block).unwrap_or_default()).await?,
+        };
+        Ok(ErasedPart { messages: messages as u64, next })
+    }
+}
+
+/// Erases the snapshot with its copies, and some of the messages that are in no block; how many of those.
+fn erase_rows(tx: &mut Tx<'_>, scope: &ErasureScope) -> Result<usize, Failure> {
+    let workspace = tx.known_number(&scope.story.workspace)?.unwrap_or_default();
+    let story = (workspace, scope.story.digest);
+    let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, MessageId::from_bytes(row.get(1)?)));
+    tx.execute("DELETE FROM snapshot WHERE workspace = ?1 AND story = ?2", story)?;
+    let sql = "DELETE FROM snapshot_copy WHERE workspace = ?1 AND story = ?2 RETURNING seq, message_id";
+    let copies = tx.all(sql, story, read)?;
+    let messages = tx.all(
+        "DELETE FROM message WHERE seq IN (SELECT seq FROM message NOT INDEXED WHERE workspace = ?1
+             AND (story = ?2 OR story IS NULL AND lower(correlation_id) IN (SELECT value FROM json_each(?3))) LIMIT ?4)
+         RETURNING seq, message_id",
+        (workspace, story.1, serde_json::to_string(&scope.correlations)?, rows::limit(ROWS)),
+        read,
+    )?;
+    forget(tx, scope, workspace, &[&copies[..], &messages].concat())?;
+    Ok(messages.len())
+}
+
+/// Removes what refers to erased messages, and notes that the database must be rewritten.
+fn forget(tx: &mut Tx<'_>, scope: &ErasureScope, workspace: i64, erased: &[(i64, MessageId)]) -> Result<(), Failure> {
+    Maintenance::ask_for_rewrite(tx)?;
+    let queues = tx.registry().queues_of(&scope.story.workspace);
+    for (seq, message_id) in erased {
+        let sql = "SELECT queue, position FROM queue_message INDEXED BY queue_redelivery
+                   WHERE redelivery IS NOT NULL AND message = ?1";
+        let mut places = tx.all(sql, [seq], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        places.extend(queues.iter().map(|(_, queue)| (*queue, *seq)));
+        for (queue, position) in places {
+            group::erase(tx, queue, position)?;
+        }
+        let sql = "DELETE FROM dead_letter WHERE message = ?1 RETURNING queue";
+        for queue in tx.all(sql, [seq], |row| row.get(0))? {
+            tx.count(queue, Change { dead_lettered: -1, ..Change::default() });
+        }
+        let sql = "UPDATE record SET state = 1, published_at = coalesce(topic_at, recorded_at)
+                   WHERE workspace = ?1 AND message_id = ?2 AND state = 0";
+        tx.execute(sql, (workspace, message_id.as_bytes()))?;
+    }
+    // A memo about a message may quote it, as an endpoint's answer to a push does.
+    if !erased.is_empty() {
+        let ids: Vec<_> = erased.iter().map(|(_, id)| id).collect();
+        let sql = "DELETE FROM memo WHERE length(value) > 36 AND EXISTS
+                   (SELECT 1 FROM json_each(?1) AS id WHERE instr(memo.key || memo.value, id.value))";
+        tx.execute(sql, [serde_json::to_string(&ids)?])?;
+    }
+    Ok(())
+}
