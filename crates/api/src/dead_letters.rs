@@ -54,7 +54,8 @@ fn dead_letter((letter, outdated): (dead_letter::DeadLetter, bool)) -> (DeadLett
         cause,
         reason,
         redelivery: letter.redelivery,
-        job_id: letter.taken_by,outdated,
+        job_id: letter.taken_by,
+        outdated,
         envelope: (),
     };
     (shown, letter.body)
@@ -63,13 +64,13 @@ fn dead_letter((letter, outdated): (dead_letter::DeadLetter, bool)) -> (DeadLett
 /// `GET …/dead-letters?max=&after=&message_id=`: oldest first. They stay where they are.
 pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     operator(bus, call, outcome).await?;
-page(bus, call).await
+    page(bus, call).await
 }
 
 /// The same for a caller that may read them.
 pub(crate) async fn page(bus: &Bus, call: &Call) -> Answer {
-let [tenant, consumer] = call.path();
-let mut query = Query::of(call);
+    let [tenant, consumer] = call.path();
+    let mut query = Query::of(call);
     let (after, max) = (query.text("after"), query.number("max", 1..=MAX_DEAD_LETTERS));
     let message = query.text("message_id").and_then(|text| {
         let message: Option<MessageId> = text.parse().ok();
@@ -85,7 +86,10 @@ let mut query = Query::of(call);
     let found = bus
         .dead_letter_list(tenant, consumer, message, after.as_deref(), max)
         .await?;
-    messages(found.letters.into_iter().zip(found.outdated).map(dead_letter), found.next.as_deref())
+    messages(
+        found.letters.into_iter().zip(found.outdated).map(dead_letter),
+        found.next.as_deref(),
+    )
 }
 
 /// Which dead letters a request to redrive or delete selects.

@@ -2,14 +2,14 @@
 
 use http::StatusCode;
 use serde::Serialize;
-use storybus_core::domain::time::Millis;
-use storybus_core::ops::admin::Actor;
-use storybus_protocol::id::ConnectionId;
 use storybus_core::Bus;
 use storybus_core::domain::job::{self, JobState, Work};
 use storybus_core::domain::refusal::Refusal;
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::admin::Actor;
 use storybus_core::ops::jobs::{ReplayMembers, replay_faults};
 use storybus_protocol::admin::{Job, JobKind};
+use storybus_protocol::id::ConnectionId;
 
 use crate::answer::{Answer, json, list};
 use crate::dead_letters::selection;
@@ -62,7 +62,10 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
         to: None,
         message_types: None,
         story_ids: None,
-        correlation_ids: None,latest: false, skip_ended: false, skip_outdated: false,
+        correlation_ids: None,
+        latest: false,
+        skip_ended: false,
+        skip_outdated: false,
         created_at: job.created_at,
         started_at: job.started_at,
         finished_at: job.finished_at,
@@ -72,13 +75,17 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
     };
     match job.work {
         Work::Erasure(_) => {}
-Work::Latest(latest) => {
-    (shown.kind, shown.latest, shown.skip_ended) = (JobKind::Replay, true, latest.skip_ended);
-    shown.story_ids = Some(latest.story_ids);
-    shown.correlation_ids = Some(latest.correlation_ids);
-}
-Work::Redrive { message_ids, skip_outdated, .. } => {
-shown.skip_outdated = skip_outdated;
+        Work::Latest(latest) => {
+            (shown.kind, shown.latest, shown.skip_ended) = (JobKind::Replay, true, latest.skip_ended);
+            shown.story_ids = Some(latest.story_ids);
+            shown.correlation_ids = Some(latest.correlation_ids);
+        }
+        Work::Redrive {
+            message_ids,
+            skip_outdated,
+            ..
+        } => {
+            shown.skip_outdated = skip_outdated;
             let is_done = message_ids.is_some() && job.state == JobState::Done;
             shown.missing = is_done.then_some(job.unmet);
             shown.message_ids = message_ids;
@@ -107,19 +114,22 @@ pub(crate) async fn redrive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
 
 /// `POST …/redrive-previews`.
 pub(crate) async fn redrive_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-operator(bus, call, outcome).await?;
-preview_redrive(bus, call).await
+    operator(bus, call, outcome).await?;
+    preview_redrive(bus, call).await
 }
 
 pub(crate) async fn preview_redrive(bus: &Bus, call: &Call) -> Answer {
-let [tenant, consumer] = call.path();
-json(StatusCode::OK, &bus.redrive_preview(tenant, consumer, &selection(call)?).await?)
+    let [tenant, consumer] = call.path();
+    json(
+        StatusCode::OK,
+        &bus.redrive_preview(tenant, consumer, &selection(call)?).await?,
+    )
 }
 
 pub(crate) async fn start_redrive(bus: &Bus, call: &Call, actor: &Actor) -> Answer {
-let [tenant, consumer] = call.path();
-let members = selection(call)?;
-let started = bus.redrive_start(actor, tenant, consumer, &members).await?;
+    let [tenant, consumer] = call.path();
+    let members = selection(call)?;
+    let started = bus.redrive_start(actor, tenant, consumer, &members).await?;
     json(StatusCode::ACCEPTED, &job(started))
 }
 
@@ -132,8 +142,9 @@ fn replay_members(call: &Call) -> Result<ReplayMembers, Refusal> {
 /// `POST …/replay-previews`.
 pub(crate) async fn replay_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let actor = operator(bus, call, outcome).await?;
-let [tenant, consumer] = call.path();
-let preview = bus.replay_preview(&actor, tenant, consumer, &replay_members(call)?)
+    let [tenant, consumer] = call.path();
+    let preview = bus
+        .replay_preview(&actor, tenant, consumer, &replay_members(call)?)
         .await?;
     let [first, last] =
         [preview.first, preview.last].map(|heads| Vec::from_iter(heads.into_iter().map(story_message)));
@@ -154,37 +165,40 @@ pub(crate) async fn replay(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
 }
 
 pub(crate) async fn start_replay(bus: &Bus, call: &Call, actor: &Actor) -> Answer {
-let [tenant, consumer] = call.path();
-let members = replay_members(call)?;
-let started = bus.replay_start(actor, tenant, consumer, &members).await?;
+    let [tenant, consumer] = call.path();
+    let members = replay_members(call)?;
+    let started = bus.replay_start(actor, tenant, consumer, &members).await?;
     json(StatusCode::ACCEPTED, &job(started))
 }
 
 /// `DELETE …/stories/{story}`.
 pub(crate) async fn erase(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-let actor = operator(bus, call, outcome).await?;
-let [tenant, story_id] = call.path();
-json(StatusCode::ACCEPTED, &job(bus.erasure_start(&actor, tenant, story_id).await?))
+    let actor = operator(bus, call, outcome).await?;
+    let [tenant, story_id] = call.path();
+    json(
+        StatusCode::ACCEPTED,
+        &job(bus.erasure_start(&actor, tenant, story_id).await?),
+    )
 }
 
 /// `GET …/jobs`: newest first. Erasures have their own list, because clients of earlier releases
 /// cannot read a job without a consumer.
 pub(crate) async fn job_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-operator(bus, call, outcome).await?;
-list_page(bus, call, "jobs", |job| job.consumer.is_some()).await
+    operator(bus, call, outcome).await?;
+    list_page(bus, call, "jobs", |job| job.consumer.is_some()).await
 }
 
 /// `GET …/erasures`: newest first.
 pub(crate) async fn erasure_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-operator(bus, call, outcome).await?;
-list_page(bus, call, "erasures", |job| job.consumer.is_none()).await
+    operator(bus, call, outcome).await?;
+    list_page(bus, call, "erasures", |job| job.consumer.is_none()).await
 }
 
 async fn list_page(bus: &Bus, call: &Call, name: &'static str, is_wanted: fn(&job::Job) -> bool) -> Answer {
-let [tenant] = call.path();
-let (after, limit) = page(call)?;
-let found = bus.job_search(tenant, after.as_deref(), limit, is_wanted).await?;
-list(name, found.entries.into_iter().map(job), found.next)
+    let [tenant] = call.path();
+    let (after, limit) = page(call)?;
+    let found = bus.job_search(tenant, after.as_deref(), limit, is_wanted).await?;
+    list(name, found.entries.into_iter().map(job), found.next)
 }
 
 /// `GET …/jobs/{job}`.

@@ -17,7 +17,10 @@ async fn actor(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Actor, R
 pub(crate) async fn queue(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     consumer(bus, call, outcome).await?;
     let [tenant, id] = call.path();
-    json(StatusCode::OK, &Queue::from(bus.consumer_queue(tenant, id).await?))
+    json(
+        StatusCode::OK,
+        &Queue::from(bus.consumer_queue(tenant, id).await?),
+    )
 }
 
 pub(crate) async fn dead_letters(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
@@ -45,6 +48,8 @@ pub(crate) async fn job_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
 
 pub(crate) async fn job_cancel(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let (caller, [_, _, id]) = (consumer(bus, call, outcome).await?, call.path());
-    let job = bus.own_job_cancel(&Actor::client(&caller.connection.id), &caller, id).await?;
+    let job = bus
+        .own_job_cancel(&Actor::client(&caller.connection.id), &caller, id)
+        .await?;
     json(StatusCode::ACCEPTED, &jobs::job(job))
 }

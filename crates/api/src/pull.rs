@@ -122,8 +122,13 @@ pub(crate) async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
 
 /// `GET …/skills`.
 pub(crate) async fn skills(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let Role::Consumer(consumer) = consumer(bus, call, outcome).await?.connection.role else { return Err(Refusal::internal()); };
-    json(StatusCode::OK, &serde_json::json!({ "registrations": consumer.registrations }))
+    let Role::Consumer(consumer) = consumer(bus, call, outcome).await?.connection.role else {
+        return Err(Refusal::internal());
+    };
+    json(
+        StatusCode::OK,
+        &serde_json::json!({ "registrations": consumer.registrations }),
+    )
 }
 
 /// The handles of a call. A repeated one is settled and answered once.

@@ -17,18 +17,24 @@ pub(crate) async fn get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer
     answer(call, bus.snapshot_for(&caller, story_id).await?)
 }
 
-/// The same below `/admin`.
+/// The same below `/admin`. The audit has it as a download.
 pub(crate) async fn get_as_operator(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     operator(bus, call, outcome).await?;
     let [tenant, story_id] = call.path();
-    answer(call, bus.snapshot(&bus.tenant_get(tenant).await?, story_id).await?)
+    answer(
+        call,
+        bus.snapshot(&bus.tenant_get(tenant).await?, story_id).await?,
+    )
 }
 
 /// `If-None-Match` compares weakly, because proxies that compress make a tag weak (RFC 9110, 13.1.2).
 fn answer(call: &Call, snapshot: Archived) -> Answer {
     let tag = format!("\"{}\"", snapshot.fingerprint());
     let lists = call.headers.get_all(IF_NONE_MATCH).iter();
-    let mut known = lists.filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(',')).map(str::trim);
+    let mut known = lists
+        .filter_map(|list| list.to_str().ok())
+        .flat_map(|list| list.split(','))
+        .map(str::trim);
     let mut response = if known.any(|known| known == "*" || known.trim_start_matches("W/") == tag) {
         let mut response = no_content();
         *response.status_mut() = StatusCode::NOT_MODIFIED;

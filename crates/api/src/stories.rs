@@ -3,11 +3,13 @@
 use http::StatusCode;
 use serde::Serialize;
 use storybus_core::Bus;
-use storybus_core::ops::admin::Actor;
 use storybus_core::domain::archived::Head;
+use storybus_core::ops::admin::Actor;
 use storybus_core::ops::history::{Change, TitledStory};
 use storybus_core::ports::stories::NamedStory;
-use storybus_protocol::admin::{ConsumerTrace, HandoverMembers, RESET_NOTE, Story, StoryMessage, StoryTimeline, TimelineStory};
+use storybus_protocol::admin::{
+    ConsumerTrace, HandoverMembers, RESET_NOTE, Story, StoryMessage, StoryTimeline, TimelineStory,
+};
 use storybus_protocol::id::MessageId;
 
 use crate::answer::{Answer, json, list};
@@ -35,7 +37,9 @@ fn story(named: NamedStory) -> Story {
         headline: None,
         slug: None,
         phase: None,
-        begun_at: named.begun_at,owner: state.owner().cloned(), reset: state.is_reset(),
+        begun_at: named.begun_at,
+        owner: state.owner().cloned(),
+        reset: state.is_reset(),
         story_id: named.story_id,
     }
 }
@@ -97,8 +101,12 @@ pub(crate) async fn story_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
 pub(crate) async fn reset(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let (caller, grants) = operator_with_rights(bus, call, outcome).await?;
     let [tenant, story_id] = call.path();
-    bus.story_reset(&Actor::operator(&caller.id), &grants, tenant, story_id).await?;
-    json(StatusCode::OK, &serde_json::json!({"story_id": story_id, "note": RESET_NOTE}))
+    bus.story_reset(&Actor::operator(&caller.id), &grants, tenant, story_id)
+        .await?;
+    json(
+        StatusCode::OK,
+        &serde_json::json!({"story_id": story_id, "note": RESET_NOTE}),
+    )
 }
 
 /// `POST …/stories/{story}/handover`.
@@ -108,7 +116,10 @@ pub(crate) async fn hand_over(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
     let (members, shape) = object(call, |members| members.request::<HandoverMembers>())?;
     refuse_all(shape, Vec::new())?;
     bus.story_hand_over(&actor, tenant, story_id, &members).await?;
-    json(StatusCode::OK, &serde_json::json!({"story_id": story_id, "owner": members.producer_id}))
+    json(
+        StatusCode::OK,
+        &serde_json::json!({"story_id": story_id, "owner": members.producer_id}),
+    )
 }
 
 #[derive(Serialize)]

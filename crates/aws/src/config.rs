@@ -106,8 +106,8 @@ impl Config {
     #[must_use]
     pub fn job_queue_name(&self, kind: &str) -> String {
         // The function that replays also erases: it has the archive.
-let kind = if kind == "erasure" { "replay" } else { kind };
-format!("{}-{kind}.fifo", self.prefix)
+        let kind = if kind == "erasure" { "replay" } else { kind };
+        format!("{}-{kind}.fifo", self.prefix)
     }
 
     /// The URL of a queue of this account.

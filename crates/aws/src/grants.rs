@@ -181,10 +181,17 @@ pub const ARCHIVE_RANGES: Grants = &[
     (On::Everything, &["cloudwatch:GetMetricStatistics"]),
 ];
 /// Archiving what the topics send.
-pub const ARCHIVE_WRITE: Grants = &[(On::ArchiveTable, &["dynamodb:Query", "dynamodb:PutItem"]), (On::BusTable, &["dynamodb:GetItem"])];
+pub const ARCHIVE_WRITE: Grants = &[
+    (On::ArchiveTable, &["dynamodb:Query", "dynamodb:PutItem"]),
+    (On::BusTable, &["dynamodb:GetItem"]),
+];
 
 /// The last snapshot of one story.
-pub const SNAPSHOT_ONE: Grants = &[(On::ArchiveTable, &["dynamodb:GetItem"]), (On::ArchiveByMessage, &["dynamodb:Query"]), (On::BusTable, &["dynamodb:GetItem"])];
+pub const SNAPSHOT_ONE: Grants = &[
+    (On::ArchiveTable, &["dynamodb:GetItem"]),
+    (On::ArchiveByMessage, &["dynamodb:Query"]),
+    (On::BusTable, &["dynamodb:GetItem"]),
+];
 
 /// Walking through the last snapshots.
 pub const SNAPSHOTS_READ: Grants = &[(On::ArchiveTable, &["dynamodb:GetItem", "dynamodb:Query"])];
@@ -193,24 +200,49 @@ pub const SNAPSHOTS_READ: Grants = &[(On::ArchiveTable, &["dynamodb:GetItem", "d
 pub const SNAPSHOTS_FILL: Grants = &[
     (On::BusTable, &["dynamodb:GetItem", "dynamodb:BatchGetItem"]),
     (On::BusList, &["dynamodb:Query"]),
-    (On::ArchiveTable, &["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:PutItem"]),
+    (
+        On::ArchiveTable,
+        &["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:PutItem"],
+    ),
     (On::ArchiveByMessage, &["dynamodb:Query"]),
     (On::ArchiveByStory, &["dynamodb:Query"]),
 ];
 
 /// Applying a changed retention to them.
-pub const SNAPSHOTS_RETENTION: Grants = &[(On::ArchiveTable, &["dynamodb:GetItem", "dynamodb:Query", "dynamodb:PutItem", "dynamodb:UpdateItem"])];
+pub const SNAPSHOTS_RETENTION: Grants = &[(
+    On::ArchiveTable,
+    &[
+        "dynamodb:GetItem",
+        "dynamodb:Query",
+        "dynamodb:PutItem",
+        "dynamodb:UpdateItem",
+    ],
+)];
 
 /// Erasing a story's messages and dead letters.
 pub const ERASER: Grants = &[
-    (On::BusTable, &["dynamodb:Query", "dynamodb:UpdateItem", "dynamodb:DeleteItem"]),
-    (On::ArchiveTable, &["dynamodb:BatchGetItem", "dynamodb:DeleteItem"]),
+    (
+        On::BusTable,
+        &["dynamodb:Query", "dynamodb:UpdateItem", "dynamodb:DeleteItem"],
+    ),
+    (
+        On::ArchiveTable,
+        &["dynamodb:BatchGetItem", "dynamodb:DeleteItem"],
+    ),
     (On::ArchiveByStory, &["dynamodb:Query"]),
     (On::ArchiveByCorrelation, &["dynamodb:Query"]),
 ];
 
 /// Reading one story, and replacing it with an audit entry.
-pub const STORY_REPLACE: Grants = &[(On::BusTable, &["dynamodb:GetItem", "dynamodb:PutItem", "dynamodb:UpdateItem", "dynamodb:DeleteItem"])];
+pub const STORY_REPLACE: Grants = &[(
+    On::BusTable,
+    &[
+        "dynamodb:GetItem",
+        "dynamodb:PutItem",
+        "dynamodb:UpdateItem",
+        "dynamodb:DeleteItem",
+    ],
+)];
 
 /// Reading the head of one story.
 pub const STORY_ONE: Grants = &[(On::BusTable, &["dynamodb:GetItem"])];

@@ -24,7 +24,7 @@ pub(crate) struct Range {
     bound: Option<(&'static str, String)>,
     backwards: bool,
     limit: usize,
-is_one_page: bool,
+    is_one_page: bool,
 }
 
 impl Range {
@@ -35,7 +35,7 @@ impl Range {
             bound: None,
             backwards: false,
             limit: usize::MAX,
-is_one_page: false,
+            is_one_page: false,
         }
     }
 
@@ -53,9 +53,12 @@ is_one_page: false,
     }
 
     /// Not more than one answer has, which is 1 MB. Only an empty result is the end then.
-pub(crate) fn one_page(mut self) -> Self { self.is_one_page = true; self }
+    pub(crate) fn one_page(mut self) -> Self {
+        self.is_one_page = true;
+        self
+    }
 
-/// Not more than so many.
+    /// Not more than so many.
     pub(crate) fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
@@ -65,11 +68,11 @@ pub(crate) fn one_page(mut self) -> Self { self.is_one_page = true; self }
 impl Aws {
     /// One item of the bus's table.
     pub(crate) async fn item(&self, key: Item) -> Result<Option<Item>, StoreError> {
-self.item_of(&self.config.table, key).await
-}
+        self.item_of(&self.config.table, key).await
+    }
 
-/// One item of a table.
-pub(crate) async fn item_of(&self, table: &str, key: Item) -> Result<Option<Item>, StoreError> {
+    /// One item of a table.
+    pub(crate) async fn item_of(&self, table: &str, key: Item) -> Result<Option<Item>, StoreError> {
         self.caller
             .read(async || {
                 let get = self.dynamodb.get_item().table_name(table);
@@ -81,12 +84,12 @@ pub(crate) async fn item_of(&self, table: &str, key: Item) -> Result<Option<Item
 
     /// The items of a range of the bus's table, through as many pages as it takes.
     pub(crate) async fn range(&self, range: Range) -> Result<Vec<Item>, StoreError> {
-self.range_of(&self.config.table, range).await
-}
+        self.range_of(&self.config.table, range).await
+    }
 
-/// The same of any table.
-pub(crate) async fn range_of(&self, table: &str, range: Range) -> Result<Vec<Item>, StoreError> {
-let mut all = Vec::new();
+    /// The same of any table.
+    pub(crate) async fn range_of(&self, table: &str, range: Range) -> Result<Vec<Item>, StoreError> {
+        let mut all = Vec::new();
         let mut start: Option<Item> = None;
         while all.len() < range.limit {
             let left = i32::try_from(range.limit - all.len()).unwrap_or(i32::MAX);
@@ -96,7 +99,8 @@ let mut all = Vec::new();
                     let mut condition = "pk = :pk".to_owned();
                     let mut query = self
                         .dynamodb
-                        .query().table_name(table)
+                        .query()
+                        .table_name(table)
                         .expression_attribute_values(":pk", s(&range.pk));
                     if let Some((bound, sk)) = &range.bound {
                         condition = format!("{condition} AND {bound}");

@@ -9,9 +9,9 @@ use async_trait::async_trait;
 use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::record::{Story, StoryKey, Token};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::ledger::Written;
-use storybus_core::domain::time::Millis;
 use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
 use storybus_protocol::id::WorkspaceId;
@@ -99,19 +99,28 @@ impl Stories for DynamoStories {
         .transpose()
     }
 
-    async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
-    let mut actions = vec![story::replace(key, read, story)?];
-    actions.extend(audit.map(crate::audit::write).transpose()?);
-    let (table, version) = (&self.aws.config.table, story.map_or([0; 16], |story| story.version.0));
-    let at = audit.map_or(0, |entry| entry.at.0).to_be_bytes();
-    let token = client_token(table, &[b"REPLACE", &key.digest, &read.0, &version, &at]);
-    Ok(match self.aws.write_together(table, token, actions).await? {
-        Committed::Done => Written::Done,
-        Committed::Refused { .. } => Written::Lost,
-    })
-}
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError> {
+        let mut actions = vec![story::replace(key, read, story)?];
+        actions.extend(audit.map(crate::audit::write).transpose()?);
+        let (table, version) = (
+            &self.aws.config.table,
+            story.map_or([0; 16], |story| story.version.0),
+        );
+        let at = audit.map_or(0, |entry| entry.at.0).to_be_bytes();
+        let token = client_token(table, &[b"REPLACE", &key.digest, &read.0, &version, &at]);
+        Ok(match self.aws.write_together(table, token, actions).await? {
+            Committed::Done => Written::Done,
+            Committed::Refused { .. } => Written::Lost,
+        })
+    }
 
-fn is_position(&self, position: &Position) -> bool {
+    fn is_position(&self, position: &Position) -> bool {
         keys::is_place_of_story(&position.0)
     }
 }

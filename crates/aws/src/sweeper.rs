@@ -130,22 +130,27 @@ impl Sweeper {
             }
         }
         if let Err(error) = self.keep_up_snapshots().await {
-    tracing::error!(%error, "the upkeep of snapshots failed; the next sweep continues it");
-}
-Ok(swept)
+            tracing::error!(%error, "the upkeep of snapshots failed; the next sweep continues it");
+        }
+        Ok(swept)
     }
 
     /// Gives older stories their last snapshots, and applies a changed `snapshot_days`.
-async fn keep_up_snapshots(&self) -> Result<(), StoreError> {
-    let (archive, deadline) = (self.aws.archive(self.clock.clone()), self.clock.now().plus(SNAPSHOT_UPKEEP));
-    for workspace in self.workspaces.list(None, usize::MAX).await? {
-        if self.clock.now() >= deadline { break; }
-        archive.keep_up_snapshots(&workspace, deadline).await?;
+    async fn keep_up_snapshots(&self) -> Result<(), StoreError> {
+        let (archive, deadline) = (
+            self.aws.archive(self.clock.clone()),
+            self.clock.now().plus(SNAPSHOT_UPKEEP),
+        );
+        for workspace in self.workspaces.list(None, usize::MAX).await? {
+            if self.clock.now() >= deadline {
+                break;
+            }
+            archive.keep_up_snapshots(&workspace, deadline).await?;
+        }
+        Ok(())
     }
-    Ok(())
-}
 
-async fn settle(&self, pending: &Pending) -> Result<(), RegistryError> {
+    async fn settle(&self, pending: &Pending) -> Result<(), RegistryError> {
         let doing = match pending.doing {
             // it is not in the registry, and once the note is ours it cannot come there
             Doing::Making => Doing::Removing,

@@ -15,7 +15,7 @@ use crate::http::{Authorities, Http, NoReply, NoReplyKind, Options, Reply, secon
 use crate::ports::{Clock, Random, SystemClock, SystemRandom, fraction};
 use crate::retry::{Limits, is_temporary};
 use crate::signer::Signer;
-use crate::text::without;
+use crate::text::{is_object, percent_encoded, without};
 use crate::token::{NoToken, Token, Tokens};
 
 /// How long one request may take by default, in addition to the time that the bus is asked to wait.
@@ -43,6 +43,8 @@ pub(crate) struct Connection {
     pub(crate) http: Http,
     pub(crate) tokens: Tokens,
     base: Url,
+    /// What the paths of [`Call::new`] are relative to.
+    root: Below,
     random: Arc<dyn Random>,
     pub(crate) timeout: Duration,
     pub(crate) patience: Duration,
@@ -183,11 +185,30 @@ impl Connection {
             tokens: Tokens::new(http.clone(), tokens, config, signer)?,
             http,
             base,
+            root: Below::Base,
             random,
             timeout: TIMEOUT,
             patience: PATIENCE,
             on_retry: None,
         })
+    }
+
+    /// The same connection, with paths below the consumer's own.
+    pub(crate) fn below_consumer(&self) -> Self {
+        Self {
+            root: Below::Consumer,
+            ..self.clone()
+        }
+    }
+
+    /// Reads a story's last snapshot as a producer or a consumer.
+    pub(crate) async fn snapshot(&self, story_id: &str) -> Result<Option<String>, Error> {
+        let path = format!("stories/{}/snapshot", percent_encoded(story_id));
+        let call = Call {
+            below: Below::Workspace,
+            ..Call::new(Method::GET, &path, b"")
+        };
+        snapshot_of(self.until_final(&call, true).await)
     }
 
     /// A random name of 32 hexadecimal digits.
@@ -217,7 +238,12 @@ impl Connection {
     /// token was issued for, which is another one after new credentials were read.
     fn url_with(&self, call: &Call<'_>, token: &Token) -> Result<Url, Error> {
         let id = token.client_id();
-        let (kind, path) = match call.below {
+        let below = if call.below == Below::Base {
+            self.root
+        } else {
+            call.below
+        };
+        let (kind, path) = match below {
             Below::Base => return self.url(call.path),
             Below::Workspace => ("producer", call.path.to_owned()),
             Below::Consumer => ("consumer", format!("consumers/{id}/{}", call.path)),
@@ -420,6 +446,21 @@ impl Connection {
                 Err(failed) => retries.after(failed).await?,
             }
         }
+    }
+}
+
+/// The envelope in an answer, or `None` if the bus has none.
+pub(crate) fn snapshot_of(reply: Result<Reply, Error>) -> Result<Option<String>, Error> {
+    match reply {
+        Err(Error::Rejected(rejection)) if rejection.has(rule::STORY_NOT_FOUND) => Ok(None),
+        Err(error) => Err(error),
+        // Something else, such as a proxy's login page, must not pass for the snapshot.
+        Ok(reply) => match String::from_utf8(reply.body) {
+            Ok(envelope) if is_object(envelope.as_bytes()) => Ok(Some(envelope)),
+            _ => Err(Error::NotABus(
+                "the answer did not come from a bus; is the URL right?".to_owned(),
+            )),
+        },
     }
 }
 

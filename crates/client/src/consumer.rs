@@ -9,9 +9,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use storybus_protocol::pull::{Ack, Nack, ReceivedMessage, Reject, Settlement, Unsettled};
+use storybus_protocol::skills::Registration;
 
 use crate::connection::{Call, Connection, Failed, settings};
 use crate::error::Error;
+use crate::operator::OwnQueue;
 
 /// The longest wait of one receive that the bus allows.
 const LONGEST_WAIT: Duration = Duration::from_secs(20);
@@ -206,6 +208,33 @@ impl Consumer {
             reason: reason.to_owned(),
         };
         self.settle("reject", &reject).await
+    }
+
+    /// Reads a story's last published snapshot, byte for byte. `None` if the bus keeps none that passes
+    /// this consumer's filter. On AWS it can be some seconds late.
+    pub async fn snapshot(&self, story_id: &str) -> Result<Option<String>, Error> {
+        self.0.snapshot(story_id).await
+    }
+
+    /// Reads the skills that an operator has registered for this consumer.
+    pub async fn registrations(&self) -> Result<Vec<Registration>, Error> {
+        #[derive(Deserialize)]
+        struct Skills {
+            registrations: Vec<Registration>,
+        }
+        let reply = self
+            .0
+            .until_final(&Call::of_consumer(Method::GET, "skills", b""), true)
+            .await?;
+        read(&reply.body)
+            .map(|skills: Skills| skills.registrations)
+            .map_err(|failed| failed.error)
+    }
+
+    /// Its own queue, dead letters and jobs.
+    #[must_use]
+    pub fn own_queue(&self) -> OwnQueue {
+        OwnQueue::new(&self.0)
     }
 
     async fn settle(&self, verb: &str, body: &(impl Serialize + Sync)) -> Result<Vec<Unsettled>, Error> {

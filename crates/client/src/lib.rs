@@ -2,7 +2,7 @@
 //!
 //! - [`Producer`] publishes messages. It retries for you: a message is never lost and never published
 //!   twice.
-//! - [`Consumer`] receives messages and acknowledges them.
+//! - [`Consumer`] receives messages and acknowledges them. Its [`OwnQueue`] replays and redrives.
 //! - [`Operator`] administrates workspaces, clients and queues. It has a method for each operation.
 //!
 //! ```no_run
@@ -68,7 +68,7 @@ pub use self::{
     connection::Retrying,
     consumer::{Consumer, Message},
     error::{Error, Rejection},
-    operator::{ClientRef, Document, List, Lookup, Named, Operator, Pager},
+    operator::{ClientRef, Document, List, Lookup, Named, Operator, OwnQueue, Pager},
     producer::{Producer, Published, message_id_of},
     signer::Signer,
 };

@@ -67,6 +67,12 @@ impl Producer {
         self.submit(envelope.as_ref(), true).await
     }
 
+    /// Reads a story's last published snapshot, byte for byte, to build the next one on it. `None` if the
+    /// bus keeps none, or this producer may not publish snapshots. On AWS it can be some seconds late.
+    pub async fn snapshot(&self, story_id: &str) -> Result<Option<String>, Error> {
+        self.0.snapshot(story_id).await
+    }
+
     async fn submit(&self, envelope: &[u8], dry_run: bool) -> Result<Published, Error> {
         let id = message_id_of(envelope);
         let mut retries = self.0.retries(true);

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_protocol::admin::RESET_NOTE;
 
 use crate::link::Link;
 use crate::reply::{Page, Reply};
@@ -27,6 +28,15 @@ struct Header<'a> {
 impl Header<'_> {
     fn links(&self) -> Vec<(Link, &'static str, bool)> {
         let v = self.v;
+        if let Some(caller) = v.consumer() {
+            let pages = [
+                ("consumer", "Queue"),
+                ("dead-letters", "Dead letters"),
+                ("jobs", "Jobs"),
+            ];
+            let link = |page| Link::to(page).with("w", self.tenant()).id(&caller.connection.id);
+            return Vec::from(pages.map(|(page, label)| (link(page), label, page == v.page)));
+        }
         let has_workspace = !v.workspaces.is_empty();
         let views = has_workspace && v.may_view();
         let all = [
@@ -63,7 +73,8 @@ impl Header<'_> {
     }
 
     fn role(&self) -> &'static str {
-        self.v.role().map_or("producer", |role| role.name())
+        let client = self.v.consumer().map_or("producer", |_| "consumer");
+        self.v.role().map_or(client, |role| role.name())
     }
 
     /// On AWS every refresh costs money, and SQS's counts lag anyway.
@@ -107,6 +118,7 @@ fn notice(v: &Visit) -> Option<String> {
         "deleted" => "Deleted.".to_owned(),
         "paused" => "Paused. Messages wait in the queue.".to_owned(),
         "resumed" => "Resumed.".to_owned(),
+        "reset" => format!("Reset. {RESET_NOTE}"),
         "purged" => format!("Purged {}.", count("message")),
         "discarded" => format!("Deleted {}.", count("dead letter")),
         _ => return None,

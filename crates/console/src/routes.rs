@@ -8,9 +8,10 @@ use storybus_core::ops::{Scope, permit};
 use storybus_protocol::rights::OperatorRole::{self, Admin, Operator, Reader, Viewer};
 use storybus_protocol::rule;
 
+use crate::link::Link;
 use crate::pages::{
     account, activity, audit, client_forms, clients, consumer, dead_letters, jobs, message, overview,
-    push_secrets, replay, search, secrets, stories, try_message, workspaces,
+    push_secrets, replay, search, secrets, stories, story_actions, try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -26,6 +27,10 @@ enum Need {
     Role(OperatorRole),
     /// The same, or a producer of that workspace. The page shows a producer only what is its own.
     RoleOrProducer(OperatorRole),
+    /// The same, or the consumer that the address names.
+    RoleOrItself(OperatorRole),
+    /// The same, or a consumer of that workspace. The page shows a consumer only its own jobs.
+    RoleOrConsumer(OperatorRole),
     /// An operator with this role. The page leaves out other workspaces.
     RoleAnywhere(OperatorRole),
     AdminOfAll,
@@ -60,6 +65,10 @@ static TABLE: &[Route] = table! {
         "stories" => stories::list, Role(Viewer);
         "story" => stories::show, Role(Viewer);
         "compare" => stories::compare, Role(Reader);
+        "snapshot-download" => story_actions::download, Role(Reader);
+        "story-reset" => story_actions::reset, Role(Operator);
+        "story-handover" => story_actions::hand_over, Role(Operator);
+        "story-erase" => story_actions::erase, Role(Admin);
     }
     "activity" {
         "activity" => activity::list, RoleOrProducer(Viewer);
@@ -70,15 +79,15 @@ static TABLE: &[Route] = table! {
     }
     "consumers" {
         "consumers" => clients::list, Role(Viewer);
-        "consumer" => consumer::show, Role(Viewer);
+        "consumer" => consumer::show, RoleOrItself(Viewer);
         "pause" => consumer::pause, Role(Operator);
         "resume" => consumer::resume, Role(Operator);
         "purge" => consumer::purge, Role(Operator);
-        "dead-letters" => dead_letters::list, Role(Viewer);
-        "dead-letters-download" => dead_letters::download, Role(Reader);
+        "dead-letters" => dead_letters::list, RoleOrItself(Viewer);
+        "dead-letters-download" => dead_letters::download, RoleOrItself(Reader);
         "dead-letters-delete" => dead_letters::delete, Role(Operator);
-        "redrive" => dead_letters::redrive, Role(Operator);
-        "replay" => replay::show, Role(Operator);
+        "redrive" => dead_letters::redrive, RoleOrItself(Operator);
+        "replay" => replay::show, RoleOrItself(Operator);
         "consumer-form" => client_forms::consumer, Role(Admin);
         "consumer-delete" => clients::delete, Role(Admin);
         "consumer-secret-new" => secrets::create, Role(Admin);
@@ -96,9 +105,9 @@ static TABLE: &[Route] = table! {
         "producer-secret-delete" => secrets::delete, Role(Admin);
     }
     "jobs" {
-        "jobs" => jobs::list, Role(Viewer);
-        "job" => jobs::show, Role(Viewer);
-        "job-cancel" => jobs::cancel, Role(Operator);
+        "jobs" => jobs::list, RoleOrConsumer(Viewer);
+        "job" => jobs::show, RoleOrConsumer(Viewer);
+        "job-cancel" => jobs::cancel, RoleOrConsumer(Operator);
     }
     "try" {
         "try" => try_message::show, RoleOrProducer(Reader);
@@ -127,9 +136,13 @@ impl Need {
     fn check(self, v: &Visit) -> Result<(), Refusal> {
         match (self, &v.session.access) {
             (Self::Session, _) => Ok(()),
-            (Self::Role(role) | Self::RoleOrProducer(role), Access::Operator(grants)) => {
-                permit(grants, role, Scope::Workspace(v.tenant()))
-            }
+            (
+                Self::Role(role)
+                | Self::RoleOrProducer(role)
+                | Self::RoleOrItself(role)
+                | Self::RoleOrConsumer(role),
+                Access::Operator(grants),
+            ) => permit(grants, role, Scope::Workspace(v.tenant())),
             (Self::RoleAnywhere(role), Access::Operator(grants)) => permit(grants, role, Scope::Any),
             (Self::AdminOfAll, Access::Operator(grants)) => permit(grants, Admin, Scope::All),
             (Self::RoleOrProducer(_), Access::Producer(caller))
@@ -137,8 +150,21 @@ impl Need {
             {
                 Ok(())
             }
-            (_, Access::Producer(_)) => {
-                let why = "a producer sees only its own messages. For this page, sign in as an operator";
+            (Self::RoleOrItself(_), Access::Consumer(caller))
+                if caller.workspace.id.as_str() == v.tenant() && caller.connection.id.as_str() == v.id() =>
+            {
+                Ok(())
+            }
+            (Self::RoleOrConsumer(_), Access::Consumer(caller))
+                if caller.workspace.id.as_str() == v.tenant() =>
+            {
+                Ok(())
+            }
+            (_, Access::Producer(_) | Access::Consumer(_)) => {
+                let why = match v.consumer() {
+                    Some(_) => "a consumer sees only its own queue. For this page, sign in as an operator",
+                    None => "a producer sees only its own messages. For this page, sign in as an operator",
+                };
                 Err(Refusal::policy(
                     RefusalKind::Forbidden,
                     rule::OPERATOR_NOT_REGISTERED,
@@ -195,6 +221,13 @@ async fn run(v: &Visit, route: Option<&Route>) -> Answer {
     })?;
     if route.page == "overview" && v.producer().is_some() {
         return redirect("activity");
+    }
+    if let Some(caller) = v.consumer().filter(|_| route.page == "overview") {
+        return redirect(
+            Link::to("consumer")
+                .with("w", &caller.workspace.id)
+                .id(&caller.connection.id),
+        );
     }
     route.need.check(v)?;
     submission::once(v, (route.handler)(v)).await

@@ -110,12 +110,10 @@ pub(crate) async fn begin_session(request: Request) -> Reply {
     };
     match session {
         Ok(session) => signed_in(&request, &session, &next(&request)),
-        Err(TokenRefusal::InvalidClient) => failed(StatusCode::FORBIDDEN, "invalid_client", wrong),
-        Err(TokenRefusal::InvalidScope) => failed(
-            StatusCode::FORBIDDEN,
-            "invalid_scope",
-            "This is a consumer. Sign in as an operator or a producer.",
-        ),
+        Err(TokenRefusal::InvalidClient | TokenRefusal::InvalidScope) => {
+            failed(StatusCode::FORBIDDEN, "invalid_client", wrong)
+        }
+
         Err(TokenRefusal::SlowDown(seconds)) => {
             let error = format!(
                 "Too many attempts. Try again in {}.",

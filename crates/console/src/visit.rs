@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use storybus_core::domain::connection::Workspace;
+use storybus_core::domain::connection::{Role, Workspace};
 use storybus_core::domain::grants::Grants;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
@@ -41,7 +41,7 @@ impl Visit {
     pub(crate) async fn begin(request: Request, session: Session) -> Result<Self, Refusal> {
         let mut workspaces = match &session.access {
             Access::Operator(grants) => request.bus.tenant_list_for(grants, None, MAX_PAGE).await?.entries,
-            Access::Producer(caller) => vec![caller.workspace.clone()],
+            Access::Producer(caller) | Access::Consumer(caller) => vec![caller.workspace.clone()],
         };
         workspaces.sort_by_cached_key(|workspace| workspace.name.to_lowercase());
         Ok(Self {
@@ -94,7 +94,7 @@ impl Visit {
     pub(crate) fn grants(&self) -> Result<&Grants, Refusal> {
         match &self.session.access {
             Access::Operator(grants) => Ok(grants),
-            Access::Producer(_) => Err(Refusal::internal()),
+            Access::Producer(_) | Access::Consumer(_) => Err(Refusal::internal()),
         }
     }
 
@@ -102,7 +102,15 @@ impl Visit {
     pub(crate) fn producer(&self) -> Option<&Caller> {
         match &self.session.access {
             Access::Producer(caller) => Some(caller),
-            Access::Operator(_) => None,
+            Access::Operator(_) | Access::Consumer(_) => None,
+        }
+    }
+
+    /// The consumer that is signed in, if it is one.
+    pub(crate) fn consumer(&self) -> Option<&Caller> {
+        match &self.session.access {
+            Access::Consumer(caller) => Some(caller),
+            Access::Operator(_) | Access::Producer(_) => None,
         }
     }
 
@@ -135,9 +143,15 @@ impl Visit {
         self.has(OperatorRole::Viewer)
     }
 
-    /// Producers read their own messages.
+    /// Producers read their own messages, and consumers their dead letters.
     pub(crate) fn may_read(&self) -> bool {
-        self.has(OperatorRole::Reader) || self.producer().is_some()
+        self.has(OperatorRole::Reader) || self.grants().is_err()
+    }
+
+    /// Whether the person may start replays and redrives.
+    pub(crate) fn may_redeliver(&self) -> bool {
+        let role = self.consumer().map(|caller| &caller.connection.role);
+        self.may_operate() || matches!(role, Some(Role::Consumer(consumer)) if consumer.self_service)
     }
 
     pub(crate) fn may_operate(&self) -> bool {

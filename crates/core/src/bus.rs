@@ -10,8 +10,8 @@ use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
 use crate::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos, QueueControl,
-    Queues, Random, Rates, SecretHasher, SigningKeys, Snapshots, Stories, Topic, Workspaces,
+    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos,
+    QueueControl, Queues, Random, Rates, SecretHasher, SigningKeys, Snapshots, Stories, Topic, Workspaces,
 };
 
 /// What the bus runs on.

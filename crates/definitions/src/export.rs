@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use anyhow::Context as _;
 use serde_json::Value;
 use storybus_core::ops::admin::without_key;
 
@@ -85,7 +86,9 @@ pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<Exp
         tenants.sort();
     }
     let text = match format {
-        Format::Toml => toml::to_string(&file)?,
+        Format::Toml => toml::to_string(&file).context(
+            "TOML cannot hold null or a very large number, as a registration may have; export JSON instead",
+        )?,
         Format::Json => format!("{:#}\n", without_nulls(&file)),
     };
     Ok(Export { text, warnings })

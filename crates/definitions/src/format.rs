@@ -220,7 +220,11 @@ pub(super) fn without_nulls(file: &File) -> Value {
             Value::Array(items) => items.iter_mut().for_each(strip),
             Value::Object(members) => {
                 members.retain(|_, member| !member.is_null());
-                members.values_mut().for_each(strip);
+                // What a skill is given is not ours to change.
+                members
+                    .iter_mut()
+                    .filter(|(name, _)| *name != "values")
+                    .for_each(|(_, member)| strip(member));
             }
             _ => {}
         }

@@ -144,5 +144,5 @@ fn moved_on(before: &Job, after: &Job) -> bool {
         || before.position != after.position
         || before.unremoved != after.unremoved
         || before.exhausted != after.exhausted
-|| before.work != after.work
+        || before.work != after.work
 }

@@ -210,8 +210,9 @@ fn unknown_type(reserved: bool) -> Violation {
 
 /// The standard's README names three families by their topics, such as `som.link.*`.
 fn prefixed(rule: &'static str, real: &str) -> Violation {
-    let message =
-        format!("SOM calls this type {real}; with the prefix it is another type, which its consumers do not get");
+    let message = format!(
+        "SOM calls this type {real}; with the prefix it is another type, which its consumers do not get"
+    );
     Violation::new(Source::Policy, rule, message).at("/message_type")
 }
 

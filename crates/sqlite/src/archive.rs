@@ -38,8 +38,8 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use self::block::{Block, Packer};
 pub(crate) use self::compact::{Compactor, channel};
-pub use self::index::ArchiveLimits;
 pub(crate) use self::fill::fill_snapshots;
+pub use self::index::ArchiveLimits;
 pub(crate) use self::retention::{Retention, is_referred_to};
 pub(crate) use self::verify::verify;
 use crate::error::Failure;
@@ -240,5 +240,5 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
 /// so the writer need not unpack it.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {
     let erased = "SELECT 1 FROM erased_message WHERE seq = ?1";
-Ok(block_of(rows, workspace, seq)?.is_some() && rows.find(erased, [seq], |_| Ok(()))?.is_none())
+    Ok(block_of(rows, workspace, seq)?.is_some() && rows.find(erased, [seq], |_| Ok(()))?.is_none())
 }

@@ -142,19 +142,20 @@ impl Checkpoints {
     }
 
     /// The writer copies all of the WAL and cuts its file to nothing. `false` if a reader is in the way.
-pub(crate) fn truncate(&self, connection: &Connection) -> rusqlite::Result<bool> {
-    let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
-    let usual: u32 = connection.pragma_query_value(None, "busy_timeout", |row| row.get(0))?;
-    connection.busy_timeout(WAIT_FOR_READERS)?;
-    let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get::<_, bool>(0));
-    connection.busy_timeout(Duration::from_millis(usual.into()))?;
-    if is_busy == Ok(false) {
-        self.grown(0);
+    pub(crate) fn truncate(&self, connection: &Connection) -> rusqlite::Result<bool> {
+        let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
+        let usual: u32 = connection.pragma_query_value(None, "busy_timeout", |row| row.get(0))?;
+        connection.busy_timeout(WAIT_FOR_READERS)?;
+        let is_busy =
+            connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get::<_, bool>(0));
+        connection.busy_timeout(Duration::from_millis(usual.into()))?;
+        if is_busy == Ok(false) {
+            self.grown(0);
+        }
+        is_busy.map(|is_busy| !is_busy)
     }
-    is_busy.map(|is_busy| !is_busy)
-}
 
-/// Whether a checkpoint has met a full disk since the last call.
+    /// Whether a checkpoint has met a full disk since the last call.
     pub(crate) fn met_full_disk(&self) -> bool {
         self.full.swap(false, Ordering::AcqRel)
     }

@@ -43,10 +43,15 @@ impl SqliteEraser {
         let wanted = scope.clone();
         let found = self.inner.history.call(move |view| {
             let workspace = view.known_number(&wanted.story.workspace)?.unwrap_or_default();
-            Ok((workspace, archive::erase::candidates(view, workspace, &wanted, from)?))
+            Ok((
+                workspace,
+                archive::erase::candidates(view, workspace, &wanted, from)?,
+            ))
         });
         let (workspace, blocks) = found.await?;
-        let next = blocks.get(BLOCKS).map_or_else(|| Position(REWRITE.to_owned()), |id| rows::position(*id));
+        let next = blocks
+            .get(BLOCKS)
+            .map_or_else(|| Position(REWRITE.to_owned()), |id| rows::position(*id));
         let erased = self.inner.writer.call(move |tx| {
             let mut erased = Vec::new();
             for id in blocks.iter().take(BLOCKS) {
@@ -65,7 +70,14 @@ impl Eraser for SqliteEraser {
         let (messages, next) = match after.filter(|stage| stage.0 != MORE_ROWS) {
             None => {
                 let erased = writer.call(move |tx| erase_rows(tx, &scope)).await?;
-                (erased, Some(if erased < ROWS { rows::position(0) } else { Position(MORE_ROWS.to_owned()) }))
+                (
+                    erased,
+                    Some(if erased < ROWS {
+                        rows::position(0)
+                    } else {
+                        Position(MORE_ROWS.to_owned())
+                    }),
+                )
             }
             Some(stage) if stage.0 == REWRITE => {
                 writer.maintain(Maintenance::Rewrite).await?;
@@ -77,7 +89,10 @@ impl Eraser for SqliteEraser {
             }
             Some(block) => self.blocks(scope, rows::place(block).unwrap_or_default()).await?,
         };
-        Ok(ErasedPart { messages: messages as u64, next })
+        Ok(ErasedPart {
+            messages: messages as u64,
+            next,
+        })
     }
 }
 
@@ -101,7 +116,12 @@ fn erase_rows(tx: &mut Tx<'_>, scope: &ErasureScope) -> Result<usize, Failure> {
 }
 
 /// Removes what refers to erased messages, and notes that the database must be rewritten.
-fn forget(tx: &mut Tx<'_>, scope: &ErasureScope, workspace: i64, erased: &[(i64, MessageId)]) -> Result<(), Failure> {
+fn forget(
+    tx: &mut Tx<'_>,
+    scope: &ErasureScope,
+    workspace: i64,
+    erased: &[(i64, MessageId)],
+) -> Result<(), Failure> {
     Maintenance::ask_for_rewrite(tx)?;
     let queues = tx.registry().queues_of(&scope.story.workspace);
     for (seq, message_id) in erased {
@@ -114,7 +134,13 @@ fn forget(tx: &mut Tx<'_>, scope: &ErasureScope, workspace: i64, erased: &[(i64,
         }
         let sql = "DELETE FROM dead_letter WHERE message = ?1 RETURNING queue";
         for queue in tx.all(sql, [seq], |row| row.get(0))? {
-            tx.count(queue, Change { dead_lettered: -1, ..Change::default() });
+            tx.count(
+                queue,
+                Change {
+                    dead_lettered: -1,
+                    ..Change::default()
+                },
+            );
         }
         let sql = "UPDATE record SET state = 1, published_at = coalesce(topic_at, recorded_at)
                    WHERE workspace = ?1 AND message_id = ?2 AND state = 0";

@@ -2,10 +2,10 @@
 
 use storybus_core::domain::archived::Archived;
 
-use crate::{archive, snapshot_copy};
 use crate::error::Failure;
 use crate::reader::View;
 use crate::rows::{Rows, head_columns, read_archived};
+use crate::{archive, snapshot_copy};
 
 /// The message at a place of a workspace, whole.
 pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<Archived>, Failure> {
@@ -21,9 +21,9 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
     match row {
         Some((_, message)) => Ok(Some(message)),
         None => match snapshot_copy::load(view, workspace, seq)? {
-Some(copy) => Ok(Some(copy)),
-None => archive::load(view, workspace, seq),
-},
+            Some(copy) => Ok(Some(copy)),
+            None => archive::load(view, workspace, seq),
+        },
     }
 }
 

@@ -60,9 +60,11 @@ impl Room {
         Ok(room)
     }
 
-    pub(crate) fn directory(&self) -> &Path { &self.directory }
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
 
-fn tell_full(&self) {
+    fn tell_full(&self) {
         tracing::error!(
             directory = %self.directory.display(),
             "no room on the disk: messages are refused until there is some; consumers can go on"

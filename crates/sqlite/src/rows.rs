@@ -120,10 +120,22 @@ pub(crate) fn write_message(
     body: &[u8],
 ) -> rusqlite::Result<()> {
     statement.execute((
-        seq, message_id.as_bytes(), published_at.0, about.story, &about.story_id, &about.sequence_number,
-        &attributes.message_type, &attributes.family, &attributes.topic, &attributes.correlation_id,
-        attributes.producer_id.as_str(), &attributes.system_id, &attributes.som_version,
-        attributes.trace.as_ref().map(|trace| trace.stored()), body, workspace,
+        seq,
+        message_id.as_bytes(),
+        published_at.0,
+        about.story,
+        &about.story_id,
+        &about.sequence_number,
+        &attributes.message_type,
+        &attributes.family,
+        &attributes.topic,
+        &attributes.correlation_id,
+        attributes.producer_id.as_str(),
+        &attributes.system_id,
+        &attributes.som_version,
+        attributes.trace.as_ref().map(|trace| trace.stored()),
+        body,
+        workspace,
     ))?;
     Ok(())
 }

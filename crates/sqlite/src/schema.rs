@@ -19,7 +19,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("schema/005_trace.sql"),
     include_str!("schema/006_console.sql"),
     include_str!("schema/007_audit.sql"),
-include_str!("schema/008_snapshots.sql"),
+    include_str!("schema/008_snapshots.sql"),
 ];
 
 /// Brings the database to this program's version.
@@ -58,9 +58,11 @@ pub(crate) fn read_as_known(connection: &Connection, found: i64) -> rusqlite::Re
         )?;
     }
     if (3..8).contains(&found) {
-connection.execute_batch("CREATE TEMP TABLE snapshot_copy (seq, workspace); CREATE TEMP TABLE erased_message (seq)")?;
-}
-Ok((3..=known()).contains(&found))
+        connection.execute_batch(
+            "CREATE TEMP TABLE snapshot_copy (seq, workspace); CREATE TEMP TABLE erased_message (seq)",
+        )?;
+    }
+    Ok((3..=known()).contains(&found))
 }
 
 fn migrate_to(connection: &mut Connection, migrations: &[&str]) -> Result<(), OpenError> {

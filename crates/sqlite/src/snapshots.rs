@@ -42,7 +42,11 @@ struct Pointer {
 
 impl Pointer {
     fn read(row: &Row<'_>) -> rusqlite::Result<Self> {
-        Ok(Self { id: row.get(0)?, message: row.get(1)?, begun_at: row.get(2)? })
+        Ok(Self {
+            id: row.get(0)?,
+            message: row.get(1)?,
+            begun_at: row.get(2)?,
+        })
     }
 
     fn find(view: &View<'_>, workspace: i64, story: &[u8; 16]) -> Result<Option<Self>, Failure> {
@@ -79,7 +83,8 @@ impl Snapshots for SqliteSnapshots {
 
     async fn read(&self, workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError> {
         let (workspace, query) = (workspace.clone(), query.clone());
-        let part = move |view: &View<'_>| read(view, view.known_number(&workspace)?.unwrap_or_default(), &query);
+        let part =
+            move |view: &View<'_>| read(view, view.known_number(&workspace)?.unwrap_or_default(), &query);
         self.inner.history.call(part).await
     }
 }
@@ -90,7 +95,11 @@ fn read(view: &View<'_>, workspace: i64, query: &SnapshotQuery) -> Result<Snapsh
     if query.stories.is_empty() {
         let sql = "SELECT id, message, begun_at FROM snapshot INDEXED BY snapshot_workspace
                    WHERE workspace = ?1 AND id > ?2 ORDER BY id LIMIT ?3";
-        pointers = view.all(sql, (workspace, after, rows::limit(query.limit.max(1))), Pointer::read)?;
+        pointers = view.all(
+            sql,
+            (workspace, after, rows::limit(query.limit.max(1))),
+            Pointer::read,
+        )?;
     }
     for story in &query.stories {
         pointers.extend(Pointer::find(view, workspace, story)?);
@@ -109,7 +118,10 @@ fn read(view: &View<'_>, workspace: i64, query: &SnapshotQuery) -> Result<Snapsh
                (SELECT (SELECT min(id) FROM snapshot WHERE workspace = ?1) AS low,
                        (SELECT max(id) FROM snapshot WHERE workspace = ?1) AS high)";
     let permille = view.find(sql, [workspace, last], |row| row.get::<_, Option<i64>>(0))?;
-    part.permille = permille.flatten().and_then(|it| u16::try_from(it).ok()).unwrap_or(0);
+    part.permille = permille
+        .flatten()
+        .and_then(|it| u16::try_from(it).ok())
+        .unwrap_or(0);
     Ok(part)
 }
 
@@ -159,7 +171,13 @@ impl Expiry {
             "SELECT id, published_at, workspace_number.workspace FROM snapshot
              CROSS JOIN workspace_number ON number = snapshot.workspace WHERE id > ?1 ORDER BY id LIMIT ?2",
             (self.snapshot, rows::limit(budget)),
-            |row| Ok((row.get::<_, i64>(0)?, rows::millis(row, 1)?, rows::parsed(row, 2)?)),
+            |row| {
+                Ok((
+                    row.get::<_, i64>(0)?,
+                    rows::millis(row, 1)?,
+                    rows::parsed(row, 2)?,
+                ))
+            },
         )?;
         let mut removed = 0;
         for (id, published_at, workspace) in &found {
@@ -169,7 +187,10 @@ impl Expiry {
                 removed += tx.execute("DELETE FROM snapshot WHERE id = ?1", [id])?;
             }
         }
-        self.snapshot = found.last().filter(|_| found.len() == budget).map_or(0, |row| row.0);
+        self.snapshot = found
+            .last()
+            .filter(|_| found.len() == budget)
+            .map_or(0, |row| row.0);
         Ok(removed > 0)
     }
 
@@ -187,7 +208,10 @@ impl Expiry {
                 removed += tx.execute("DELETE FROM snapshot_copy WHERE seq = ?1", [seq])?;
             }
         }
-        self.copy = found.last().filter(|_| found.len() == budget).map_or(0, |row| row.0);
+        self.copy = found
+            .last()
+            .filter(|_| found.len() == budget)
+            .map_or(0, |row| row.0);
         Ok(removed > 0)
     }
 }

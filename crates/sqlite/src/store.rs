@@ -20,9 +20,8 @@ use crate::connections::SqliteConnections;
 use crate::dead_letters::SqliteDeadLetters;
 use crate::directory::{self, Directory};
 use crate::durability::{Durability, Point};
-use crate::error::{Failure, OpenError};
 use crate::eraser::SqliteEraser;
-use crate::snapshots::SqliteSnapshots;
+use crate::error::{Failure, OpenError};
 use crate::inner::Inner;
 use crate::jobs::SqliteJobs;
 use crate::ledger::SqliteLedger;
@@ -35,6 +34,7 @@ use crate::recent_stories::RecentStories;
 use crate::registry::Registry;
 use crate::room::Room;
 use crate::schema;
+use crate::snapshots::SqliteSnapshots;
 use crate::stories::SqliteStories;
 use crate::sweep::Sweeper;
 use crate::time::EngineClock;
@@ -140,7 +140,7 @@ impl Store {
             connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
         }
         schema::migrate(&mut connection)?;
-archive::fill_snapshots(&connection).map_err(unreadable)?;
+        archive::fill_snapshots(&connection).map_err(unreadable)?;
         let room = Room::open(path, options.reserve, options.max_pages, &connection)?;
         let clock = Arc::new(EngineClock::new(
             Arc::clone(&options.clock),
@@ -237,14 +237,18 @@ archive::fill_snapshots(&connection).map_err(unreadable)?;
     }
 
     /// The last snapshot of each story.
-#[must_use]
-pub fn snapshots(&self) -> SqliteSnapshots { SqliteSnapshots::new(Arc::clone(&self.inner)) }
+    #[must_use]
+    pub fn snapshots(&self) -> SqliteSnapshots {
+        SqliteSnapshots::new(Arc::clone(&self.inner))
+    }
 
-/// Erasure of stories.
-#[must_use]
-pub fn eraser(&self) -> SqliteEraser { SqliteEraser::new(Arc::clone(&self.inner)) }
+    /// Erasure of stories.
+    #[must_use]
+    pub fn eraser(&self) -> SqliteEraser {
+        SqliteEraser::new(Arc::clone(&self.inner))
+    }
 
-/// The registry of workspaces.
+    /// The registry of workspaces.
     #[must_use]
     pub fn workspaces(&self) -> SqliteWorkspaces {
         SqliteWorkspaces::new(Arc::clone(&self.inner))

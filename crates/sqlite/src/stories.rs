@@ -7,16 +7,16 @@ use rusqlite::Row;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::record::{Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::ledger::Written;
+use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::error::Failure;
 use crate::inner::Inner;
-use crate::writer::Tx;
 use crate::rows::{self, Rows as _};
+use crate::writer::Tx;
 
 const COLUMNS: &str = "SELECT id, story_id, begun_at, state, head, version FROM story";
 
@@ -79,28 +79,42 @@ impl Stories for SqliteStories {
             .await
     }
 
-    async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
-    let (key, story, audit) = (key.clone(), story.cloned(), audit.cloned());
-    let write = move |tx: &mut Tx<'_>| {
-        let sql = "SELECT id FROM story WHERE workspace = ?1 AND digest = ?2 AND version = ?3";
-        let values = (tx.known_number(&key.workspace)?, key.digest, read.0);
-        let Some(id) = tx.find(sql, values, |row| row.get::<_, i64>(0))? else {
-            return Ok(Written::Lost);
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError> {
+        let (key, story, audit) = (key.clone(), story.cloned(), audit.cloned());
+        let write = move |tx: &mut Tx<'_>| {
+            let sql = "SELECT id FROM story WHERE workspace = ?1 AND digest = ?2 AND version = ?3";
+            let values = (tx.known_number(&key.workspace)?, key.digest, read.0);
+            let Some(id) = tx.find(sql, values, |row| row.get::<_, i64>(0))? else {
+                return Ok(Written::Lost);
+            };
+            match &story {
+                Some(Story { state, head, version }) => tx.execute(
+                    "UPDATE story SET head = ?2, version = ?3, state = ?4, erased = ?5 WHERE id = ?1",
+                    (
+                        id,
+                        head.as_bytes(),
+                        version.0,
+                        serde_json::to_vec(state)?,
+                        state.is_erased(),
+                    ),
+                )?,
+                None => tx.execute("DELETE FROM story WHERE id = ?1", [id])?,
+            };
+            audit
+                .iter()
+                .try_for_each(|entry| crate::audit::write(tx, entry))?;
+            Ok(Written::Done)
         };
-        match &story {
-            Some(Story { state, head, version }) => tx.execute(
-                "UPDATE story SET head = ?2, version = ?3, state = ?4, erased = ?5 WHERE id = ?1",
-                (id, head.as_bytes(), version.0, serde_json::to_vec(state)?, state.is_erased()),
-            )?,
-            None => tx.execute("DELETE FROM story WHERE id = ?1", [id])?,
-        };
-        audit.iter().try_for_each(|entry| crate::audit::write(tx, entry))?;
-        Ok(Written::Done)
-    };
-    self.inner.writer.call(write).await
-}
+        self.inner.writer.call(write).await
+    }
 
-fn is_position(&self, position: &Position) -> bool {
+    fn is_position(&self, position: &Position) -> bool {
         rows::place(position).is_some()
     }
 }

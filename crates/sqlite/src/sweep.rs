@@ -32,7 +32,7 @@ pub(crate) struct Sweeper {
     record: i64,
     purged: Removal,
     archive: Retention,
-snapshots: Expiry,
+    snapshots: Expiry,
     archive_retention: Duration,
 }
 
@@ -45,7 +45,7 @@ impl Sweeper {
             record: 0,
             purged: Removal::default(),
             archive: Retention::new(archive_retention),
-snapshots: Expiry::default(),
+            snapshots: Expiry::default(),
             archive_retention,
         }
     }
@@ -56,7 +56,8 @@ snapshots: Expiry::default(),
             && self.queue == 0
             && self.record == 0
             && self.purged.is_at_start()
-            && self.archive.is_at_start()&& self.snapshots.is_at_start()
+            && self.archive.is_at_start()
+            && self.snapshots.is_at_start()
     }
 
     /// Looks at the next few queues. A round over all of them is made of several steps, each a
@@ -109,7 +110,8 @@ impl Sweep for Sweeper {
             | redeliver::sweep(tx, BUDGET)?
             | activity::sweep(tx, BUDGET)?
             | self.queues(tx)?
-            | self.records(tx)?| self.snapshots.step(tx, self.archive_retention, BUDGET)?
+            | self.records(tx)?
+            | self.snapshots.step(tx, self.archive_retention, BUDGET)?
             | self.archive.step(tx)?;
         Ok(())
     }

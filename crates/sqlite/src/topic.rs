@@ -190,9 +190,17 @@ struct Right {
 fn insert(tx: &mut Tx<'_>, workspace: i64, publication: &Publication) -> Result<i64, Failure> {
     let (attributes, about) = (&publication.attributes, &publication.about);
     let seq = tx.next_position()?;
-let (place, published) = ((workspace, seq), (publication.message_id, tx.now()));
-let mut statement = tx.prepare(rows::insert_message!("message"))?;
-rows::write_message(&mut statement, place, published, (attributes, about), &publication.body)?;
-if let Some(story) = &publication.story { snapshots::point_to(tx, workspace, story, seq)?; }
+    let (place, published) = ((workspace, seq), (publication.message_id, tx.now()));
+    let mut statement = tx.prepare(rows::insert_message!("message"))?;
+    rows::write_message(
+        &mut statement,
+        place,
+        published,
+        (attributes, about),
+        &publication.body,
+    )?;
+    if let Some(story) = &publication.story {
+        snapshots::point_to(tx, workspace, story, seq)?;
+    }
     Ok(seq)
 }

@@ -104,7 +104,7 @@ where
 
 enum Order {
     Run(Box<dyn Command>),
-Maintain(Maintenance, oneshot::Sender<Result<(), StoreError>>),
+    Maintain(Maintenance, oneshot::Sender<Result<(), StoreError>>),
     Close(oneshot::Sender<()>),
 }
 
@@ -186,13 +186,15 @@ impl Writer {
     }
 
     /// Does the work after the commands that were sent before.
-pub(crate) async fn maintain(&self, work: Maintenance) -> Result<(), StoreError> {
-    let (reply, answer) = oneshot::channel();
-    self.orders.send(Order::Maintain(work, reply)).map_err(|_| closed())?;
-    answer.await.map_err(|_| ended())?
-}
+    pub(crate) async fn maintain(&self, work: Maintenance) -> Result<(), StoreError> {
+        let (reply, answer) = oneshot::channel();
+        self.orders
+            .send(Order::Maintain(work, reply))
+            .map_err(|_| closed())?;
+        answer.await.map_err(|_| ended())?
+    }
 
-/// Finishes what was sent before and ends the thread; returns when the database is closed.
+    /// Finishes what was sent before and ends the thread; returns when the database is closed.
     pub(crate) async fn close(&self) {
         let (done, closed) = oneshot::channel();
         if self.orders.send(Order::Close(done)).is_ok() {
@@ -232,10 +234,13 @@ impl Orders {
                 Err(RecvTimeoutError::Disconnected) => break,
             };
             let mut maintenance = None;
-while let Some(order) = next {
+            while let Some(order) = next {
                 match order {
                     Order::Run(command) => waiting.push(command),
-Order::Maintain(work, reply) => { maintenance = Some((work, reply)); break; }
+                    Order::Maintain(work, reply) => {
+                        maintenance = Some((work, reply));
+                        break;
+                    }
                     Order::Close(done) => {
                         closing.push(done);
                         open = false;
@@ -252,7 +257,9 @@ Order::Maintain(work, reply) => { maintenance = Some((work, reply)); break; }
             // replies drop
             let work = || {
                 batches.run(&mut waiting);
-if let Some((work, reply)) = maintenance { reply.send(batches.maintain(work)).ok(); }
+                if let Some((work, reply)) = maintenance {
+                    reply.send(batches.maintain(work)).ok();
+                }
                 batches.sweep(&mut sweeper);
             };
             if catch_unwind(AssertUnwindSafe(work)).is_err() {
@@ -263,7 +270,7 @@ if let Some((work, reply)) = maintenance { reply.send(batches.maintain(work)).ok
         while let Ok(order) = self.orders.try_recv() {
             match order {
                 Order::Run(command) => command.answer(Err(closed())),
-Order::Maintain(_, reply) => drop(reply.send(Err(closed()))),
+                Order::Maintain(_, reply) => drop(reply.send(Err(closed()))),
                 Order::Close(done) => closing.push(done),
             }
         }

@@ -31,6 +31,8 @@ pub(crate) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
 /// Fails if the result would have more than `most` bytes.
 pub(crate) fn decompress(bytes: &[u8], most: usize) -> io::Result<Vec<u8>> {
     let size = zstd::zstd_safe::get_frame_content_size(bytes).ok().flatten();
-    let size = size.and_then(|size| usize::try_from(size).ok()).map_or(most, |size| size.min(most));
+    let size = size
+        .and_then(|size| usize::try_from(size).ok())
+        .map_or(most, |size| size.min(most));
     DECOMPRESSOR.with_borrow_mut(|zstd| zstd.decompress(bytes, size))
 }

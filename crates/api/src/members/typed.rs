@@ -2,7 +2,9 @@
 //! notes the fault, and continues with an empty value of the expected type.
 
 use serde::de::value::Error;
-use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer as _, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Deserializer, Error as _, IntoDeserializer as _, MapAccess, SeqAccess, Visitor,
+};
 use serde::forward_to_deserialize_any;
 use storybus_core::domain::message::MAX_DEPTH;
 use storybus_json::Value;
@@ -142,15 +144,20 @@ impl<'de> Deserializer<'de> for Field<'_, '_> {
 
     fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
         let array = self.read("a list", Value::as_array);
-visitor.visit_seq(Elements { values: array.into_iter().flat_map(|array| array.iter()).enumerate(), list: self })
-}
+        visitor.visit_seq(Elements {
+            values: array.into_iter().flat_map(|array| array.iter()).enumerate(),
+            list: self,
+        })
+    }
 
-/// An object with any members.
-fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
-    let object = self.read("an object whose numbers fit a double", |value| value.as_object().and(plain(value, MAX_DEPTH)));
-    let object = object.unwrap_or_else(|| serde_json::json!({}));
-    object.deserialize_map(visitor).map_err(Error::custom)
-}
+    /// An object with any members.
+    fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
+        let object = self.read("an object whose numbers fit a double", |value| {
+            value.as_object().and(plain(value, MAX_DEPTH))
+        });
+        let object = object.unwrap_or_else(|| serde_json::json!({}));
+        object.deserialize_map(visitor).map_err(Error::custom)
+    }
 
     fn deserialize_struct<V: Visitor<'de>>(
         mut self,
@@ -169,7 +176,7 @@ fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Er
         });
         if object.is_some() {
             self.members.faults.extend(members.finish());
-self.members.faults.truncate(super::MAX_FAULTS);
+            self.members.faults.truncate(super::MAX_FAULTS);
         }
         value
     }
@@ -190,18 +197,31 @@ impl<'de, 'd, I: Iterator<Item = (usize, Value<'d>)>> SeqAccess<'de> for Element
     type Error = Error;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
-        let Some((n, value)) = self.values.next() else { return Ok(None) };
+        let Some((n, value)) = self.values.next() else {
+            return Ok(None);
+        };
         let name = &format!("{}/{n}", self.list.name);
-        seed.deserialize(Field { members: self.list.members, name, value: Some(value), is_nullable: false }).map(Some)
+        seed.deserialize(Field {
+            members: self.list.members,
+            name,
+            value: Some(value),
+            is_nullable: false,
+        })
+        .map(Some)
     }
 }
 
 /// The same value as `serde_json` has it. What lies deeper than `depth` becomes `null`: the checks of
 /// the core refuse such a value for its depth.
 fn plain(value: Value<'_>, depth: usize) -> Option<serde_json::Value> {
-    let Some(depth) = depth.checked_sub(1) else { return Some(serde_json::Value::Null) };
+    let Some(depth) = depth.checked_sub(1) else {
+        return Some(serde_json::Value::Null);
+    };
     if let Some(object) = value.as_object() {
-        object.iter().map(|(name, value)| Some((name, plain(value, depth)?))).collect()
+        object
+            .iter()
+            .map(|(name, value)| Some((name, plain(value, depth)?)))
+            .collect()
     } else if let Some(array) = value.as_array() {
         array.iter().map(|value| plain(value, depth)).collect()
     } else if let Some(number) = value.as_number() {

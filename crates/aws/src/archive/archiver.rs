@@ -37,8 +37,8 @@ struct Ready {
     workspace: WorkspaceId,
     place: Place,
     item: Item,
-/// The story, if it is a snapshot.
-story: Option<[u8; 16]>,
+    /// The story, if it is a snapshot.
+    story: Option<[u8; 16]>,
 }
 
 impl Archiver {
@@ -98,7 +98,7 @@ impl Archiver {
             .parse()
             .map_err(|_| unreadable("MessageGroupId"))?;
         // The topic carries only what consumers see.
-let about = About::of_message(message.body.as_bytes(), &attributes);
+        let about = About::of_message(message.body.as_bytes(), &attributes);
         let mut place = Place {
             at: message.sent_at,
             shard: shard(&correlation),
@@ -131,7 +131,8 @@ let about = About::of_message(message.body.as_bytes(), &attributes);
         item.insert(BODY.to_owned(), b(pack::pack(message.body.as_bytes())?));
         item.insert("expires_at".to_owned(), n(seconds(gone)));
         Ok(Ready {
-story: about.story.filter(|_| attributes.is_snapshot()), workspace,
+            story: about.story.filter(|_| attributes.is_snapshot()),
+            workspace,
             place,
             item,
         })
@@ -184,14 +185,17 @@ story: about.story.filter(|_| attributes.is_snapshot()), workspace,
     async fn store(&self, ready: &Ready) -> Result<(), StoreError> {
         self.list(ready).await?;
         let snapshot = async {
-    let Some(digest) = ready.story else { return Ok(()) };
-    let story = StoryKey { workspace: ready.workspace.clone(), digest };
-    let retention = snapshot_item::retention(&self.aws, &story.workspace).await?;
-    snapshot_item::store(&self.aws, &story, ready.item.clone(), retention).await
-};
-let (archived, copied) = futures::join!(self.put(&ready.item), snapshot);
-archived.and(copied)
-}
+            let Some(digest) = ready.story else { return Ok(()) };
+            let story = StoryKey {
+                workspace: ready.workspace.clone(),
+                digest,
+            };
+            let retention = snapshot_item::retention(&self.aws, &story.workspace).await?;
+            snapshot_item::store(&self.aws, &story, ready.item.clone(), retention).await
+        };
+        let (archived, copied) = futures::join!(self.put(&ready.item), snapshot);
+        archived.and(copied)
+    }
 
     /// Lists a message's partition, before the first message is in it: no reader misses one.
     async fn list(&self, ready: &Ready) -> Result<(), StoreError> {

@@ -28,7 +28,10 @@ enum Stage {
     /// `list` is 0 for the story, and counts the correlation ids from 1.
     Archive { list: usize, first: String },
     /// The consumers after `done`.
-    DeadLetters { done: Option<String>, after: Option<String> },
+    DeadLetters {
+        done: Option<String>,
+        after: Option<String>,
+    },
 }
 
 #[async_trait]
@@ -36,55 +39,103 @@ impl Eraser for DynamoArchive {
     async fn erase(&self, scope: &ErasureScope, after: Option<&Position>) -> Result<ErasedPart, StoreError> {
         let stage = match after {
             Some(position) => serde_json::from_str(&position.0).map_err(unreadable)?,
-            None => Stage::Archive { list: 0, first: BEGINNING.to_owned() },
+            None => Stage::Archive {
+                list: 0,
+                first: BEGINNING.to_owned(),
+            },
         };
         let (messages, next) = match stage {
             Stage::Archive { list, first } => self.erase_archived(scope, list, &first).await?,
             Stage::DeadLetters { done, after } => (0, self.erase_dead_letters(scope, done, after).await?),
         };
         let next = next.map(|stage| serde_json::to_string(&stage).map(Position));
-        Ok(ErasedPart { messages, next: next.transpose().map_err(unreadable)? })
+        Ok(ErasedPart {
+            messages,
+            next: next.transpose().map_err(unreadable)?,
+        })
     }
 }
 
 impl DynamoArchive {
-    async fn erase_archived(&self, scope: &ErasureScope, list: usize, first: &str) -> Result<(u64, Option<Stage>), StoreError> {
+    async fn erase_archived(
+        &self,
+        scope: &ErasureScope,
+        list: usize,
+        first: &str,
+    ) -> Result<(u64, Option<Stage>), StoreError> {
         let (workspace, table) = (&scope.story.workspace, &self.aws.config.archive_table);
         let (index, id) = match list.checked_sub(1).map(|n| scope.correlations.get(n)) {
             None => (("by_story", STORY), &scope.story.digest),
             Some(Some(id)) => (("by_correlation", CORRELATION), id.as_bytes()),
-            Some(None) => return Ok((0, Some(Stage::DeadLetters { done: None, after: None }))),
+            Some(None) => {
+                return Ok((
+                    0,
+                    Some(Stage::DeadLetters {
+                        done: None,
+                        after: None,
+                    }),
+                ));
+            }
         };
         if list == 0 {
-            self.aws.write_one(table, Action::delete(snapshot_item::key(&scope.story))).await?;
+            self.aws
+                .write_one(table, Action::delete(snapshot_item::key(&scope.story)))
+                .await?;
         }
         let value = keys::archive_index(workspace.as_str(), &sixteen(id));
         let places = self.index(index, &value, first, Order::OldestFirst, PAGE).await?;
         let mut heads = self.heads(workspace, &places).await?;
         heads.retain(|head| scope.covers(&head.attributes, &head.about));
         let erase = async |head: &Head| {
-            let record = RecordKey { workspace: workspace.clone(), message_id: head.message_id };
-            self.aws.write_one(&self.aws.config.table, ledger::record::settle(&record, head.published_at)).await?;
+            let record = RecordKey {
+                workspace: workspace.clone(),
+                message_id: head.message_id,
+            };
+            self.aws
+                .write_one(
+                    &self.aws.config.table,
+                    ledger::record::settle(&record, head.published_at),
+                )
+                .await?;
             let item = Self::key(workspace, &place_of(&head.position)?);
             self.aws.write_one(table, Action::delete(item)).await
         };
         try_join_all(heads.iter().map(erase)).await?;
         let next = match places.get(PAGE - 1) {
-            Some(last) => Stage::Archive { list, first: behind(last) },
-            None => Stage::Archive { list: list + 1, first: BEGINNING.to_owned() },
+            Some(last) => Stage::Archive {
+                list,
+                first: behind(last),
+            },
+            None => Stage::Archive {
+                list: list + 1,
+                first: BEGINNING.to_owned(),
+            },
         };
         Ok((heads.len() as u64, Some(next)))
     }
 
     /// Reads the dead letters themselves, because they may outlive the archive.
-    async fn erase_dead_letters(&self, scope: &ErasureScope, done: Option<String>, after: Option<String>) -> Result<Option<Stage>, StoreError> {
+    async fn erase_dead_letters(
+        &self,
+        scope: &ErasureScope,
+        done: Option<String>,
+        after: Option<String>,
+    ) -> Result<Option<Stage>, StoreError> {
         let consumers = keys::connections_of(Some(&scope.story.workspace), ConnectionKind::Consumer);
-        let listed = self.aws.range(Range::of(consumers).after(done.as_ref()).limit(1)).await?;
-        let Some(listed) = listed.first() else { return Ok(None) };
+        let listed = self
+            .aws
+            .range(Range::of(consumers).after(done.as_ref()).limit(1))
+            .await?;
+        let Some(listed) = listed.first() else {
+            return Ok(None);
+        };
         let last = dead_letters::erase(&self.aws, &listed.need_parsed("sk")?, scope, after).await?;
         Ok(Some(match last {
             Some(_) => Stage::DeadLetters { done, after: last },
-            None => Stage::DeadLetters { done: listed.text("sk").map(str::to_owned), after: None },
+            None => Stage::DeadLetters {
+                done: listed.text("sk").map(str::to_owned),
+                after: None,
+            },
         }))
     }
 }

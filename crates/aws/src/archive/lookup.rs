@@ -132,7 +132,11 @@ impl DynamoArchive {
     }
 
     /// The heads at these places, in their order; what is gone meanwhile is left out.
-    pub(super) async fn heads(&self, workspace: &WorkspaceId, places: &[Place]) -> Result<Vec<Head>, StoreError> {
+    pub(super) async fn heads(
+        &self,
+        workspace: &WorkspaceId,
+        places: &[Place],
+    ) -> Result<Vec<Head>, StoreError> {
         let mut found = HashMap::new();
         for places in places.chunks(BATCH) {
             let keys = places.iter().map(|place| Self::key(workspace, place));
@@ -187,8 +191,12 @@ impl DynamoArchive {
         if place.at < self.begin() {
             return Ok(None);
         }
-let item = self.aws.item_of(&self.aws.config.archive_table, Self::key(workspace, place));
-let Some(item) = item.await? else { return Ok(None); };
+        let item = self
+            .aws
+            .item_of(&self.aws.config.archive_table, Self::key(workspace, place));
+        let Some(item) = item.await? else {
+            return Ok(None);
+        };
         Ok(Some(Archived {
             head: item_head(&item)?,
             body: Bytes::from(item_body(&item)?),

@@ -54,7 +54,10 @@ pub(super) fn read(mut item: Item) -> Result<Archived, StoreError> {
     item.insert(STORY.to_owned(), s(format!("#{}", item.need_text("sk")?)));
     rename(&mut item, PLACE, "sk");
     rename(&mut item, OWN_CORRELATION, CORRELATION);
-    Ok(positioned(Archived { head: item_head(&item)?, body: Bytes::from(item_body(&item)?) }))
+    Ok(positioned(Archived {
+        head: item_head(&item)?,
+        body: Bytes::from(item_body(&item)?),
+    }))
 }
 
 fn rename(item: &mut Item, from: &str, to: &str) {
@@ -65,18 +68,28 @@ fn rename(item: &mut Item, from: &str, to: &str) {
 /// How long a workspace keeps its snapshots.
 pub(super) async fn retention(aws: &Aws, workspace: &WorkspaceId) -> Result<Duration, StoreError> {
     let item = aws.item(keys::workspace(workspace)).await?;
-    let (workspace, archive) = (item.as_ref().map(workspaces::read).transpose()?, aws.config.archive_retention);
+    let (workspace, archive) = (
+        item.as_ref().map(workspaces::read).transpose()?,
+        aws.config.archive_retention,
+    );
     Ok(workspace.map_or(archive, |workspace| workspace.snapshot_retention(archive)))
 }
 
 /// Makes an item of the archive its story's snapshot, unless the story has a later one.
-pub(super) async fn store(aws: &Aws, story: &StoryKey, mut item: Item, retention: Duration) -> Result<(), StoreError> {
+pub(super) async fn store(
+    aws: &Aws,
+    story: &StoryKey,
+    mut item: Item,
+    retention: Duration,
+) -> Result<(), StoreError> {
     let place = item_place(&item)?;
     item.retain(|name, _| name != MESSAGE && name != STORY);
     rename(&mut item, "sk", PLACE);
     rename(&mut item, CORRELATION, OWN_CORRELATION);
     item.extend(key(story));
     item.insert("expires_at".to_owned(), expiry(place.at.plus(retention)));
-    let put = Action::put(item).when("attribute_not_exists(pk) OR p < :place").value(":place", s(place.text()));
+    let put = Action::put(item)
+        .when("attribute_not_exists(pk) OR p < :place")
+        .value(":place", s(place.text()));
     aws.write_one(&aws.config.archive_table, put).await.map(drop)
 }

@@ -36,7 +36,10 @@ impl DynamoArchive {
     }
 
     async fn progress(&self, workspace: &WorkspaceId, task: &str) -> Result<Item, StoreError> {
-        let item = self.aws.item_of(&self.aws.config.archive_table, keys::snapshot_upkeep(workspace, task));
+        let item = self.aws.item_of(
+            &self.aws.config.archive_table,
+            keys::snapshot_upkeep(workspace, task),
+        );
         Ok(item.await?.unwrap_or_default())
     }
 
@@ -46,11 +49,18 @@ impl DynamoArchive {
             Some(after) => item.insert("after".to_owned(), s(after)),
             None => item.insert("done".to_owned(), n(1)),
         };
-        self.aws.write_one(&self.aws.config.archive_table, Action::put(item)).await.map(drop)
+        self.aws
+            .write_one(&self.aws.config.archive_table, Action::put(item))
+            .await
+            .map(drop)
     }
 
     /// Whether every story has its snapshot. Does one page at least.
-    pub(super) async fn fill_snapshots(&self, workspace: &WorkspaceId, deadline: Millis) -> Result<bool, StoreError> {
+    pub(super) async fn fill_snapshots(
+        &self,
+        workspace: &WorkspaceId,
+        deadline: Millis,
+    ) -> Result<bool, StoreError> {
         let progress = self.progress(workspace, "fill").await?;
         if progress.contains_key("done") {
             return Ok(true);
@@ -66,7 +76,8 @@ impl DynamoArchive {
             try_join_all(stories.iter().map(fill)).await?;
             after = stories.get(PAGE - 1).map(|last| last.position.clone());
             let next = after.as_ref().map(|position| position.0.as_str());
-            self.save_progress(keys::snapshot_upkeep(workspace, "fill"), next).await?;
+            self.save_progress(keys::snapshot_upkeep(workspace, "fill"), next)
+                .await?;
             if after.is_none() || self.clock.now() >= deadline {
                 return Ok(after.is_none());
             }
@@ -74,21 +85,37 @@ impl DynamoArchive {
     }
 
     /// The item of a story's last archived snapshot.
-    async fn last_archived(&self, workspace: &WorkspaceId, named: &NamedStory) -> Result<Option<(StoryKey, Item)>, StoreError> {
+    async fn last_archived(
+        &self,
+        workspace: &WorkspaceId,
+        named: &NamedStory,
+    ) -> Result<Option<(StoryKey, Item)>, StoreError> {
         let mut place = self.places_of(workspace, named.story.head).await?.pop();
         // The head was recorded and never published, or it has left the archive.
         if let (None, Some(story_id)) = (place, &named.story_id) {
             let story = story_digest(story_id);
-            let heads = self.story(workspace, &story, None, None, Order::NewestFirst, SEARCHED).await?;
+            let heads = self
+                .story(workspace, &story, None, None, Order::NewestFirst, SEARCHED)
+                .await?;
             let last = heads.iter().find(|head| head.attributes.is_snapshot());
             place = last.map(|head| place_of(&head.position)).transpose()?;
         }
         let Some(place) = place else { return Ok(None) };
-        let item = self.aws.item_of(&self.aws.config.archive_table, Self::key(workspace, &place));
+        let item = self
+            .aws
+            .item_of(&self.aws.config.archive_table, Self::key(workspace, &place));
         let Some(item) = item.await? else { return Ok(None) };
         let head = item_head(&item)?;
         let digest = head.about.story.filter(|_| head.attributes.is_snapshot());
-        Ok(digest.map(|digest| (StoryKey { workspace: workspace.clone(), digest }, item)))
+        Ok(digest.map(|digest| {
+            (
+                StoryKey {
+                    workspace: workspace.clone(),
+                    digest,
+                },
+                item,
+            )
+        }))
     }
 
     /// DynamoDB deletes a snapshot by the time that is stored with it.
@@ -112,17 +139,31 @@ impl DynamoArchive {
             if item.get("expires_at") == Some(&expires_at) {
                 return Ok(());
             }
-            let update = Action::update(key(item.need_text("pk")?, item.need_text("sk")?), "SET expires_at = :at");
-            let update = update.when("p = :place").value(":at", expires_at).value(":place", s(place.text()));
+            let update = Action::update(
+                key(item.need_text("pk")?, item.need_text("sk")?),
+                "SET expires_at = :at",
+            );
+            let update = update
+                .when("p = :place")
+                .value(":at", expires_at)
+                .value(":place", s(place.text()));
             self.aws.write_one(table, update).await.map(drop)
         };
         while shard < SHARDS {
-            let range = Range::of(keys::snapshots(&workspace.id, shard)).after(behind).limit(PAGE);
+            let range = Range::of(keys::snapshots(&workspace.id, shard))
+                .after(behind)
+                .limit(PAGE);
             let items = self.aws.range_of(table, range).await?;
             try_join_all(items.iter().map(&renew)).await?;
-            behind = items.get(PAGE - 1).and_then(|last| last.text("sk")).map(str::to_owned);
+            behind = items
+                .get(PAGE - 1)
+                .and_then(|last| last.text("sk"))
+                .map(str::to_owned);
             match &behind {
-                Some(sort) => self.save_progress(marker.clone(), Some(&format!("{shard}/{sort}"))).await?,
+                Some(sort) => {
+                    self.save_progress(marker.clone(), Some(&format!("{shard}/{sort}")))
+                        .await?
+                }
                 None => shard += 1,
             }
             if behind.is_some() && self.clock.now() >= deadline {

@@ -20,7 +20,9 @@ const FILLING: Duration = Duration::from_secs(5);
 
 impl DynamoArchive {
     async fn stored_snapshot(&self, story: &StoryKey) -> Result<Option<Archived>, StoreError> {
-        let item = self.aws.item_of(&self.aws.config.archive_table, snapshot_item::key(story));
+        let item = self
+            .aws
+            .item_of(&self.aws.config.archive_table, snapshot_item::key(story));
         item.await?.map(snapshot_item::read).transpose()
     }
 }
@@ -36,7 +38,9 @@ impl Snapshots for DynamoArchive {
             return Ok(None);
         };
         let found = self.newest(&story.workspace, named.story.head).await?;
-        let is_its = |head: &Archived| head.head.attributes.is_snapshot() && head.head.about.story == Some(story.digest);
+        let is_its = |head: &Archived| {
+            head.head.attributes.is_snapshot() && head.head.about.story == Some(story.digest)
+        };
         Ok(found.filter(is_its).map(snapshot_item::positioned))
     }
 
@@ -48,7 +52,10 @@ impl Snapshots for DynamoArchive {
             stories.retain(|story| Some(slot(story)) > after);
             stories.sort_by_cached_key(slot);
             for digest in stories {
-                let story = StoryKey { workspace: workspace.clone(), digest };
+                let story = StoryKey {
+                    workspace: workspace.clone(),
+                    digest,
+                };
                 if let Some(snapshot) = self.stored_snapshot(&story).await?
                     && !part.add(snapshot, query)
                 {
@@ -79,7 +86,9 @@ impl Snapshots for DynamoArchive {
     }
 
     async fn is_complete(&self, workspace: &WorkspaceId, until: Millis) -> Result<bool, StoreError> {
-        let is_filled = self.fill_snapshots(workspace, self.clock.now().plus(FILLING)).await?;
+        let is_filled = self
+            .fill_snapshots(workspace, self.clock.now().plus(FILLING))
+            .await?;
         Ok(is_filled && self.watermark.until(until).await? >= Some(until))
     }
 }

@@ -23,10 +23,10 @@ use storybus_core::domain::dead_letter::DeadLetter;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::message::About;
-use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::ports::{Clock, DeadLetters, StoreError};
 use storybus_protocol::id::{ConnectionId, JobId, MessageId, WorkspaceId};
 
@@ -318,12 +318,24 @@ impl DeadLetters for DynamoDeadLetters {
 
 /// Deletes a story's dead letters in the next page, also those that a job holds. Returns the position of
 /// the page's last one, or `None` at the end.
-pub(crate) async fn erase(aws: &Aws, consumer: &ConnectionId, scope: &ErasureScope, after: Option<String>) -> Result<Option<String>, StoreError> {
+pub(crate) async fn erase(
+    aws: &Aws,
+    consumer: &ConnectionId,
+    scope: &ErasureScope,
+    after: Option<String>,
+) -> Result<Option<String>, StoreError> {
     let (pk, mut last) = (keys::dead_letters(consumer), None);
-    for item in aws.range(Range::of(&pk).after(after).limit(200).one_page()).await? {
+    for item in aws
+        .range(Range::of(&pk).after(after).limit(200).one_page())
+        .await?
+    {
         let letter = item::letter(&item)?;
-        if scope.covers(&letter.attributes, &About::of_message(&letter.body, &letter.attributes)) {
-            aws.write_one(&aws.config.table, Action::delete(key(&pk, &letter.position.0))).await?;
+        if scope.covers(
+            &letter.attributes,
+            &About::of_message(&letter.body, &letter.attributes),
+        ) {
+            aws.write_one(&aws.config.table, Action::delete(key(&pk, &letter.position.0)))
+                .await?;
         }
         last = Some(letter.position.0);
     }

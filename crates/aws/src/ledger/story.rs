@@ -88,7 +88,11 @@ pub(super) fn put_back(back: &PutBack) -> Result<Action, StoreError> {
 pub(crate) fn replace(key: &StoryKey, read: Token, story: Option<&Story>) -> Result<Action, StoreError> {
     let action = match story {
         Some(story) => {
-            let unlist = if story.state.is_erased() { " REMOVE list_pk" } else { "" };
+            let unlist = if story.state.is_erased() {
+                " REMOVE list_pk"
+            } else {
+                ""
+            };
             let set = format!("SET head = :head, #version = :version, #state = :state{unlist}");
             Action::update(keys::story(key), set)
                 .value(":head", s(story.head.to_string()))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use storybus_client::ports::{Clock as _, SystemClock};
-use storybus_client::{Error, List, Operator, Pager};
+use storybus_client::{Consumer, Error, List, Operator, Pager};
 use tokio::runtime::Runtime;
 
 use super::flags::{Common, Paging, Target};
@@ -21,6 +21,8 @@ pub(super) struct Api {
     /// Never dropped: that would wait for a name server that does not answer.
     runtime: &'static Runtime,
     pub(super) operator: Operator,
+    /// The same client as a consumer, if it is one: it may look after its own queue.
+    pub(super) consumer: Option<Consumer>,
     /// The base URL of the bus.
     pub(super) url: String,
     /// The workspace that was named, by id or by name.
@@ -42,6 +44,7 @@ impl Api {
         let Target {
             url,
             operator,
+            consumer,
             workspace,
             narrowed,
             carried,
@@ -51,6 +54,11 @@ impl Api {
             operator: operator
                 .patience(common.patience.unwrap_or(patience))
                 .on_retry(|retry| output::again(retry.reason, retry.pause)),
+            consumer: consumer.map(|consumer| {
+                consumer
+                    .patience(common.patience.unwrap_or(patience))
+                    .on_retry(|retry| output::again(retry.reason, retry.pause))
+            }),
             url,
             narrowed,
             carried,

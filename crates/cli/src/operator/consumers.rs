@@ -1,8 +1,12 @@
 //! `storybus consumers`.
 
+use std::path::Path;
+
 use clap::{Args, Subcommand};
 use storybus_client::Named as _;
-use storybus_protocol::admin::{Consumer, ConsumerMembers, Tenant};
+use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
+use storybus_protocol::skills::Registration;
+use storybus_server::text_file;
 
 use super::api::Api;
 use super::flags::{self, Noun, Paging, either};
@@ -33,7 +37,7 @@ pub enum ConsumersVerb {
 acknowledgement becomes a dead letter on the next receive.
 
 Example:
-  storybus consumers create rundown --type story.context --secret-file rundown.secret"
+  storybus consumers create rundown --type story.context --from-latest --secret-file rundown.secret"
     )]
     Create {
         /// Name, 1 to 200 characters
@@ -42,6 +46,9 @@ Example:
         settings: Settings,
         #[command(flatten)]
         secret: SecretFile,
+        /// Also start a replay of the last snapshot of each story
+        #[arg(long)]
+        from_latest: bool,
     },
     /// Change the given settings of a consumer
     #[command(
@@ -107,11 +114,25 @@ pub struct Settings {
     /// Post its messages to this HTTPS endpoint as signed webhooks; in an update an empty value ('') lets it pull again
     #[arg(long = "push", value_name = "URL")]
     push_url: Option<String>,
+    /// Let it start replays and redrives of its own queue, as initially
+    #[arg(long, conflicts_with = "no_self_service")]
+    self_service: bool,
+    /// Let only operators start its replays and redrives
+    #[arg(long)]
+    no_self_service: bool,
+    /// JSON file with the list of its skill registrations; in an update an empty value ('') removes them
+    #[arg(long, value_name = "FILE")]
+    registrations: Option<String>,
 }
 
 impl Settings {
-    fn members(&self, name: Option<String>, paused: Option<bool>, disabled: Option<bool>) -> ConsumerMembers {
-        ConsumerMembers {
+    fn members(
+        &self,
+        name: Option<String>,
+        paused: Option<bool>,
+        disabled: Option<bool>,
+    ) -> Result<ConsumerMembers, Failure> {
+        Ok(ConsumerMembers {
             name,
             message_types: self.message_types.as_deref().map(entries),
             topic_prefixes: self.topic_prefixes.as_deref().map(entries),
@@ -120,10 +141,12 @@ impl Settings {
             visibility_seconds: self.visibility.map(|seconds| Some(seconds.into())),
             reader_role_arn: resettable(self.reader_role_arn.as_deref()),
             push_url: resettable(self.push_url.as_deref()),
+            self_service: either(self.self_service, self.no_self_service).map(Some),
+            registrations: self.registrations.as_deref().map(registrations).transpose()?,
             paused,
             disabled,
             _non_exhaustive: (),
-        }
+        })
     }
 
     /// Warns about a filter that was given and does not do what it seems to, and names the next step for an endpoint.
@@ -173,8 +196,9 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             name,
             settings,
             secret,
+            from_latest,
         } => {
-            let mut members = settings.members(Some(name.clone()), None, None);
+            let mut members = settings.members(Some(name.clone()), None, None)?;
             // An older bus requires the lists of a new consumer.
             for list in [
                 &mut members.message_types,
@@ -185,8 +209,11 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             }
             let request = operator.create_consumer(api.workspace_id()?, &members);
             let file = secret.secret_file.as_deref();
-            resources::create(&api, request, file, json, |new| fields(new, &ids_only))?;
+            let created = resources::create(&api, request, file, json, |new| fields(new, &ids_only))?;
             settings.check(&api, name);
+            if *from_latest {
+                replay_latest(&api, &created)?;
+            }
             Ok(())
         }
         ConsumersVerb::Update {
@@ -198,7 +225,8 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             disable,
             enable,
         } => {
-            let members = settings.members(name.clone(), either(*pause, *unpause), either(*disable, *enable));
+            let members =
+                settings.members(name.clone(), either(*pause, *unpause), either(*disable, *enable))?;
             let found = api.named::<Consumer>(consumer)?;
             resources::require_change(&members)?;
             let changed = api.call(operator.update_consumer(found.tenant.as_str(), found.id(), &members))?;
@@ -230,6 +258,49 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
     }
 }
 
+/// Takes the list, or the answer of `…/skills` that has it.
+fn registrations(file: &str) -> Result<Vec<Registration>, Failure> {
+    if file.is_empty() {
+        return Ok(Vec::new());
+    }
+    let text = text_file::read(Path::new(file), 1 << 20)
+        .map_err(|error| Failure::unusable(error.of(file)))?
+        .text;
+    let list = match text.trim_start().starts_with('{') {
+        true => serde_json::from_str::<Skills>(&text).map(|skills| skills.registrations),
+        false => serde_json::from_str(&text),
+    };
+    list.map_err(|error| Failure::unusable(format!("{file} is not a list of registrations: {error}")))
+}
+
+#[derive(serde::Deserialize)]
+struct Skills {
+    registrations: Vec<Registration>,
+}
+
+/// Prints only notes: the standard output has the new consumer.
+fn replay_latest(api: &Api, consumer: &Consumer) -> Result<(), Failure> {
+    let (id, carried) = (consumer.id(), &api.carried);
+    let latest = ReplayMembers {
+        latest: Some(true),
+        ..ReplayMembers::default()
+    };
+    let started = api.call_once(
+        api.operator.replay(consumer.tenant.as_str(), id, &latest),
+        &format!("storybus jobs list{carried}"),
+    );
+    let job = started.inspect_err(|_| {
+        output::note(&format!(
+            "the consumer exists, but its replay may not have started: storybus replay {id} --latest{carried}"
+        ))
+    })?;
+    output::note(&format!(
+        "the last snapshots are on their way: storybus jobs wait {}{carried}",
+        job.job_id
+    ));
+    Ok(())
+}
+
 const HEAD: [&str; 6] = ["CONSUMER", "NAME", "STATE", "TYPES", "TOPICS", "SOURCES"];
 
 fn row(consumer: &Consumer) -> Vec<Cell> {
@@ -255,6 +326,8 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
         visibility_seconds,
         reader_role_arn,
         push_url,
+        self_service,
+        registrations,
         paused,
         disabled,
         created_at,
@@ -274,8 +347,18 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
         ("dead letter", Cell::new(format!("after {receives}"))),
         ("visibility", Cell::new(format!("{visibility_seconds} s"))),
         ("role", Cell::value(reader_role_arn)),
+        (
+            "own jobs",
+            Cell::new(if *self_service { "allowed" } else { "turned off" }),
+        ),
         ("created", Cell::time(*created_at)),
     ];
+    fields.extend(registrations.iter().map(|it| {
+        (
+            "skill",
+            Cell::new(format!("{} ({})", it.skill_id, it.instance_label)),
+        )
+    }));
     fields.extend(push_url.as_ref().map(|url| ("push to", Cell::value(url))));
     fields.extend(settled_by.map(|at| ("settled by", Cell::time(at))));
     fields

@@ -2,14 +2,14 @@
 
 use clap::Subcommand;
 use serde_json::value::RawValue;
-use storybus_client::{Document, Named as _};
-use storybus_protocol::admin::{self, Consumer, Producer};
+use storybus_client::Document;
+use storybus_protocol::admin::{self, Producer};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
-use super::names::Resource as _;
+use super::queue_access::QueueAccess;
 use crate::exit::Failure;
 use crate::output::json::{Layout, layout, plain};
 use crate::output::refusals::refused;
@@ -28,8 +28,8 @@ Example:
   storybus dead-letters list rundown"
     )]
     List {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
         #[command(flatten)]
         paging: Paging,
     },
@@ -48,17 +48,14 @@ Example:
 pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        DeadLettersVerb::List { consumer, paging } => list(&api, consumer, paging, json),
+        DeadLettersVerb::List { consumer, paging } => list(&api, consumer.as_deref(), paging, json),
         DeadLettersVerb::Show { consumer, message_id } => show(&api, consumer, message_id, json),
     }
 }
 
-fn list(api: &Api, consumer: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
-    let found = api.named::<Consumer>(consumer)?;
-    let mut pager = limited(
-        api.operator.dead_letters(found.tenant.as_str(), found.id()),
-        paging,
-    );
+fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Result<(), Failure> {
+    let found = api.queue_of(consumer)?;
+    let mut pager = limited(found.dead_letters(), paging);
     if json {
         return output::answer(&api.call(pager.all())?.json());
     }
@@ -73,7 +70,10 @@ fn list(api: &Api, consumer: &str, paging: &Paging, json: bool) -> Result<(), Fa
             first.get_or_insert(letter.message_id);
             table.row(vec![
                 Cell::value(&letter.message_id),
-                Cell::value(&letter.message_type),
+                match letter.outdated {
+                    true => Cell::new(format!("{} (outdated)", letter.message_type)).toned(Tone::Warn),
+                    false => Cell::value(&letter.message_type),
+                },
                 Cell::time(letter.dead_lettered_at),
                 Cell::value(&letter.receive_count),
                 Cell::value(&letter.cause),
@@ -123,12 +123,15 @@ fn came_by(letter: &DeadLetter) -> Cell {
     }
 }
 
-fn find(api: &Api, consumer: &Consumer, message_id: &str) -> Result<Option<Document<DeadLetter>>, Failure> {
+fn find(
+    api: &Api,
+    queue: &QueueAccess<'_>,
+    message_id: &str,
+) -> Result<Option<Document<DeadLetter>>, Failure> {
     let Ok(wanted) = message_id.parse::<MessageId>() else {
         return Ok(None);
     };
-    let all = api.operator.dead_letters(consumer.tenant.as_str(), consumer.id());
-    let mut pager = all.message(message_id);
+    let mut pager = queue.dead_letters().message(message_id);
     // An older bus ignores the filter, and lists all dead letters.
     while let Some(page) = api.call(pager.next_page())? {
         if let Some(letter) = page.into_iter().find(|letter| letter.message_id == wanted) {
@@ -139,7 +142,7 @@ fn find(api: &Api, consumer: &Consumer, message_id: &str) -> Result<Option<Docum
 }
 
 fn show(api: &Api, consumer: &str, message_id: &str, json: bool) -> Result<(), Failure> {
-    let found = api.named::<Consumer>(consumer)?;
+    let found = api.queue_of(Some(consumer))?;
     let Some(letter) = find(api, &found, message_id)? else {
         return Err(refused(
             rule::MESSAGE_NOT_FOUND,
@@ -168,6 +171,7 @@ fn show(api: &Api, consumer: &str, message_id: &str, json: bool) -> Result<(), F
         reason,
         redelivery,
         job_id,
+        outdated,
         envelope,
     } = &*letter;
     let mut fields = vec![
@@ -185,6 +189,12 @@ fn show(api: &Api, consumer: &str, message_id: &str, json: bool) -> Result<(), F
     ];
     fields.extend(redelivery.as_ref().map(|by| ("came by", Cell::value(by))));
     fields.extend(job_id.as_ref().map(|job| ("held by job", Cell::value(job))));
+    fields.extend(outdated.then(|| {
+        (
+            "outdated",
+            Cell::new("its story has a newer snapshot").toned(Tone::Warn),
+        )
+    }));
     output::fields(&fields)?;
     output::text(&format!(
         "\nEnvelope, reformatted:\n{}\n",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Args, Subcommand};
-use storybus_client::Operator;
+use storybus_client::{Consumer, Operator};
 
 use crate::exit::{self, Failure};
 use crate::output::quoted;
@@ -66,6 +66,8 @@ pub(super) struct Target {
     /// The base URL of the bus.
     pub(super) url: String,
     pub(super) operator: Operator,
+    /// The same client as a consumer, if it is one.
+    pub(super) consumer: Option<Consumer>,
     /// The workspace that was named, by id or by name.
     pub(super) workspace: Option<String>,
     /// Whether it was named for this call, and not for all calls in a file.
@@ -82,6 +84,7 @@ impl Common {
         bus.credentials_file.take_if(|_| self.aws_identity);
         let sources = Sources::new(&bus, &self.workspace).map_err(unusable)?;
         let authorities = sources.authorities().map_err(unusable)?;
+        let mut consumer = None;
         let (url, operator, workspace) = match sources.aws_login(self.aws_identity).map_err(unusable)? {
             Some(login) => {
                 let signer = crate::aws::signer()?;
@@ -91,6 +94,9 @@ impl Common {
             }
             None => {
                 let (config, workspace) = bus.config_and_workspace(&sources, Who::Operator)?;
+                if config.client_id.starts_with('c') {
+                    consumer = Consumer::with_authorities(config.clone(), &authorities).ok();
+                }
                 (
                     config.url.clone(),
                     Operator::with_authorities(config, &authorities),
@@ -101,6 +107,7 @@ impl Common {
         let named = sources.named_workspace();
         Ok(Target {
             url,
+            consumer,
             operator: operator.map_err(|error| Failure::new(exit::UNUSABLE, error))?,
             narrowed: named.is_some(),
             carried: self.carried(named.as_deref()),

@@ -53,12 +53,11 @@ Example:
 
 pub(super) fn run(noun: &Noun<JobsVerb>) -> Result<u8, Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let (operator, workspace) = (&api.operator, api.workspace_id()?);
     match &noun.verb {
-        JobsVerb::List { paging } => list(&api, workspace, paging, json)?,
-        JobsVerb::Show { job } => show(&api, &api.call(operator.job(workspace, job))?, json)?,
-        JobsVerb::Cancel { job } => show(&api, &api.call(operator.cancel_job(workspace, job))?, json)?,
-        JobsVerb::Wait { job } => return wait(&api, api.call(operator.job(workspace, job))?, json),
+        JobsVerb::List { paging } => list(&api, api.workspace_id()?, paging, json)?,
+        JobsVerb::Show { job } => show(&api, &api.job(job, false)?, json)?,
+        JobsVerb::Cancel { job } => show(&api, &api.job(job, true)?, json)?,
+        JobsVerb::Wait { job } => return wait(&api, api.job(job, false)?, json),
     }
     Ok(exit::DONE)
 }
@@ -100,6 +99,7 @@ fn entries<T>(list: &Option<Vec<T>>) -> &[T] {
 /// Which messages the job selects, on one line.
 fn selection(job: &Job) -> String {
     let mut parts = Vec::new();
+    parts.extend(job.latest.then(|| "last snapshots".to_owned()));
     if let (Some(from), Some(to)) = (job.from, job.to) {
         parts.push(format!("{} to {}", from.to_rfc3339(), to.to_rfc3339()));
     }
@@ -166,6 +166,9 @@ fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
         message_types,
         story_ids,
         correlation_ids,
+        latest,
+        skip_ended,
+        skip_outdated,
         created_at,
         started_at,
         finished_at,
@@ -186,6 +189,12 @@ fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
         ("scanned", Some(Cell::value(scanned))),
         ("from", from.map(Cell::time)),
         ("to", to.map(Cell::time)),
+        ("of", latest.then(|| Cell::new("the last snapshots"))),
+        (
+            "left out",
+            skip_ended.then(|| Cell::new("killed, spiked and archived stories")),
+        ),
+        ("left out", skip_outdated.then(|| Cell::new("outdated snapshots"))),
         ("types", unless_empty(message_types)),
         ("stories", unless_empty(story_ids)),
         ("correlations", unless_empty(correlation_ids)),
@@ -216,7 +225,7 @@ fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
         }
         api.pause(pause);
         pause = (pause * 2).min(LONGEST_PAUSE);
-        job = api.call(api.operator.job(job.tenant.as_str(), job.job_id.as_str()))?;
+        job = api.job(job.job_id.as_str(), false)?;
     };
     progress.end();
     show(api, &job, json)?;
@@ -230,7 +239,7 @@ fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
             output::count(missing, "message is", "messages are")
         ));
     }
-    if code == exit::DONE && !json {
+    if code == exit::DONE && !json && !job.latest {
         suggest_checks(&job, &api.carried)?;
     }
     Ok(code)
@@ -239,6 +248,10 @@ fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
 fn why_nothing_moved(job: &Job, carried: &str) -> String {
     let consumer = &job.consumer;
     let why = match job.kind {
+        JobKind::Replay if job.latest => {
+            "the bus keeps no snapshot that matches the request and the consumer's filter".to_owned()
+        }
+        JobKind::Redrive if job.scanned > 0 => "all selected dead letters are outdated snapshots".to_owned(),
         JobKind::Replay => format!(
             "no message of this time range matches the request and the consumer's filter: storybus consumers show {consumer}{carried}{}",
             if entries(&job.story_ids).is_empty() {

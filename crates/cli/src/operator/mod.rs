@@ -26,6 +26,7 @@ mod producers;
 mod profiles;
 mod push;
 mod queue;
+mod queue_access;
 mod redeliver;
 mod registry;
 mod resources;
@@ -33,6 +34,7 @@ mod secrets;
 mod setup;
 mod status;
 mod stories;
+mod story_actions;
 mod workspaces;
 
 use clap::{Command, Subcommand};
@@ -68,7 +70,7 @@ pub enum Verb {
     Activity(activity::ActivityArgs),
     /// Trace a message to each consumer
     Message(Noun<messages::MessageVerb>),
-    /// List stories, or the messages of one
+    /// List, show, repair or erase stories
     Stories(Noun<stories::StoriesVerb>),
     /// Explain why a message was rejected, and what to do
     #[command(after_help = explain::HELP)]

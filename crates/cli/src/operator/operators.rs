@@ -115,7 +115,7 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
                 _non_exhaustive: (),
             };
             let file = secret.secret_file.as_deref();
-            resources::create(&api, api.operator.create_operator(&members), file, json, fields)
+            resources::create(&api, api.operator.create_operator(&members), file, json, fields).map(drop)
         }
         OperatorsVerb::Update {
             operator,

@@ -9,6 +9,7 @@ use storybus_protocol::rule;
 use super::api::Api;
 use super::flags::Common;
 use super::names::Resource as _;
+use super::queue_access::QueueAccess;
 use super::resources::state;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Tone, Yes};
@@ -22,11 +23,10 @@ const OLD: u64 = 60;
 
 #[derive(Debug, Args)]
 #[command(
-    arg_required_else_help = true,
     override_usage = "storybus queue [OPTIONS] CONSUMER\n       storybus queue purge [OPTIONS] CONSUMER"
 )]
 pub struct QueueArgs {
-    /// Consumer ID or name
+    /// Consumer ID or name; a consumer that runs the command leaves it out
     consumer: Option<String>,
     #[command(subcommand)]
     verb: Option<QueueVerb>,
@@ -176,27 +176,37 @@ pub(super) fn run(args: &QueueArgs) -> Result<(), Failure> {
             "{consumer:?} is in the wrong place: storybus queue show CONSUMER, or storybus queue purge CONSUMER"
         ))),
         (Some(QueueVerb::Purge { consumer, yes }), None) => purge(&api, consumer, yes.yes, json),
-        (Some(QueueVerb::Show { consumer }), None) | (None, Some(consumer)) => show(&api, consumer, json),
-        (None, None) => Err(Failure::unusable("no consumer given: storybus queue CONSUMER")),
+        (Some(QueueVerb::Show { consumer }), None) | (None, Some(consumer)) => {
+            show(&api, Some(consumer), json)
+        }
+        (None, None) => show(&api, None, json),
     }
 }
 
-fn show(api: &Api, consumer: &str, json: bool) -> Result<(), Failure> {
-    let found = api.named::<Consumer>(consumer)?;
-    let queue = api.call(api.operator.queue(found.tenant.as_str(), found.id()))?;
+fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
+    let access = api.queue_of(consumer)?;
+    let (queue, found) = match &access {
+        QueueAccess::Operator(operator, it) => {
+            (api.call(operator.queue(it.tenant.as_str(), it.id()))?, Some(it))
+        }
+        QueueAccess::Own(own, _) => (api.call(own.counts())?, None),
+    };
     if json {
         return output::answer(queue.json());
     }
     let mut fields = vec![
-        ("consumer", Cell::new(found.label())),
-        ("state", state(found.disabled, found.paused)),
+        ("consumer", Cell::new(access.label())),
         ("waiting", Cell::value(&queue.visible)),
         ("in flight", Cell::value(&queue.in_flight)),
         ("dead letters", dead_letters(&queue)),
         ("oldest", oldest_age(&queue)),
     ];
     fields.extend(queue.queue_url.as_ref().map(|url| ("queue", Cell::value(url))));
-    let hints = hints(api, &found, &queue, &api.carried)?;
+    let Some(found) = found else {
+        return output::fields(&fields);
+    };
+    fields.insert(1, ("state", state(found.disabled, found.paused)));
+    let hints = hints(api, found, &queue, &api.carried)?;
     for hint in &hints {
         fields.push(("hint", Cell::new(&hint.why).toned(Tone::Warn)));
     }

@@ -1,16 +1,17 @@
 //! `storybus redrive` and `storybus replay`: messages that come again.
 
 use clap::{ArgGroup, Args};
-use storybus_client::{Document, Error, Named as _, Operator};
-use storybus_protocol::admin::{Consumer, Job, RedriveMembers, ReplayMembers};
+use storybus_client::{Document, Error};
+use storybus_protocol::admin::{Job, RedriveMembers, RedrivePreview, ReplayMembers};
+use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Common;
-use super::resources::entries;
+use super::resources::{self, entries};
 use super::{filters, jobs};
-use crate::exit::Failure;
-use crate::output;
+use crate::exit::{self, Failure};
 use crate::output::times::{self, Span, Time};
+use crate::output::{self, Cell, Fields};
 
 /// A `to` in the future means now, by the bus's own clock.
 const NOW: &str = "9999-12-31T23:59:59Z";
@@ -27,11 +28,11 @@ job was created: check storybus jobs list.
 
 Examples:
   storybus redrive rundown --message 0199b3d0-1111-7000-8000-00000000abcd --wait
-  storybus redrive rundown --all --wait";
+  storybus redrive rundown --all --skip-outdated --wait";
 
 pub(super) const REPLAY_HELP: &str = "Messages from the archive go to the end of the queue, oldest first, including those that the consumer already processed. They arrive
 after newer messages of their story, so a consumer that keeps the latest state has to compare sequence_number. The consumer's filter
-applies.
+applies. With --latest the consumer gets the last snapshot of each story, and ends with the newest one whatever is published meanwhile.
 
 Times are UTC unless they have an offset: 2026-09-11T10:30:00+02:00, \"2026-09-11 10:30\", 2026-09-11 (midnight), 10:30 (today) or
 \"1h30m ago\". The command prints the interpreted times. --from is inclusive, --to is exclusive.
@@ -40,6 +41,7 @@ Exit codes: 0 accepted, or with --wait done; 8 done, but no message was moved; 6
 job was created: check storybus jobs list.
 
 Examples:
+  storybus replay rundown --latest --wait
   storybus replay rundown --last 1h --wait
   storybus replay rundown --from 10:30 --to 11:00 --type 'story.*'
   storybus replay rundown --from \"2d ago\" --story 2026-0911-harbour";
@@ -47,14 +49,20 @@ Examples:
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["messages", "all"])))]
 pub struct RedriveArgs {
-    /// Consumer ID or name
-    consumer: String,
+    /// Consumer ID or name; a consumer that runs the command leaves it out
+    consumer: Option<String>,
     /// Message ID of a dead letter; repeatable, or a,b
     #[arg(long = "message", value_name = "ID", value_delimiter = ',')]
     messages: Vec<String>,
     /// All current dead letters
     #[arg(long)]
     all: bool,
+    /// Leave out snapshots that are older than their story's present one; they stay dead letters
+    #[arg(long)]
+    skip_outdated: bool,
+    /// Only count the dead letters, and list the outdated snapshots among them
+    #[arg(long, conflicts_with = "wait")]
+    dry_run: bool,
     /// Wait until the job has finished
     #[arg(long)]
     wait: bool,
@@ -63,10 +71,10 @@ pub struct RedriveArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("begin").required(true).args(["from", "last"])))]
+#[command(group(ArgGroup::new("begin").required(true).args(["from", "last", "latest"])))]
 pub struct ReplayArgs {
-    /// Consumer ID or name
-    consumer: String,
+    /// Consumer ID or name; a consumer that runs the command leaves it out
+    consumer: Option<String>,
     /// Start of the time range (UTC)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: Option<Time>,
@@ -76,6 +84,12 @@ pub struct ReplayArgs {
     /// Time range up to now, such as 90m or 1h30m
     #[arg(long, value_name = "SPAN", allow_hyphen_values = true)]
     last: Option<Span>,
+    /// The last snapshot of each story, instead of a time range
+    #[arg(long, conflicts_with_all = ["to", "message_types"])]
+    latest: bool,
+    /// With --latest: leave out killed, spiked and archived stories
+    #[arg(long, conflicts_with_all = ["from", "last"])]
+    skip_ended: bool,
     /// Only these message types: exact types, family.* or *. Repeatable, or a,b
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     message_types: Vec<String>,
@@ -104,23 +118,79 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
         until: None,
         cause: None,
         reason: None,
+        skip_outdated: args.skip_outdated.then_some(true),
         _non_exhaustive: (),
     };
-    let notes = [BEHIND.to_owned()];
-    start(
-        &args.common,
-        &args.consumer,
-        args.wait,
-        &notes,
-        async |operator, consumer| {
-            operator
-                .redrive(consumer.tenant.as_str(), consumer.id(), &selection)
-                .await
-        },
-    )
+    let (api, json) = (Api::new(&args.common)?, args.common.json);
+    let queue = api.queue_of(args.consumer.as_deref())?;
+    if args.dry_run {
+        let preview = api.call(queue.preview_redrive(&selection))?;
+        return resources::show(&preview, json, preview_fields).map(|()| exit::DONE);
+    }
+    let preview = api.optional(queue.preview_redrive(&selection), &[rule::ROUTE_NOT_FOUND])?;
+    if let Some(preview) = preview.filter(|preview| preview.outdated > 0) {
+        let what = if args.skip_outdated {
+            "they stay dead letters"
+        } else {
+            "--skip-outdated leaves such snapshots out, and --dry-run lists them"
+        };
+        let count = output::count(preview.outdated, "dead letter is", "dead letters are");
+        output::note(&format!(
+            "{count} older than the story's present snapshot: {what}"
+        ));
+    }
+    let notes = Vec::from_iter((!args.skip_outdated).then(|| BEHIND.to_owned()));
+    start(&api, queue.redrive(&selection), &notes, args.wait, json)
+}
+
+fn preview_fields(preview: &RedrivePreview) -> Fields {
+    let at_least = if preview.complete { "" } else { "at least " };
+    let mut fields = vec![
+        ("dead letters", Cell::new(format!("{at_least}{}", preview.count))),
+        ("outdated", Cell::new(format!("{at_least}{}", preview.outdated))),
+    ];
+    fields.extend(
+        preview
+            .outdated_message_ids
+            .iter()
+            .map(|id| ("", Cell::value(id))),
+    );
+    fields
 }
 
 pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
+    let mut selection = ReplayMembers {
+        from: None,
+        to: None,
+        message_types: chosen(&args.message_types),
+        story_ids: chosen(&args.story_ids),
+        correlation_ids: chosen(&args.correlation_ids),
+        latest: args.latest.then_some(true),
+        skip_ended: args.skip_ended.then_some(true),
+        _non_exhaustive: (),
+    };
+    let notes = if args.latest {
+        Vec::new()
+    } else {
+        set_range(args, &mut selection)?
+    };
+    let api = Api::new(&args.common)?;
+    let queue = api.queue_of(args.consumer.as_deref())?;
+    start(
+        &api,
+        queue.replay(&selection),
+        &notes,
+        args.wait,
+        args.common.json,
+    )
+}
+
+fn chosen(list: &[String]) -> Option<Vec<String>> {
+    Some(entries(list)).filter(|list| !list.is_empty())
+}
+
+/// Returns the notes that say how the times were read.
+fn set_range(args: &ReplayArgs, selection: &mut ReplayMembers) -> Result<Vec<String>, Failure> {
     let now = times::now();
     if let Some(why) = args.from.as_ref().and_then(|from| from.not_begun(now)) {
         return Err(Failure::unusable(format!("--from {why}")));
@@ -132,7 +202,6 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
     };
     filters::check_types(&args.message_types);
     let to = args.to.as_ref().map(|to| to.rfc3339(now));
-    let chosen = |list: &[String]| Some(entries(list)).filter(|list| !list.is_empty());
     let mut notes = vec![
         format!(
             "replaying messages published from {from} to {}",
@@ -146,41 +215,25 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
             times::clock(now)
         ));
     }
-    let selection = ReplayMembers {
-        from: Some(from),
-        to: Some(to.unwrap_or_else(|| NOW.to_owned())),
-        message_types: chosen(&args.message_types),
-        story_ids: chosen(&args.story_ids),
-        correlation_ids: chosen(&args.correlation_ids),
-        _non_exhaustive: (),
-    };
-    start(
-        &args.common,
-        &args.consumer,
-        args.wait,
-        &notes,
-        async |operator, consumer| {
-            operator
-                .replay(consumer.tenant.as_str(), consumer.id(), &selection)
-                .await
-        },
-    )
+    (selection.from, selection.to) = (Some(from), Some(to.unwrap_or_else(|| NOW.to_owned())));
+    Ok(notes)
 }
 
 /// Starts a job. The notes are printed only if the bus accepts it.
 fn start(
-    common: &Common,
-    consumer: &str,
-    wait: bool,
+    api: &Api,
+    request: impl Future<Output = Result<Document<Job>, Error>>,
     notes: &[String],
-    request: impl AsyncFnOnce(&Operator, &Consumer) -> Result<Document<Job>, Error>,
+    wait: bool,
+    json: bool,
 ) -> Result<u8, Failure> {
-    let api = Api::new(common)?;
-    let found = api.named::<Consumer>(consumer)?;
-    let check = format!("storybus jobs list{}", api.carried);
-    let job = api.call_once(request(&api.operator, &found), &check)?;
+    let check = match api.consumer {
+        Some(_) => "run the command again; if the job is not over, the bus names it".to_owned(),
+        None => format!("storybus jobs list{}", api.carried),
+    };
+    let job = api.call_once(request, &check)?;
     for note in notes {
         output::note(note);
     }
-    jobs::started(&api, job, wait, common.json)
+    jobs::started(api, job, wait, json)
 }

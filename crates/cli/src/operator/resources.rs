@@ -52,7 +52,7 @@ pub(super) fn create<T: Resource>(
     secret_file: Option<&Path>,
     json: bool,
     fields: impl FnOnce(&T) -> Fields,
-) -> Result<(), Failure> {
+) -> Result<T, Failure> {
     let check = format!(
         "storybus {}s list. If it was created, its secret is lost: delete it, or create another secret with storybus secrets create",
         T::NOUN
@@ -66,7 +66,7 @@ pub(super) fn create<T: Resource>(
     };
     new.hand_over(secret_file, json, fields(&created.client))?;
     note_similar_name(api, &created.client);
-    Ok(())
+    Ok(created.into_inner().client)
 }
 
 /// Warns if another of the same kind has the same name, or one that looks the same.

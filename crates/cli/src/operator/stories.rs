@@ -5,8 +5,9 @@ use storybus_protocol::admin::{Producer, TimelineStory};
 
 use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
+use super::story_actions;
 use crate::exit::Failure;
-use crate::output::{self, Cell, Fields, Table};
+use crate::output::{self, Cell, Fields, Table, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum StoriesVerb {
@@ -24,6 +25,47 @@ pub enum StoriesVerb {
         #[command(flatten)]
         paging: Paging,
     },
+    /// Print the last snapshot of a story, byte for byte; a consumer may run it too
+    #[command(after_help = "Example:\n  storybus stories snapshot 2026-0911-harbour")]
+    Snapshot {
+        /// Story ID (payload.story_id)
+        story_id: String,
+    },
+    /// Make the bus take the story's next snapshot as a first one
+    #[command(
+        after_help = "Use it after a mistyped sequence_number or updated_at. It also frees the ID of an erased story.\n\nExample:\n  storybus stories reset 2026-0911-harbour"
+    )]
+    Reset {
+        /// Story ID (payload.story_id)
+        story_id: String,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// Make a producer the owner of a story
+    #[command(after_help = "Example:\n  storybus stories hand-over 2026-0911-harbour newsroom")]
+    HandOver {
+        /// Story ID (payload.story_id)
+        story_id: String,
+        /// Producer ID or name
+        producer: String,
+    },
+    /// Erase a story and its messages for good
+    #[command(after_help = "Example:\n  storybus stories erase 2026-0911-harbour --wait")]
+    Erase {
+        /// Story ID (payload.story_id)
+        story_id: String,
+        /// Wait until the job has finished
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        yes: Yes,
+    },
+    /// List the erasures of the last 30 days, newest first
+    #[command(after_help = "Example:\n  storybus stories erasures")]
+    Erasures {
+        #[command(flatten)]
+        paging: Paging,
+    },
 }
 
 pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
@@ -31,6 +73,15 @@ pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
     match &noun.verb {
         StoriesVerb::List { paging } => list(&api, paging, json),
         StoriesVerb::Show { story_id, paging } => show(&api, story_id, paging, json),
+        StoriesVerb::Snapshot { story_id } => story_actions::snapshot(&api, story_id),
+        StoriesVerb::Reset { story_id, yes } => story_actions::reset(&api, story_id, yes.yes, json),
+        StoriesVerb::HandOver { story_id, producer } => {
+            story_actions::hand_over(&api, story_id, producer, json)
+        }
+        StoriesVerb::Erase { story_id, wait, yes } => {
+            story_actions::erase(&api, story_id, *wait, yes.yes, json)
+        }
+        StoriesVerb::Erasures { paging } => story_actions::erasures(&api, paging, json),
     }
 }
 
@@ -119,5 +170,6 @@ fn fields(story_id: &str, story: &TimelineStory) -> Fields {
             Cell::value(&story.map(|story| &story.correlation_id)),
         ),
         ("head", Cell::value(&story.map(|story| story.head))),
+        ("owner", Cell::value(&story.map(|story| &story.owner))),
     ]
 }

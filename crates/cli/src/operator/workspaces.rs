@@ -1,6 +1,6 @@
 //! `storybus workspaces`.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Tenant, TenantMembers};
 
@@ -33,8 +33,10 @@ pub enum WorkspacesVerb {
         /// Reject message types that SOM 1.0 does not define
         #[arg(long)]
         strict: bool,
+        #[command(flatten)]
+        stories: StorySettings,
     },
-    /// Rename a workspace, or change whether it is strict
+    /// Change the given settings of a workspace
     #[command(after_help = "Example:\n  storybus workspaces update \"Harbour News\" --no-strict")]
     Update {
         /// ID or name
@@ -48,6 +50,8 @@ pub enum WorkspacesVerb {
         /// Accept message types that SOM 1.0 does not define, with a note
         #[arg(long)]
         no_strict: bool,
+        #[command(flatten)]
+        stories: StorySettings,
     },
     /// Delete a workspace without connections
     #[command(
@@ -59,6 +63,31 @@ pub enum WorkspacesVerb {
         #[command(flatten)]
         yes: Yes,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct StorySettings {
+    /// Days to keep a story's last snapshot after its last change, 1 to 3,650; 0 is the archive's time, as initially
+    #[arg(long, value_name = "DAYS")]
+    snapshot_days: Option<u32>,
+    /// Let only a story's owner publish its snapshots
+    #[arg(long, conflicts_with = "no_enforce_story_owner")]
+    enforce_story_owner: bool,
+    /// Let any producer of snapshots change any story, as initially
+    #[arg(long)]
+    no_enforce_story_owner: bool,
+}
+
+impl StorySettings {
+    fn members(&self, name: Option<String>, strict: Option<bool>) -> TenantMembers {
+        TenantMembers {
+            name,
+            strict_message_types: strict.map(Some),
+            snapshot_days: self.snapshot_days.map(|days| (days > 0).then_some(days.into())),
+            enforce_story_owner: either(self.enforce_story_owner, self.no_enforce_story_owner).map(Some),
+            _non_exhaustive: (),
+        }
+    }
 }
 
 pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
@@ -76,12 +105,12 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
             })
         }
         WorkspacesVerb::Show { workspace_name } => resources::show(&api.named(workspace_name)?, json, fields),
-        WorkspacesVerb::Create { name, strict } => {
-            let members = TenantMembers {
-                name: Some(name.clone()),
-                strict_message_types: strict.then_some(Some(true)),
-                _non_exhaustive: (),
-            };
+        WorkspacesVerb::Create {
+            name,
+            strict,
+            stories,
+        } => {
+            let members = stories.members(Some(name.clone()), strict.then_some(true));
             let created = api.call_once(
                 api.operator.create_workspace(&members),
                 "storybus workspaces list",
@@ -105,12 +134,9 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
             name,
             strict,
             no_strict,
+            stories,
         } => {
-            let members = TenantMembers {
-                name: name.clone(),
-                strict_message_types: either(*strict, *no_strict).map(Some),
-                _non_exhaustive: (),
-            };
+            let members = stories.members(name.clone(), either(*strict, *no_strict));
             let found = api.named::<Tenant>(workspace_name)?;
             resources::require_change(&members)?;
             let changed = api.call(api.operator.update_workspace(found.id(), &members))?;
@@ -141,11 +167,28 @@ fn fields(workspace: &Tenant) -> Fields {
         name,
         strict_message_types,
         created_at,
+        snapshot_days,
+        enforce_story_owner,
     } = workspace;
     vec![
         ("workspace", Cell::value(id)),
         ("name", Cell::value(name)),
         ("strict", Cell::value(strict_message_types)),
+        (
+            "snapshots",
+            Cell::new(snapshot_days.map_or_else(
+                || "kept as long as the archive".to_owned(),
+                |days| format!("kept for {}", output::count(days.into(), "day", "days")),
+            )),
+        ),
+        (
+            "owners",
+            Cell::new(if *enforce_story_owner {
+                "enforced"
+            } else {
+                "not enforced"
+            }),
+        ),
         ("created", Cell::time(*created_at)),
     ]
 }

@@ -4,9 +4,11 @@ mod clients;
 mod document;
 mod history;
 mod lookup;
+mod own_queue;
 mod pager;
 mod queues;
 mod sealed;
+mod stories;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,7 @@ use crate::text::percent_encoded;
 pub use clients::ClientRef;
 pub use document::Document;
 pub use lookup::{Lookup, Named};
+pub use own_queue::OwnQueue;
 pub use pager::{List, Pager};
 
 /// How long the bus may take to create or change something: an API gateway on AWS answers within 30 s,

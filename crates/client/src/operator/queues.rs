@@ -3,8 +3,8 @@
 use http::Method;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
-    DeadLetter, DeadLetterGroup, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers, ReplayMembers,
-    ReplayPreview,
+    DeadLetter, DeadLetterGroup, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers, RedrivePreview,
+    ReplayMembers, ReplayPreview,
 };
 use storybus_protocol::health::Health;
 
@@ -13,7 +13,7 @@ use super::{DELETION, Document, Operator, Pager, in_consumer, in_workspace, read
 use crate::error::Error;
 
 /// Dead letters come with their envelopes, so a page is short.
-const DEAD_LETTERS: Paging = Paging {
+pub(super) const DEAD_LETTERS: Paging = Paging {
     size: Some(("max", 100)),
     ..Paging::after("messages")
 };
@@ -86,6 +86,21 @@ impl Operator {
     ) -> Result<Document<Job>, Error> {
         self.post(&in_consumer(workspace, consumer, &["redrives"]), selection)
             .await
+    }
+
+    /// Counts what a redrive would find, and the outdated snapshots among it.
+    pub async fn preview_redrive(
+        &self,
+        workspace: &str,
+        consumer: &str,
+        selection: &RedriveMembers,
+    ) -> Result<Document<RedrivePreview>, Error> {
+        let path = in_consumer(workspace, consumer, &["redrive-previews"]);
+        read(
+            &self
+                .send_repeatable(Method::POST, &path, &write(selection)?)
+                .await?,
+        )
     }
 
     /// Starts a job that delivers the selected messages of the archive again.

@@ -15,7 +15,7 @@ use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_json::Document;
 use storybus_protocol::rule;
 
-use crate::form::Form;
+use crate::form::{Field, Form};
 use crate::link::{Link, Params};
 use crate::reply::{self, Answer, page, redirect};
 use crate::text;
@@ -48,6 +48,7 @@ struct Row {
     message_type: String,
     headline: Option<String>,
     is_moving: bool,
+    is_outdated: bool,
 }
 
 #[derive(Template)]
@@ -120,8 +121,13 @@ async fn row(v: &Visit, queue: &QueueKey, letter: DeadLetterHead) -> Result<Row,
         .as_ref()
         .filter(|_| v.may_read())
         .and_then(|whole| Document::parse(&whole.body).ok());
+    let outdated = v
+        .bus
+        .dead_letters_outdated(&queue.workspace, whole.as_slice())
+        .await?;
     Ok(Row {
         letter,
+        is_outdated: outdated.contains(&true),
         headline: readable.and_then(|document| Title::of(document.root().get("payload")?).headline),
         message_type: whole
             .as_ref()
@@ -232,13 +238,40 @@ impl Selection {
 
 pub(crate) async fn redrive(v: &Visit) -> Answer {
     let selection = Selection::of(v).await?;
-    let form = selection.confirmation(v, "Redrive").says(
+    let mut form = selection.confirmation(v, "Redrive").says(
         "They go to the end of the queue, the oldest first. If the cause is not fixed, they come back.",
     );
+    let preview = v
+        .bus
+        .redrive_preview(v.tenant(), v.id(), &selection.members)
+        .await?;
+    if preview.outdated > 0 {
+        let ids = Vec::from_iter(preview.outdated_message_ids.iter().map(ToString::to_string));
+        form = form.says(format!(
+            "{}{} older than the story's present snapshot, and would arrive behind the newer one: {}",
+            if preview.complete { "" } else { "At least " },
+            match preview.outdated {
+                1 => "1 snapshot is".to_owned(),
+                more => format!("{} are", text::count(more, "snapshot")),
+            },
+            text::cut(&ids.join(", "), 188)
+        ));
+        let meaning = "Leave them out. They stay dead letters";
+        form.fields = vec![Field::checkbox(
+            "skip_outdated",
+            "Outdated snapshots",
+            meaning,
+            true,
+        )];
+    }
+    let members = RedriveMembers {
+        skip_outdated: v.form.get("skip_outdated").map(|_| true),
+        ..selection.members
+    };
     let write = async {
         let job = v
             .bus
-            .redrive_start(&v.session.actor, v.tenant(), v.id(), &selection.members)
+            .redrive_start(&v.session.actor, v.tenant(), v.id(), &members)
             .await?;
         redirect(v.to("job").id(job.id))
     };

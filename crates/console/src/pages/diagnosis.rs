@@ -84,7 +84,9 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
     };
     let step = |allowed: bool, label, page| allowed.then(|| (label, link(health, page)));
     let time = |at| v.zone.short(at, v.now);
-    let attempted = health.oldest.filter(|oldest| oldest.receive_count > 0);
+    let attempted = health
+        .oldest
+        .filter(|oldest| oldest.receive_count > 0 && v.consumer().is_none());
     let open_oldest =
         attempted.map(|oldest| ("Open the message", link(health, "message").id(oldest.message_id)));
     // The time of the last receive is up to a minute too early.

@@ -1,7 +1,8 @@
-//! Replays and redrives: their progress and results.
+//! Replays, redrives and erasures: their progress and results.
 
 use askama::Template;
 use storybus_core::domain::job::{Job, JobState, Work};
+use storybus_core::domain::refusal::Refusal;
 
 use super::names::Names;
 use crate::form::Form;
@@ -22,12 +23,32 @@ fn state(job: &Job) -> (&'static str, &'static str) {
 }
 
 fn title(job: &Job, names: &Names) -> String {
-    let verb = if matches!(job.work, Work::Replay { .. }) {
-        "Replay"
-    } else {
-        "Redrive"
-    };
-    format!("{verb} to {}", names.get(job.consumer.as_str()))
+    let consumer = names.get(consumer(job));
+    match &job.work {
+        Work::Replay { .. } => format!("Replay to {consumer}"),
+        Work::Latest(_) => format!("Replay of the last snapshots to {consumer}"),
+        Work::Redrive { .. } => format!("Redrive to {consumer}"),
+        Work::Erasure(erasure) => format!("Erasure of {}", text::cut(&erasure.story_id, 80)),
+    }
+}
+
+/// Empty for an erasure.
+fn consumer(job: &Job) -> &str {
+    job.consumer.as_ref().map_or("", |id| id.as_str())
+}
+
+fn may_cancel(v: &Visit, job: &Job) -> bool {
+    let is_own = v
+        .consumer()
+        .is_some_and(|caller| job.created_by == caller.connection.id.as_str());
+    (v.may_operate() || is_own) && job.consumer.is_some() && !job.cancel_requested
+}
+
+async fn find(v: &Visit) -> Result<Job, Refusal> {
+    match v.consumer() {
+        Some(caller) => v.bus.own_job_get(caller, v.id()).await,
+        None => v.bus.job_get(v.tenant(), v.id()).await,
+    }
 }
 
 #[derive(Template)]
@@ -42,7 +63,7 @@ impl<'a> JobTable<'a> {
     pub(super) async fn of(v: &'a Visit, jobs: Vec<Job>) -> Self {
         let ids = jobs
             .iter()
-            .flat_map(|job| [job.consumer.as_str(), &job.created_by])
+            .flat_map(|job| [consumer(job), &job.created_by])
             .collect();
         Self {
             v,
@@ -61,7 +82,9 @@ struct List<'a> {
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
-    let found = v.bus.job_list(v.tenant(), v.cursor(), PAGE).await?;
+    let own = v.consumer().map(|caller| &caller.connection.id);
+    let is_shown = |job: &Job| own.is_none() || job.consumer.as_ref() == own;
+    let found = v.bus.job_search(v.tenant(), v.cursor(), PAGE, is_shown).await?;
     page(
         "Jobs",
         &List {
@@ -81,13 +104,13 @@ struct Details<'a> {
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let job = &v.bus.job_get(v.tenant(), v.id()).await?;
-    let names = &Names::of(v, [job.consumer.as_str(), &job.created_by].into()).await;
+    let job = &find(v).await?;
+    let names = &Names::of(v, [consumer(job), &job.created_by].into()).await;
     page(title(job, names), &Details { v, job, names })
 }
 
 pub(crate) async fn cancel(v: &Visit) -> Answer {
-    let job = v.bus.job_get(v.tenant(), v.id()).await?;
+    let job = find(v).await?;
     let form = Form::new(
         v,
         format!("Cancel this {}?", job.kind()),
@@ -99,7 +122,10 @@ pub(crate) async fn cancel(v: &Visit) -> Answer {
         text::count(job.moved, "message")
     ));
     let write = async {
-        v.bus.job_cancel(&v.session.actor, v.tenant(), v.id()).await?;
+        match v.consumer() {
+            Some(caller) => v.bus.own_job_cancel(&v.session.actor, caller, v.id()).await?,
+            None => v.bus.job_cancel(&v.session.actor, v.tenant(), v.id()).await?,
+        };
         redirect(v.about("job"))
     };
     form.handle(v, write).await

@@ -19,5 +19,6 @@ pub(crate) mod search;
 pub(crate) mod secrets;
 mod settings;
 pub(crate) mod stories;
+pub(crate) mod story_actions;
 pub(crate) mod try_message;
 pub(crate) mod workspaces;

@@ -1,4 +1,4 @@
-//! A replay: choose a range, look at the preview, start the job.
+//! A replay: choose a range or the last snapshots, look at the preview, start the job.
 
 use std::time::Duration;
 
@@ -35,13 +35,19 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     if !v.is_post && v.query.get("preview").is_none() {
         return form.show();
     }
-    let members = ReplayMembers {
-        from: from.map(Millis::to_rfc3339),
-        to: Some(to.unwrap_or(v.now).to_rfc3339()),
-        message_types: Some(v.query.lines("message_types")),
+    let mut members = ReplayMembers {
         story_ids: Some(v.query.lines("story_ids")),
         ..ReplayMembers::default()
     };
+    if is_latest(v) {
+        (members.latest, members.skip_ended) = (Some(true), v.query.get("skip_ended").map(|_| true));
+    } else {
+        (members.from, members.to) = (
+            from.map(Millis::to_rfc3339),
+            Some(to.unwrap_or(v.now).to_rfc3339()),
+        );
+        members.message_types = Some(v.query.lines("message_types"));
+    }
     let answer = async {
         range?;
         if v.is_post {
@@ -51,11 +57,17 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 .await?;
             return redirect(v.to("job").id(job.id));
         }
-        let preview = v.bus.replay_preview(v.tenant(), v.id(), &members).await?;
-        let start = v
-            .here()
-            .with("from", preview.range.from.to_rfc3339())
-            .with("to", preview.range.to.to_rfc3339());
+        let preview = v
+            .bus
+            .replay_preview(&v.session.actor, v.tenant(), v.id(), &members)
+            .await?;
+        let start = match preview.range {
+            Some(range) => v
+                .here()
+                .with("from", range.from.to_rfc3339())
+                .with("to", range.to.to_rfc3339()),
+            None => v.here(),
+        };
         page(
             format!("Preview of a replay to {name}"),
             &Preview {
@@ -67,6 +79,10 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         )
     };
     answer.await.or_else(|refusal| form.refused(&refusal))
+}
+
+fn is_latest(v: &Visit) -> bool {
+    v.query.get("latest").is_some()
 }
 
 fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
@@ -91,6 +107,21 @@ fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .to_vec(),
     );
+    let stories = Field::lines("story_ids", "Only these stories", &v.query.lines("story_ids"))
+        .help("One story id on each line. Empty: all.");
+    if is_latest(v) {
+        let (meaning, is_ticked) = (
+            "Leave out killed, spiked and archived stories",
+            v.query.get("skip_ended").is_some(),
+        );
+        form.hidden.0.push(("latest".to_owned(), "yes".to_owned()));
+        form.fields = vec![
+            stories,
+            Field::checkbox("skip_ended", "Ended stories", meaning, is_ticked),
+        ];
+        return form
+            .says("This delivers the last snapshot of each story. You see a preview before it starts.");
+    }
     form.fields = vec![
         time("from", "From", Some(from)),
         time("to", "To", to).help("Empty: until now."),
@@ -100,8 +131,7 @@ fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
             &v.query.lines("message_types"),
         )
         .help("One on each line, such as story.context or telling.*. Empty: all."),
-        Field::lines("story_ids", "Only these stories", &v.query.lines("story_ids"))
-            .help("One story id on each line. Empty: all."),
+        stories,
     ];
     let days = text::count(v.bus.ports().archive.retention().as_secs() / 86_400, "day");
     form.says(format!(

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use storybus_core::domain::connection::Workspace;
+use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::TenantMembers;
 
 use crate::form::{Field, Form};
@@ -32,7 +33,12 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     )
 }
 
-fn form(v: &Visit, title: &str, button: &str, old: Option<&Workspace>) -> (Form, TenantMembers) {
+fn form(
+    v: &Visit,
+    title: &str,
+    button: &str,
+    old: Option<&Workspace>,
+) -> (Form, Result<TenantMembers, Refusal>) {
     let mut form = Form::new(v, title, button, v.to("workspaces"));
     form.fields = vec![
         Field::text("name", "Name", old.map(|old| old.name.as_str())),
@@ -42,16 +48,30 @@ fn form(v: &Visit, title: &str, button: &str, old: Option<&Workspace>) -> (Form,
             "Refuse types that have no schema",
             old.is_some_and(|old| old.strict_message_types),
         ),
+        Field::number(
+            "snapshot_days",
+            "Days to keep a story's last snapshot",
+            old.and_then(|old| old.snapshot_days),
+        )
+        .help("1 to 3,650, counted from its last change. Empty: as long as the archive keeps a message."),
+        Field::checkbox(
+            "enforce_story_owner",
+            "Owners",
+            "Only a story's owner may publish its snapshots",
+            old.is_some_and(|old| old.enforce_story_owner),
+        ),
     ];
     if let Some(old) = old {
         (form.is_change, form.action) = (true, v.here().with("w", &old.id));
     }
     let edits = form.edits(v);
-    let members = TenantMembers {
+    let members = edits.number("snapshot_days").map(|snapshot_days| TenantMembers {
+        snapshot_days,
+        enforce_story_owner: edits.ticked("enforce_story_owner").map(Some),
         name: edits.text("name"),
         strict_message_types: edits.ticked("strict").map(Some),
         _non_exhaustive: (),
-    };
+    });
     (form, members)
 }
 
@@ -66,7 +86,7 @@ fn saved(workspace: &Workspace) -> Answer {
 pub(crate) async fn create(v: &Visit) -> Answer {
     let (form, members) = form(v, "New workspace", "Create the workspace", None);
     form.handle(v, async {
-        saved(&v.bus.tenant_create(&v.session.actor, &members).await?)
+        saved(&v.bus.tenant_create(&v.session.actor, &members?).await?)
     })
     .await
 }
@@ -77,7 +97,7 @@ pub(crate) async fn change(v: &Visit) -> Answer {
     form.handle(v, async {
         saved(
             &v.bus
-                .tenant_update(&v.session.actor, v.tenant(), &members)
+                .tenant_update(&v.session.actor, v.tenant(), &members?)
                 .await?,
         )
     })

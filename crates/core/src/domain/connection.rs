@@ -287,7 +287,8 @@ impl Default for Consumer {
             paused: false,
             former_filters: Vec::new(),
             push: None,
-self_service: true, registrations: Vec::new(),
+            self_service: true,
+            registrations: Vec::new(),
         }
     }
 }

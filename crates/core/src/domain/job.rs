@@ -204,7 +204,7 @@ impl Job {
         match self.work {
             Work::Redrive { .. } => "redrive",
             Work::Replay { .. } | Work::Latest(_) => "replay",
-Work::Erasure(_) => "erasure",
+            Work::Erasure(_) => "erasure",
         }
     }
 
@@ -215,8 +215,14 @@ Work::Erasure(_) => "erasure",
             return 1.0;
         }
         match &self.work {
-Work::Latest(latest) => ratio(latest.permille.into(), 1000.0),
-Work::Erasure(erasure) => if erasure.is_repeating { 0.5 } else { 0.0 },
+            Work::Latest(latest) => ratio(latest.permille.into(), 1000.0),
+            Work::Erasure(erasure) => {
+                if erasure.is_repeating {
+                    0.5
+                } else {
+                    0.0
+                }
+            }
             Work::Replay { from, to, .. } => {
                 let at = self.position_at.unwrap_or(*from);
                 ratio(from.until(at).as_secs_f64(), from.until(*to).as_secs_f64())

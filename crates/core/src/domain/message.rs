@@ -141,8 +141,12 @@ impl About {
     #[must_use]
     pub fn of_message(body: &[u8], attributes: &Attributes) -> Self {
         let document = Document::parse(body).ok();
-        let payload = document.as_ref().and_then(|document| document.root().get("payload"));
-        payload.map_or_else(Self::default, |payload| Self::of(payload, attributes.is_snapshot()))
+        let payload = document
+            .as_ref()
+            .and_then(|document| document.root().get("payload"));
+        payload.map_or_else(Self::default, |payload| {
+            Self::of(payload, attributes.is_snapshot())
+        })
     }
 
     /// Reads it from a payload. `snapshot` says whether the payload is that of a `story.context`.

@@ -131,21 +131,33 @@ impl Bus {
     /// # Errors
     ///
     /// `503 bus.unavailable`.
-    pub async fn dead_letters_outdated(&self, workspace: &WorkspaceId, letters: &[DeadLetter]) -> Result<Vec<bool>, Refusal> {
+    pub async fn dead_letters_outdated(
+        &self,
+        workspace: &WorkspaceId,
+        letters: &[DeadLetter],
+    ) -> Result<Vec<bool>, Refusal> {
         let found = self.outdated(workspace, letters).await;
         found.map_err(|e| refused_by_store("dead_letters_outdated", &e))
     }
 
     /// Compares with the ledger, which neither lags nor forgets a story.
-    pub(super) async fn outdated(&self, workspace: &WorkspaceId, letters: &[DeadLetter]) -> Result<Vec<bool>, StoreError> {
+    pub(super) async fn outdated(
+        &self,
+        workspace: &WorkspaceId,
+        letters: &[DeadLetter],
+    ) -> Result<Vec<bool>, StoreError> {
         let story = |letter: &DeadLetter| {
             let attributes = Some(&letter.attributes).filter(|attributes| attributes.is_snapshot())?;
             About::of_message(&letter.body, attributes).story
         };
         let stories: Vec<_> = letters.iter().map(story).collect();
-        let heads = self.story_heads(workspace, stories.iter().flatten().copied().collect()).await?;
+        let heads = self
+            .story_heads(workspace, stories.iter().flatten().copied().collect())
+            .await?;
         let is_outdated = |(letter, story): (&DeadLetter, Option<[u8; 16]>)| {
-            story.and_then(|story| heads.get(&story)).is_some_and(|head| *head != letter.message_id)
+            story
+                .and_then(|story| heads.get(&story))
+                .is_some_and(|head| *head != letter.message_id)
         };
         Ok(letters.iter().zip(stories).map(is_outdated).collect())
     }
@@ -155,13 +167,22 @@ impl Bus {
     /// # Errors
     ///
     /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub async fn redrive_preview(&self, tenant: &str, consumer: &str, members: &RedriveMembers) -> Result<RedrivePreview, Refusal> {
+    pub async fn redrive_preview(
+        &self,
+        tenant: &str,
+        consumer: &str,
+        members: &RedriveMembers,
+    ) -> Result<RedrivePreview, Refusal> {
         let selected = selection(members)?;
         let queue = self.queue_key(tenant, consumer).await?;
         let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
         let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
         while !preview.complete && counted < PREVIEW_LETTERS && self.ports.clock.now() < deadline {
-            let listed = self.ports.dead_letters.list(&queue, None, after.as_ref(), PART).await;
+            let listed = self
+                .ports
+                .dead_letters
+                .list(&queue, None, after.as_ref(), PART)
+                .await;
             let (mut letters, more) = listed.map_err(|e| refused_by_store("redrive_preview", &e))?;
             counted += letters.len();
             after = letters.last().map(|letter| letter.position.clone());
@@ -257,9 +278,12 @@ impl Bus {
         after: Option<&str>,
     ) -> Result<Deleted, Refusal> {
         if members.skip_outdated.is_some() {
-return Err(Refusal::request_invalid("/skip_outdated", "is not a member of this request"));
-}
-let selected = selection(members)?;
+            return Err(Refusal::request_invalid(
+                "/skip_outdated",
+                "is not a member of this request",
+            ));
+        }
+        let selected = selection(members)?;
         let queue = self.queue_key(tenant, consumer).await?;
         let mut after = self.dead_letter_position(after)?;
         let subject = vec![queue.workspace.to_string(), queue.consumer.to_string()];

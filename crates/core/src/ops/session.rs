@@ -75,8 +75,8 @@ pub enum Access {
     Operator(Grants),
     /// See and send the messages of this producer.
     Producer(Box<Caller>),
-/// See and repair the queue of this consumer.
-Consumer(Box<Caller>),
+    /// See and repair the queue of this consumer.
+    Consumer(Box<Caller>),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -134,7 +134,7 @@ impl Bus {
     /// Those of [`token_issue`](Self::token_issue), whose limits it shares.
     pub async fn session_by_secret(&self, request: &TokenRequest) -> Result<String, TokenRefusal> {
         let (client, secret) = self.authenticate(request).await?;
-        
+
         let identity = Identity::Client {
             id: client.id.clone(),
             credential: Credential::Secret(secret),
@@ -362,8 +362,12 @@ impl Bus {
         let access = match (&connection.role, &connection.workspace) {
             (Role::Operator(operator), _) => Some(Access::Operator(operator.rights.clone().into())),
             (role, Some(workspace)) => {
-let access = if matches!(role, Role::Producer(_)) { Access::Producer } else { Access::Consumer };
-let workspace = self.ports.workspaces.get(workspace).await?;
+                let access = if matches!(role, Role::Producer(_)) {
+                    Access::Producer
+                } else {
+                    Access::Consumer
+                };
+                let workspace = self.ports.workspaces.get(workspace).await?;
                 workspace.map(|workspace| {
                     access(Box::new(Caller {
                         workspace,

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use futures::future::try_join_all;
 use serde_json::json;
-use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::admin::HandoverMembers;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::rule;
 use storybus_som::story::StoryState;
@@ -19,10 +19,10 @@ use crate::domain::grants::Grants;
 use crate::domain::job::Work;
 use crate::domain::record::{Story, StoryKey, story_digest};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ports::StoreError;
 use crate::ports::audit::AuditEntry;
 use crate::ports::ledger::Written;
 use crate::ports::stories::NamedStory;
-use crate::ports::StoreError;
 
 const READS_AT_ONCE: usize = 50;
 
@@ -112,7 +112,10 @@ impl Bus {
         workspace: &WorkspaceId,
         stories: BTreeSet<[u8; 16]>,
     ) -> Result<HashMap<[u8; 16], MessageId>, StoreError> {
-        let key = |digest| StoryKey { workspace: workspace.clone(), digest };
+        let key = |digest| StoryKey {
+            workspace: workspace.clone(),
+            digest,
+        };
         let (keys, mut heads) = (Vec::from_iter(stories.into_iter().map(key)), HashMap::new());
         for keys in keys.chunks(READS_AT_ONCE) {
             let found = try_join_all(keys.iter().map(|key| self.ports.stories.get(key))).await?;
@@ -205,7 +208,10 @@ impl Bus {
                 version: self.fresh_token(),
             });
             let stories = &self.ports.stories;
-            match stories.replace(key, read.version, changed.as_ref(), Some(&entry)).await {
+            match stories
+                .replace(key, read.version, changed.as_ref(), Some(&entry))
+                .await
+            {
                 Ok(Written::Done) => return Ok(()),
                 Ok(Written::Lost) => {}
                 Err(error) => return Err(refused_by_registry("stories.replace", &error)),

@@ -91,6 +91,10 @@ pub struct StoryTimeline {
 /// The story of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would break programs that match on it"
+)]
 pub enum TimelineStory {
     /// It has a snapshot.
     Known(Story),
@@ -148,6 +152,11 @@ pub struct Change {
 /// What the API, the command line and the console say about a reset.
 pub const RESET_NOTE: &str = "The bus takes the story's next snapshot as a first one. Consumers that keep the highest \
     sequence_number need a reset of their own, or they ignore snapshots with lower numbers.";
+
+/// What the command line and the console say before an erasure.
+pub const ERASURE_NOTE: &str = "Its messages leave the archive, the queues and the dead letters for good, and the bus refuses its \
+    snapshots. Backups, consumers' copies and messages in an SQS queue are out of reach. On one machine, \
+    publishes wait while the database is rewritten.";
 
 /// The answer to a reset of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

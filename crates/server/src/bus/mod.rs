@@ -430,8 +430,8 @@ fn ports(
         dead_letters: Arc::new(store.dead_letters()),
         archive: Arc::new(store.archive()),
         stories: Arc::new(store.stories()),
-snapshots: Arc::new(store.snapshots()),
-eraser: Arc::new(store.eraser()),
+        snapshots: Arc::new(store.snapshots()),
+        eraser: Arc::new(store.eraser()),
         jobs: Arc::new(WakingJobs {
             inner: store.jobs(),
             wake: wake.clone(),

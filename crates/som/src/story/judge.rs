@@ -43,7 +43,9 @@ impl StoryState {
         };
         // Earlier releases stored such a time without marking it.
         if !judgement.refused.is_empty() && last.is_some_and(is_ahead) {
-            judgement.refused.retain(|found| found.rule != rule::UPDATED_AT_BACKWARDS);
+            judgement
+                .refused
+                .retain(|found| found.rule != rule::UPDATED_AT_BACKWARDS);
         }
         if is_ahead(&judgement.next) {
             judgement.next.is_misdated = true;
@@ -77,7 +79,8 @@ impl StoryState {
         let last_time = self.updated_at.as_deref().and_then(Timestamp::parse);
         let time = snapshot.updated_at().and_then(Timestamp::parse);
         if let (Some(last), Some(time)) = (last_time, time)
-            && time < last && !self.is_misdated
+            && time < last
+            && !self.is_misdated
         {
             refused.push(backwards());
         }

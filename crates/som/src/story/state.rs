@@ -109,7 +109,9 @@ impl StoryState {
             correlation_id,
             decided: snapshot.reviews().decided,
             title: Some(Box::new(Title::of(snapshot.0))),
- is_misdated: false, owner: None, repair: None,
+            is_misdated: false,
+            owner: None,
+            repair: None,
         }
     }
 

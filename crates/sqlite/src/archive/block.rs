@@ -19,7 +19,6 @@ use crate::zstd_context;
 /// What is not believed of a block's size, in bytes: only damage says so.
 const MOST_BYTES: i64 = 64 * 1024 * 1024;
 
-
 /// The columns of a [`Block`].
 pub(super) const COLUMNS: &str =
     "id, workspace, first_seq, last_seq, first_at, last_at, heads_bytes, bodies_bytes";
@@ -80,13 +79,13 @@ impl Block {
     }
 
     /// Reads its messages.
-pub(super) fn messages(self, rows: &impl Rows) -> Result<Vec<Placed>, Failure> {
-    let (heads, bodies, id) = (self.heads(rows)?, self.bodies(rows)?);
-    let message = |head: HeadRef<'_>| Ok((head.seq, heads.archived(&head, &bodies)?));
-    heads.iter().map(|head| head.and_then(message)).collect()
-}
+    pub(super) fn messages(self, rows: &impl Rows) -> Result<Vec<Placed>, Failure> {
+        let (heads, bodies, id) = (self.heads(rows)?, self.bodies(rows)?);
+        let message = |head: HeadRef<'_>| Ok((head.seq, heads.archived(&head, &bodies)?));
+        heads.iter().map(|head| head.and_then(message)).collect()
+    }
 
-/// Reads its bodies, as one.
+    /// Reads its bodies, as one.
     pub(super) fn bodies(self, rows: &impl Rows) -> Result<Vec<u8>, Failure> {
         self.part(rows, "bodies", self.bodies_bytes)
     }
@@ -198,8 +197,9 @@ impl BlockCache {
 
     pub(super) fn whole(&self, rows: &impl Rows, block: Block) -> Result<Rc<Whole>, Failure> {
         let mut kept = self.kept.borrow_mut();
-        if let Some(at) = kept.iter().position(|whole| (whole.heads.block.id, whole.heads.block.bodies_bytes) == (block.id, block.bodies_bytes))
-            && let Some(whole) = kept.remove(at)
+        if let Some(at) = kept.iter().position(|whole| {
+            (whole.heads.block.id, whole.heads.block.bodies_bytes) == (block.id, block.bodies_bytes)
+        }) && let Some(whole) = kept.remove(at)
         {
             kept.push_front(Rc::clone(&whole));
             return Ok(whole);
@@ -289,12 +289,12 @@ impl NewBlock {
     }
 
     /// Adds it.
-pub(super) fn insert(&self, tx: &Tx<'_>) -> Result<(), Failure> {
-    self.insert_as(tx, None)
-}
+    pub(super) fn insert(&self, tx: &Tx<'_>) -> Result<(), Failure> {
+        self.insert_as(tx, None)
+    }
 
-/// Adds it with the id of a block that was deleted, so that the index finds it.
-pub(super) fn insert_as(&self, tx: &Tx<'_>, id: Option<i64>) -> Result<(), Failure> {
+    /// Adds it with the id of a block that was deleted, so that the index finds it.
+    pub(super) fn insert_as(&self, tx: &Tx<'_>, id: Option<i64>) -> Result<(), Failure> {
         tx.execute(
             "INSERT INTO archive_block (workspace, first_seq, last_seq, first_at, last_at, count, heads_bytes, bodies_bytes,
                                         heads, bodies)

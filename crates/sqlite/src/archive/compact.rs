@@ -138,17 +138,17 @@ impl Archiving<'_> {
                 break;
             };
             let mut copies = Vec::new();
-for (seq, message) in &messages {
-    copies.extend(SnapshotCopy::of(&self.view, workspace, *seq, message)?);
-}
-// when they were not all there any more, the sweeper has been faster, and the next look sees what it left
+            for (seq, message) in &messages {
+                copies.extend(SnapshotCopy::of(&self.view, workspace, *seq, message)?);
+            }
+            // when they were not all there any more, the sweeper has been faster, and the next look sees what it left
             self.inner.writer.call_blocking(move |tx| {
-    if block.replace(tx)? {
-        let mut statement = tx.prepare(snapshot_copy::INSERT)?;
-        copies.iter().try_for_each(|copy| copy.insert(&mut statement))?;
-    }
-    Ok(())
-})?;
+                if block.replace(tx)? {
+                    let mut statement = tx.prepare(snapshot_copy::INSERT)?;
+                    copies.iter().try_for_each(|copy| copy.insert(&mut statement))?;
+                }
+                Ok(())
+            })?;
         }
         Ok(())
     }

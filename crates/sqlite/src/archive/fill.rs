@@ -24,12 +24,17 @@ pub(crate) fn fill_snapshots(connection: &Connection) -> Result<(), Failure> {
                 break;
             };
             match fill_from(&view, block) {
-                Err(Failure::Stored(error)) => tracing::error!(error, "the snapshots of a block are left out"),
+                Err(Failure::Stored(error)) => {
+                    tracing::error!(error, "the snapshots of a block are left out")
+                }
                 other => other?,
             }
             before = block.id;
         }
-        connection.execute("UPDATE meta SET value = ?1 WHERE name = 'snapshots_before'", [before])?;
+        connection.execute(
+            "UPDATE meta SET value = ?1 WHERE name = 'snapshots_before'",
+            [before],
+        )?;
         transaction.commit()?;
         connection.execute_batch("PRAGMA wal_checkpoint(PASSIVE)")?;
     }
@@ -42,7 +47,9 @@ fn fill_from(view: &View<'_>, block: Block) -> Result<(), Failure> {
     for place in places.iter().rev() {
         let sql = "SELECT 1 FROM snapshot WHERE workspace = ?1 AND story = ?2";
         if place.story.is_none()
-            || view.find(sql, (block.workspace, place.story), |_| Ok(()))?.is_some()
+            || view
+                .find(sql, (block.workspace, place.story), |_| Ok(()))?
+                .is_some()
             || !heads.head(place)?.attributes.is_snapshot()
         {
             continue;
@@ -50,7 +57,8 @@ fn fill_from(view: &View<'_>, block: Block) -> Result<(), Failure> {
         let message = heads.archived(place, &view.blocks().whole(view, block)?.bodies)?;
         let sql = "INSERT INTO snapshot (id, workspace, story, begun_at, message, published_at)
                    VALUES (?1, ?2, ?3, ?4, ?1, ?4)";
-        view.prepare(sql)?.execute((place.seq, block.workspace, place.story, place.published_at.0))?;
+        view.prepare(sql)?
+            .execute((place.seq, block.workspace, place.story, place.published_at.0))?;
         if let Some(copy) = SnapshotCopy::of(view, block.workspace, place.seq, &message)? {
             copy.insert(&mut *view.prepare(snapshot_copy::INSERT)?)?;
         }

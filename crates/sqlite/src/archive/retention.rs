@@ -69,7 +69,7 @@ impl Retention {
                 all_old = false;
             } else if !is_referred_to(tx, *seq)? {
                 copy_snapshot(tx, *seq)?;
-tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
+                tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
             }
         }
         let more = all_old && old.len() == MESSAGES;
@@ -101,7 +101,11 @@ tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
 
 /// A story's last snapshot may be kept longer than the archive.
 fn copy_snapshot(tx: &Tx<'_>, seq: i64) -> Result<(), Failure> {
-    let sql = concat!("SELECT ", head_columns!(), ", body, workspace FROM message WHERE seq = ?1");
+    let sql = concat!(
+        "SELECT ",
+        head_columns!(),
+        ", body, workspace FROM message WHERE seq = ?1"
+    );
     let found = tx.find(sql, [seq], |row| Ok((row.get(BODY + 1)?, read_archived(row)?.1)))?;
     if let Some((workspace, message)) = found
         && let Some(copy) = SnapshotCopy::of(tx, workspace, seq, &message)?

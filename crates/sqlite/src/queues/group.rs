@@ -193,7 +193,9 @@ pub(super) fn dead_letter(
 /// Removes a row in whatever state it is.
 pub(crate) fn erase(tx: &mut Tx<'_>, queue: i64, position: i64) -> Result<(), Failure> {
     let sql = "SELECT grp, state FROM queue_message WHERE queue = ?1 AND position = ?2";
-    match tx.find(sql, [queue, position], |row| Ok((row.get::<_, Group>(0)?, row.get(1)?)))? {
+    match tx.find(sql, [queue, position], |row| {
+        Ok((row.get::<_, Group>(0)?, row.get(1)?))
+    })? {
         Some((group, state)) if state < ACKNOWLEDGED && position >= tx.floor(queue) => {
             remove(tx, queue, position, state)?;
             make_ready(tx, queue, &group)

@@ -29,8 +29,8 @@ struct Source {
     message: i64,
     message_id: MessageId,
     group: CorrelationId,
-/// Whether it is delivered as the last snapshot of its story.
-is_latest: bool,
+    /// Whether it is delivered as the last snapshot of its story.
+    is_latest: bool,
 }
 
 /// What one call of a job puts in.
@@ -62,7 +62,7 @@ impl Redeliver {
                 message: seq,
                 message_id: message.message_id,
                 group: message.correlation_id,
-is_latest: snapshots::place(&message.position).is_some(),
+                is_latest: snapshots::place(&message.position).is_some(),
             })
         };
         Ok(Self {
@@ -106,8 +106,10 @@ is_latest: snapshots::place(&message.position).is_some(),
                 continue;
             }
             // a newer one was published since, and is in the queue
-if source.is_latest && !snapshots::is_last(tx, source.place, source.message)? { continue; }
-let arrival = Arrival {
+            if source.is_latest && !snapshots::is_last(tx, source.place, source.message)? {
+                continue;
+            }
+            let arrival = Arrival {
                 position: tx.next_position()?,
                 message: source.message,
                 message_id: source.message_id,
@@ -129,7 +131,9 @@ let arrival = Arrival {
 
 /// A place in the archive, among the dead letters or among the snapshots, and the message that is there.
 fn source_of(position: &Position) -> Option<(i64, i64)> {
-    dead_letters::place(position).or_else(|| snapshots::place(position)).or_else(|| rows::place(position).map(|seq| (seq, seq)))
+    dead_letters::place(position)
+        .or_else(|| snapshots::place(position))
+        .or_else(|| rows::place(position).map(|seq| (seq, seq)))
 }
 
 /// Forgets jobs that have delivered nothing for long, up to a number; whether there may be more.

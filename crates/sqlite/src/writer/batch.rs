@@ -157,37 +157,39 @@ impl Batches {
     }
 
     /// Works on the files, outside of a transaction.
-pub(super) fn maintain(&mut self, work: Maintenance) -> Result<(), StoreError> {
-    if let Some(reason) = self.durability.failure() {
-        return Err(StoreError::Unavailable { reason: format!("the store has failed: {reason}") });
-    }
-    let directory = self.room.directory();
-    let done = match work {
-        Maintenance::Rewrite if !maintenance::is_rewrite_due(&self.connection, directory)? => Ok(true),
-        Maintenance::Rewrite => {
-            tracing::info!("rewriting the database for an erasure; writes wait until it is done");
-            self.durability.committing();
-            let rewritten = maintenance::rewrite(&self.connection, directory);
-            self.note_commit();
-            rewritten.map(|()| true)
+    pub(super) fn maintain(&mut self, work: Maintenance) -> Result<(), StoreError> {
+        if let Some(reason) = self.durability.failure() {
+            return Err(StoreError::Unavailable {
+                reason: format!("the store has failed: {reason}"),
+            });
         }
-        Maintenance::EmptyLog => self.checkpoints.truncate(&self.connection),
-    };
-    match done {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(StoreError::Unavailable {
-            reason: "a reader, such as a backup, still uses the write-ahead log".to_owned(),
-        }),
-        Err(error) => {
-            if is_failed_sync(&error) {
-                self.durability.fail(&format!("sync during an erasure: {error}"));
+        let directory = self.room.directory();
+        let done = match work {
+            Maintenance::Rewrite if !maintenance::is_rewrite_due(&self.connection, directory)? => Ok(true),
+            Maintenance::Rewrite => {
+                tracing::info!("rewriting the database for an erasure; writes wait until it is done");
+                self.durability.committing();
+                let rewritten = maintenance::rewrite(&self.connection, directory);
+                self.note_commit();
+                rewritten.map(|()| true)
             }
-            Err(Failure::Sqlite(error).into())
+            Maintenance::EmptyLog => self.checkpoints.truncate(&self.connection),
+        };
+        match done {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(StoreError::Unavailable {
+                reason: "a reader, such as a backup, still uses the write-ahead log".to_owned(),
+            }),
+            Err(error) => {
+                if is_failed_sync(&error) {
+                    self.durability.fail(&format!("sync during an erasure: {error}"));
+                }
+                Err(Failure::Sqlite(error).into())
+            }
         }
     }
-}
 
-/// See [`Durability::fail`].
+    /// See [`Durability::fail`].
     pub(crate) fn fail(&self, reason: &str) {
         self.durability.fail(reason);
     }

@@ -22,23 +22,31 @@ pub(crate) enum Maintenance {
 impl Maintenance {
     /// Erasures that run side by side share one rewrite.
     pub(crate) fn ask_for_rewrite(tx: &Tx<'_>) -> Result<(), Failure> {
-        tx.execute("INSERT OR IGNORE INTO meta (name, value) VALUES ('rewrite', 1)", []).map(drop)
+        tx.execute(
+            "INSERT OR IGNORE INTO meta (name, value) VALUES ('rewrite', 1)",
+            [],
+        )
+        .map(drop)
     }
 }
 
 /// Whether a rewrite was asked for. Fails if the disk has no room for it: `VACUUM` writes all live pages
 /// into a temporary file, and from there into the write-ahead log.
 pub(super) fn is_rewrite_due(connection: &Connection, directory: &Path) -> Result<bool, StoreError> {
-    let sql = "SELECT EXISTS (SELECT 1 FROM meta WHERE name = 'rewrite'), (page_count - freelist_count) * page_size
+    let sql =
+        "SELECT EXISTS (SELECT 1 FROM meta WHERE name = 'rewrite'), (page_count - freelist_count) * page_size
                FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
     let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?)));
     let (is_due, bytes): (bool, _) = found.map_err(Failure::from)?;
     let needed = bytes.unsigned_abs() / 10 * 22;
-    let free = rustix::fs::statvfs(directory).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let free =
+        rustix::fs::statvfs(directory).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
     if is_due && free < needed {
         let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
         return Err(StoreError::Unavailable {
-            reason: format!("an erasure needs {needed} MiB to rewrite the database, and {free} are free; make room"),
+            reason: format!(
+                "an erasure needs {needed} MiB to rewrite the database, and {free} are free; make room"
+            ),
         });
     }
     Ok(is_due)

@@ -267,11 +267,21 @@ impl<P: Stories + ?Sized + 'static> Stories for Faulty<P> {
         through!(self, StoryGet, |inner, key| inner.get(&key))
     }
 
-async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
-let (story, audit) = (story.cloned(), audit.cloned());
-through!(self, StoryReplace, |inner, key| inner.replace(&key, read, story.as_ref(), audit.as_ref()))
-}
-
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError> {
+        let (story, audit) = (story.cloned(), audit.cloned());
+        through!(self, StoryReplace, |inner, key| inner.replace(
+            &key,
+            read,
+            story.as_ref(),
+            audit.as_ref()
+        ))
+    }
 
     fn is_position(&self, position: &Position) -> bool {
         self.inner.is_position(position)

@@ -85,12 +85,12 @@ pub enum Call {
     ArchiveLatest,
     StoryList,
     StoryGet,
-/// `Stories::replace`.
-StoryReplace,
-/// Any method of `Snapshots`.
-SnapshotRead,
-/// `Eraser::erase`.
-Erase,
+    /// `Stories::replace`.
+    StoryReplace,
+    /// Any method of `Snapshots`.
+    SnapshotRead,
+    /// `Eraser::erase`.
+    Erase,
     JobCreate,
     JobGet,
     JobList,
@@ -123,7 +123,8 @@ impl Call {
             | Self::ArchiveRead
             | Self::ArchiveFind
             | Self::ArchiveAbout
-            | Self::ArchiveLatest| Self::SnapshotRead
+            | Self::ArchiveLatest
+            | Self::SnapshotRead
             | Self::StoryList
             | Self::StoryGet
             | Self::JobGet

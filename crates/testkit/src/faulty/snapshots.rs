@@ -25,7 +25,8 @@ impl<P: Snapshots + ?Sized + 'static> Snapshots for Faulty<P> {
     }
 
     async fn read(&self, workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError> {
-        through!(self, SnapshotRead, |inner, workspace, query| inner.read(&workspace, &query))
+        through!(self, SnapshotRead, |inner, workspace, query| inner
+            .read(&workspace, &query))
     }
 
     fn lags(&self) -> bool {
@@ -33,7 +34,8 @@ impl<P: Snapshots + ?Sized + 'static> Snapshots for Faulty<P> {
     }
 
     async fn is_complete(&self, workspace: &WorkspaceId, until: Millis) -> Result<bool, StoreError> {
-        through!(self, SnapshotRead, |inner, workspace| inner.is_complete(&workspace, until))
+        through!(self, SnapshotRead, |inner, workspace| inner
+            .is_complete(&workspace, until))
     }
 }
 

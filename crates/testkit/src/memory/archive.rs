@@ -19,7 +19,9 @@ const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 /// A message in the archive.
 #[derive(Clone)]
 pub(super) struct Stored {
-    number: u64, pub(super) workspace: WorkspaceId, pub(super) message: Archived,
+    number: u64,
+    pub(super) workspace: WorkspaceId,
+    pub(super) message: Archived,
 }
 
 impl State {
@@ -32,11 +34,17 @@ impl State {
             about: publication.about.clone(),
         };
         if let Some(digest) = publication.story {
-    let story = StoryKey { workspace: publication.workspace.clone(), digest };
-    let snapshot = Archived { head: head.clone(), body: publication.body.clone() };
-    self.snapshots.entry(story).or_default().push(snapshot);
-}
-self.archive.push(Stored {
+            let story = StoryKey {
+                workspace: publication.workspace.clone(),
+                digest,
+            };
+            let snapshot = Archived {
+                head: head.clone(),
+                body: publication.body.clone(),
+            };
+            self.snapshots.entry(story).or_default().push(snapshot);
+        }
+        self.archive.push(Stored {
             number,
             workspace: publication.workspace.clone(),
             message: Archived {

@@ -20,16 +20,30 @@ impl Eraser for Memory {
         });
         let erased: Vec<_> = erased.map(|stored| stored.message.head).collect();
         for head in &erased {
-            let key = RecordKey { workspace: workspace.clone(), message_id: head.message_id };
-            if let Some(record) = state.records.get_mut(&key).filter(|it| it.state == RecordState::Recorded) {
+            let key = RecordKey {
+                workspace: workspace.clone(),
+                message_id: head.message_id,
+            };
+            if let Some(record) = state
+                .records
+                .get_mut(&key)
+                .filter(|it| it.state == RecordState::Recorded)
+            {
                 (record.state, record.published_at) = (RecordState::Published, Some(head.published_at));
             }
         }
-        for (_, queue) in state.queues.iter_mut().filter(|(key, _)| key.workspace == *workspace) {
+        for (_, queue) in state
+            .queues
+            .iter_mut()
+            .filter(|(key, _)| key.workspace == *workspace)
+        {
             queue.erase(|body, attributes| scope.covers(attributes, &About::of_message(body, attributes)));
         }
         drop(state);
         self.changed();
-        Ok(ErasedPart { messages: erased.len() as u64, next: None })
+        Ok(ErasedPart {
+            messages: erased.len() as u64,
+            next: None,
+        })
     }
 }

@@ -81,10 +81,10 @@ struct State {
     taken: Vec<Taken>,
     /// In the order of publication.
     archive: Vec<Stored>,
-/// The snapshots of each story, in the order of publication.
-snapshots: BTreeMap<StoryKey, Vec<Archived>>,
-/// How long after its publication a snapshot is stored, on an engine that lags.
-snapshot_lag: Option<Duration>,
+    /// The snapshots of each story, in the order of publication.
+    snapshots: BTreeMap<StoryKey, Vec<Archived>>,
+    /// How long after its publication a snapshot is stored, on an engine that lags.
+    snapshot_lag: Option<Duration>,
     /// What each story is called.
     names: BTreeMap<StoryKey, Name>,
     jobs: BTreeMap<JobId, Job>,

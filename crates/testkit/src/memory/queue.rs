@@ -71,8 +71,8 @@ pub(super) struct Queue {
     attempts: BTreeMap<String, Attempt>,
     /// The last position that was taken from each job.
     delivered: BTreeMap<JobId, u64>,
-/// The positions of the snapshots that were taken from each job.
-pub(super) delivered_snapshots: BTreeSet<(JobId, String)>,
+    /// The positions of the snapshots that were taken from each job.
+    pub(super) delivered_snapshots: BTreeSet<(JobId, String)>,
     purged_at: Option<Millis>,
 }
 
@@ -127,13 +127,16 @@ impl Queue {
     }
 
     /// Deletes these messages, dead letters too.
-pub(super) fn erase(&mut self, is_erased: impl Fn(&[u8], &Attributes) -> bool) {
-    self.entries.retain(|_, entry| !is_erased(&entry.body, &entry.attributes));
-    self.dead.retain(|_, letter| !is_erased(&letter.body, &letter.attributes));
-    self.exits.retain(|_, left| !is_erased(&left.entry.body, &left.entry.attributes));
-}
+    pub(super) fn erase(&mut self, is_erased: impl Fn(&[u8], &Attributes) -> bool) {
+        self.entries
+            .retain(|_, entry| !is_erased(&entry.body, &entry.attributes));
+        self.dead
+            .retain(|_, letter| !is_erased(&letter.body, &letter.attributes));
+        self.exits
+            .retain(|_, left| !is_erased(&left.entry.body, &left.entry.attributes));
+    }
 
-/// What it knows of a message.
+    /// What it knows of a message.
     pub(super) fn trace(
         &mut self,
         consumer: &ConnectionId,

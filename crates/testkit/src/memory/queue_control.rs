@@ -12,8 +12,8 @@ use storybus_core::ports::{QueueControl, StoreError};
 use storybus_protocol::health::Oldest;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
-use super::{Memory, number};
 use super::snapshots::story_of;
+use super::{Memory, number};
 
 #[async_trait]
 impl QueueControl for Memory {
@@ -33,21 +33,30 @@ impl QueueControl for Memory {
             let first = state.number();
             state.next += messages.len() as u64;
             let is_replaced = |message: &Redelivery| {
-    story_of(&message.position).is_some_and(|digest| {
-        let last = state.snapshot(&StoryKey { workspace: queue.workspace.clone(), digest }, now);
-        state.snapshot_lag.is_none() && last.is_none_or(|last| last.head.position != message.position)
-    })
-};
-let messages: Vec<_> = messages.iter().filter(|message| !is_replaced(message)).collect();
-let Some(queue) = state.queues.get_mut(queue) else {
+                story_of(&message.position).is_some_and(|digest| {
+                    let last = state.snapshot(
+                        &StoryKey {
+                            workspace: queue.workspace.clone(),
+                            digest,
+                        },
+                        now,
+                    );
+                    state.snapshot_lag.is_none()
+                        && last.is_none_or(|last| last.head.position != message.position)
+                })
+            };
+            let messages: Vec<_> = messages.iter().filter(|message| !is_replaced(message)).collect();
+            let Some(queue) = state.queues.get_mut(queue) else {
                 return Ok(Redelivered::NoQueue);
             };
             for (message, into) in messages.iter().zip(first..) {
                 let is_new = match story_of(&message.position) {
-    Some(_) => (queue.delivered_snapshots).insert((turn.job.clone(), message.position.0.clone())),
-    None => queue.is_new(&turn.job, number(&message.position)),
-};
-if is_new {
+                    Some(_) => {
+                        (queue.delivered_snapshots).insert((turn.job.clone(), message.position.0.clone()))
+                    }
+                    None => queue.is_new(&turn.job, number(&message.position)),
+                };
+                if is_new {
                     queue.push_again(into, message, mark, now);
                 }
             }

@@ -28,7 +28,8 @@ pub(super) fn story_of(position: &Position) -> Option<[u8; 16]> {
 
 impl State {
     pub(super) fn snapshot(&self, story: &StoryKey, now: Millis) -> Option<Archived> {
-        let is_stored = |it: &&Archived| it.head.published_at.plus(self.snapshot_lag.unwrap_or_default()) <= now;
+        let is_stored =
+            |it: &&Archived| it.head.published_at.plus(self.snapshot_lag.unwrap_or_default()) <= now;
         let mut last = self.snapshots.get(story)?.iter().rfind(is_stored)?.clone();
         let digest = u128::from_be_bytes(story.digest);
         last.head.position = Position(format!("{digest:032x}/{}", last.head.position.0));
@@ -67,6 +68,9 @@ impl Snapshots for Memory {
     }
 
     async fn is_complete(&self, _: &WorkspaceId, until: Millis) -> Result<bool, StoreError> {
-        Ok(self.lock().snapshot_lag.is_none_or(|lag| until.plus(lag) < self.clock.now()))
+        Ok(self
+            .lock()
+            .snapshot_lag
+            .is_none_or(|lag| until.plus(lag) < self.clock.now()))
     }
 }

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::record::{Story, StoryKey, Token};
-use storybus_core::ports::audit::AuditEntry;
 use storybus_core::domain::time::Millis;
+use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::ledger::{StoryMove, Written};
 use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
@@ -64,7 +64,9 @@ impl Stories for Memory {
         names.sort_by_key(|(_, number)| Reverse(*number));
         Ok(names
             .into_iter()
-            .filter_map(|(key, _)| state.named(key)).filter(|named| !named.story.state.is_erased()).take(limit)
+            .filter_map(|(key, _)| state.named(key))
+            .filter(|named| !named.story.state.is_erased())
+            .take(limit)
             .collect())
     }
 
@@ -72,18 +74,29 @@ impl Stories for Memory {
         Ok(self.lock().named(key))
     }
 
-    async fn replace(&self, key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
-let mut state = self.lock();
-if state.stories.get(key).is_none_or(|story| story.version != read) { return Ok(Written::Lost); }
-match story {
-    Some(story) => state.stories.insert(key.clone(), story.clone()),
-    None => { state.names.remove(key); state.stories.remove(key) }
-};
-state.audit.extend(audit.cloned());
-Ok(Written::Done)
-}
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError> {
+        let mut state = self.lock();
+        if state.stories.get(key).is_none_or(|story| story.version != read) {
+            return Ok(Written::Lost);
+        }
+        match story {
+            Some(story) => state.stories.insert(key.clone(), story.clone()),
+            None => {
+                state.names.remove(key);
+                state.stories.remove(key)
+            }
+        };
+        state.audit.extend(audit.cloned());
+        Ok(Written::Done)
+    }
 
-fn is_position(&self, position: &Position) -> bool {
+    fn is_position(&self, position: &Position) -> bool {
         number(position).is_some()
     }
 }

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use storybus_core::Ports;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Snapshots, Jobs, Ledger, Memos, QueueControl,
-    Queues, Random, Stories, Topic, Workspaces,
+    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos,
+    QueueControl, Queues, Random, Snapshots, Stories, Topic, Workspaces,
 };
 
 use crate::clock::{FakeClock, START};
@@ -32,10 +32,10 @@ pub struct Stores {
     pub archive: Arc<dyn Archive>,
     /// The stories.
     pub stories: Arc<dyn Stories>,
-/// The last snapshot of each story.
-pub snapshots: Arc<dyn Snapshots>,
-/// Erasure of stories.
-pub eraser: Arc<dyn Eraser>,
+    /// The last snapshot of each story.
+    pub snapshots: Arc<dyn Snapshots>,
+    /// Erasure of stories.
+    pub eraser: Arc<dyn Eraser>,
     /// Replays and redrives.
     pub jobs: Arc<dyn Jobs>,
     /// What was refused.
@@ -60,7 +60,9 @@ impl Stores {
             + QueueControl
             + DeadLetters
             + Archive
-            + Stories+ Snapshots + Eraser
+            + Stories
+            + Snapshots
+            + Eraser
             + Jobs
             + ActivityLog
             + Workspaces
@@ -76,7 +78,9 @@ impl Stores {
             queue_control: engine.clone(),
             dead_letters: engine.clone(),
             archive: engine.clone(),
-            stories: engine.clone(),snapshots: engine.clone(), eraser: engine.clone(),
+            stories: engine.clone(),
+            snapshots: engine.clone(),
+            eraser: engine.clone(),
             jobs: engine.clone(),
             activity: engine.clone(),
             workspaces: engine.clone(),
@@ -99,7 +103,9 @@ pub fn ports(stores: &Stores, clock: Arc<dyn Clock>, random: Arc<dyn Random>) ->
         queue_control: Arc::clone(&stores.queue_control),
         dead_letters: Arc::clone(&stores.dead_letters),
         archive: Arc::clone(&stores.archive),
-        stories: Arc::clone(&stores.stories),snapshots: Arc::clone(&stores.snapshots), eraser: Arc::clone(&stores.eraser),
+        stories: Arc::clone(&stores.stories),
+        snapshots: Arc::clone(&stores.snapshots),
+        eraser: Arc::clone(&stores.eraser),
         jobs: Arc::clone(&stores.jobs),
         activity: Arc::clone(&stores.activity),
         workspaces: Arc::clone(&stores.workspaces),

@@ -3,6 +3,7 @@
 use storybus_core::domain::connection::Consumer;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{ConsumerMembers, without_key};
+use storybus_protocol::skills::Registration;
 
 use super::{Facts, aws_role_fact, aws_role_field, joined};
 use crate::form::{Edits, Field};
@@ -19,6 +20,8 @@ pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
         paused: _,
         former_filters: _,
         push,
+        self_service,
+        registrations,
     } = consumer;
     let mut facts = vec![
         ("Message types", joined(&filter.message_types, "All")),
@@ -26,7 +29,15 @@ pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
         ("Topic prefixes", joined(&filter.topic_prefixes, "All")),
         ("Dead letter after", text::count(*max_receives, "receive")),
         ("Visibility timeout", text::count(*visibility_seconds, "second")),
+        (
+            "Own replays and redrives",
+            if *self_service { "Allowed" } else { "Turned off" }.to_owned(),
+        ),
     ];
+    let skills = registrations
+        .iter()
+        .map(|it| format!("{} ({})", it.skill_id, it.instance_label));
+    facts.extend((!registrations.is_empty()).then(|| ("Skills", joined(skills, ""))));
     facts.extend(push.as_ref().map(|push| match v.is_admin() {
         true => ("Push endpoint", push.url.clone()),
         false => ("Push endpoint", without_key(&push.url)),
@@ -40,6 +51,10 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     let endpoint = old
         .and_then(|old| old.push.as_ref())
         .map(|push| push.url.as_str());
+    let registrations = old.iter().flat_map(|old| &old.registrations);
+    let registrations: Vec<_> = registrations
+        .filter_map(|it| serde_json::to_string(it).ok())
+        .collect();
     let mut fields = vec![
         Field::lines("message_types", "Message types", &filter.message_types)
             .help("One on each line, such as story.context or telling.*. Empty: all."),
@@ -61,6 +76,14 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         .help("1 to 43,200. Empty: 60."),
         Field::text("push_url", "Push endpoint", endpoint)
             .help("An https:// URL that the bus posts each message to. Empty: the consumer pulls."),
+        Field::checkbox(
+            "no_self_service",
+            "Own replays and redrives",
+            "Only operators may start them",
+            old.is_some_and(|old| !old.self_service),
+        ),
+        Field::lines("registrations", "Skill registrations", &registrations)
+            .help(r#"One on each line, as JSON: {"skill_id": "…", "instance_label": "…", "values": {}}"#),
     ];
     let reader = old.and_then(|old| old.reader_role_arn.as_deref());
     fields.extend(aws_role_field(
@@ -82,8 +105,22 @@ pub(crate) fn members(edits: &Edits) -> Result<ConsumerMembers, Refusal> {
         visibility_seconds: edits.number("visibility_seconds")?,
         reader_role_arn: edits.optional("reader_role_arn"),
         push_url: edits.optional("push_url"),
+        self_service: edits.ticked("no_self_service").map(|is_off| Some(!is_off)),
+        registrations: edits
+            .list("registrations")
+            .as_deref()
+            .map(registrations)
+            .transpose()?,
         paused: None,
         disabled: edits.ticked("disabled"),
         _non_exhaustive: (),
     })
+}
+
+fn registrations(lines: &[String]) -> Result<Vec<Registration>, Refusal> {
+    let read = |(n, line): (usize, &String)| {
+        serde_json::from_str(line)
+            .map_err(|error| Refusal::request_invalid(format!("/registrations/{n}"), error.to_string()))
+    };
+    lines.iter().enumerate().map(read).collect()
 }

@@ -42,7 +42,8 @@ impl Members for ConsumerMembers {
             visibility_seconds: Some(Some(default.visibility_seconds.into())),
             reader_role_arn: Some(None),
             push_url: Some(None),
-self_service: Some(Some(default.self_service)), registrations: Some(Vec::new()),
+            self_service: Some(Some(default.self_service)),
+            registrations: Some(Vec::new()),
             // A restart must not undo what an operator did during an incident.
             paused: None,
             disabled: None,
@@ -78,7 +79,9 @@ self_service: Some(Some(default.self_service)), registrations: Some(Vec::new()),
             limits::role_arn(&mut faults, "/reader_role_arn", arn);
         }
         faults.extend(push_fault(self, &Networks::all()));
-if let Some(registrations) = &self.registrations { super::registrations::check(&mut faults, registrations); }
+        if let Some(registrations) = &self.registrations {
+            super::registrations::check(&mut faults, registrations);
+        }
         limits::only_in_change(&mut faults, "/paused", self.paused, is_new);
         limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         if is_new {
@@ -128,7 +131,8 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         reader_role_arn,
         // An endpoint needs a signing secret: see `Bus::set_push`.
         push_url: _,
-self_service, registrations,
+        self_service,
+        registrations,
         paused,
         disabled: _,
         _non_exhaustive: (),
@@ -155,9 +159,13 @@ self_service, registrations,
         }
         consumer.reader_role_arn.clone_from(arn);
     }
-    if let Some(allowed) = *self_service { consumer.self_service = allowed.unwrap_or(default.self_service); }
-if let Some(registrations) = registrations { consumer.registrations.clone_from(registrations); }
-if let Some(paused) = *paused {
+    if let Some(allowed) = *self_service {
+        consumer.self_service = allowed.unwrap_or(default.self_service);
+    }
+    if let Some(registrations) = registrations {
+        consumer.registrations.clone_from(registrations);
+    }
+    if let Some(paused) = *paused {
         consumer.paused = paused;
     }
 }
@@ -177,7 +185,9 @@ impl TryFrom<Connection> for admin::Consumer {
             reader_renewals: _,
             paused,
             former_filters: _,
-            push,self_service, registrations,
+            push,
+            self_service,
+            registrations,
         } = consumer;
         Ok(Self {
             client_id: client.id,
@@ -189,7 +199,9 @@ impl TryFrom<Connection> for admin::Consumer {
             max_receives,
             visibility_seconds,
             reader_role_arn,
-            push_url: push.map(|push| push.url),self_service, registrations,
+            push_url: push.map(|push| push.url),
+            self_service,
+            registrations,
             paused,
             disabled: client.disabled,
             created_at: client.created_at,

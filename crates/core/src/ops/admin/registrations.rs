@@ -30,7 +30,10 @@ pub(super) fn check(faults: &mut Vec<Violation>, registrations: &[Registration])
             text(faults, path("skill_version"), version, MAX_VALUE);
         }
         if entry.values.values().any(|value| depth(value) >= MAX_DEPTH) {
-            faults.push(fault(path("values"), format!("must nest at most {MAX_DEPTH} deep")));
+            faults.push(fault(
+                path("values"),
+                format!("must nest at most {MAX_DEPTH} deep"),
+            ));
         }
         if !seen.insert((&entry.skill_id, &entry.instance_label)) {
             faults.push(fault(path("instance_label"), "stands twice for this skill"));

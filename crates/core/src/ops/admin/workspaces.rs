@@ -24,7 +24,8 @@ impl Members for TenantMembers {
         Self {
             name: None,
             strict_message_types: Some(Some(false)),
-snapshot_days: Some(None), enforce_story_owner: Some(Some(false)),
+            snapshot_days: Some(None),
+            enforce_story_owner: Some(Some(false)),
             _non_exhaustive: (),
         }
     }
@@ -32,7 +33,9 @@ snapshot_days: Some(None), enforce_story_owner: Some(Some(false)),
     fn faults(&self, purpose: Purpose) -> Vec<Violation> {
         let mut faults = Vec::new();
         limits::name(&mut faults, self.name.as_deref(), purpose == Purpose::Create);
-if let Some(Some(days)) = self.snapshot_days { limits::number(&mut faults, "/snapshot_days", days, 1..=MAX_SNAPSHOT_DAYS); }
+        if let Some(Some(days)) = self.snapshot_days {
+            limits::number(&mut faults, "/snapshot_days", days, 1..=MAX_SNAPSHOT_DAYS);
+        }
         faults
     }
 }
@@ -40,7 +43,9 @@ if let Some(Some(days)) = self.snapshot_days { limits::number(&mut faults, "/sna
 fn apply(members: &TenantMembers, workspace: &mut Workspace) {
     let TenantMembers {
         name,
-        strict_message_types, snapshot_days, enforce_story_owner,
+        strict_message_types,
+        snapshot_days,
+        enforce_story_owner,
         _non_exhaustive: (),
     } = members;
     if let Some(name) = name {
@@ -49,8 +54,12 @@ fn apply(members: &TenantMembers, workspace: &mut Workspace) {
     if let Some(strict) = strict_message_types {
         workspace.strict_message_types = strict.unwrap_or_default();
     }
-if let Some(days) = snapshot_days { workspace.snapshot_days = days.and_then(|days| u32::try_from(days).ok()); }
-if let Some(enforce) = enforce_story_owner { workspace.enforce_story_owner = enforce.unwrap_or_default(); }
+    if let Some(days) = snapshot_days {
+        workspace.snapshot_days = days.and_then(|days| u32::try_from(days).ok());
+    }
+    if let Some(enforce) = enforce_story_owner {
+        workspace.enforce_story_owner = enforce.unwrap_or_default();
+    }
 }
 
 impl From<Workspace> for Tenant {
@@ -58,7 +67,9 @@ impl From<Workspace> for Tenant {
         Self {
             tenant: workspace.id,
             name: workspace.name,
-            strict_message_types: workspace.strict_message_types,snapshot_days: workspace.snapshot_days, enforce_story_owner: workspace.enforce_story_owner,
+            strict_message_types: workspace.strict_message_types,
+            snapshot_days: workspace.snapshot_days,
+            enforce_story_owner: workspace.enforce_story_owner,
             created_at: workspace.created_at,
         }
     }
@@ -90,7 +101,9 @@ impl Bus {
             let mut workspace = Workspace {
                 id: self.id_or_fresh(fixed, 'w')?,
                 name: String::new(),
-                strict_message_types: false,snapshot_days: None, enforce_story_owner: false,
+                strict_message_types: false,
+                snapshot_days: None,
+                enforce_story_owner: false,
                 created_at: self.ports.clock.now(),
                 version: 1,
             };

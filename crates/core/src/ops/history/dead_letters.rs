@@ -19,8 +19,8 @@ const PAGE_BYTES: usize = 4 * 1024 * 1024;
 pub struct DeadLetterPage {
     /// In the order of their arrival in the queue.
     pub letters: Vec<DeadLetter>,
-/// For each of them, whether it is an outdated snapshot.
-pub outdated: Vec<bool>,
+    /// For each of them, whether it is an outdated snapshot.
+    pub outdated: Vec<bool>,
     /// Give it back as `after` to read on; `None` when there is no more.
     pub next: Option<String>,
 }
@@ -63,6 +63,10 @@ impl Bus {
             .filter(|_| more)
             .map(|letter| letter.position.0.clone());
         let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
-Ok(DeadLetterPage { letters, outdated, next })
+        Ok(DeadLetterPage {
+            letters,
+            outdated,
+            next,
+        })
     }
 }

@@ -14,8 +14,8 @@ use crate::domain::archived::{Archived, Head, Position};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
-use crate::ops::story::story_not_found;
 use crate::ops::refused_by_store;
+use crate::ops::story::story_not_found;
 
 /// The messages of a page. Each costs a trace, and a snapshot costs a comparison.
 const PAGE: usize = 20;

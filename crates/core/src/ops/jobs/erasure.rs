@@ -41,7 +41,8 @@ impl Bus {
             ..Erasure::default()
         });
         let (details, now) = (serde_json::json!({"story_id": story_id}), self.ports.clock.now());
-        self.job_start(actor, (key.workspace, None), work, None, details, now).await
+        self.job_start(actor, (key.workspace, None), work, None, details, now)
+            .await
     }
 
     /// The correlation ids of a story's snapshots. `None` if nothing is known of the story.
@@ -69,19 +70,28 @@ impl Bus {
     /// One step.
     pub(super) async fn erase(&self, job: &Job, mut erasure: Erasure) -> Result<Progress, StepFailed> {
         let scope = ErasureScope {
-            story: StoryKey { workspace: job.workspace.clone(), digest: story_digest(&erasure.story_id) },
+            story: StoryKey {
+                workspace: job.workspace.clone(),
+                digest: story_digest(&erasure.story_id),
+            },
             correlations: erasure.correlation_ids.clone(),
         };
         let mut progress = Progress::default();
         let Some(closed_at) = erasure.closed_at else {
-            let written = self.close_story(&scope.story).await.map_err(failed("stories.replace"))?;
+            let written = self
+                .close_story(&scope.story)
+                .await
+                .map_err(failed("stories.replace"))?;
             erasure.closed_at = (written == Written::Done).then(|| self.ports.clock.now());
             progress.work = Some(Work::Erasure(erasure));
             return Ok(progress);
         };
         // A snapshot that was recorded before the tombstone may be published until its window ends.
         let quiet_from = closed_at.plus(self.settings.window);
-        if erasure.is_repeating && erasure.after.is_none() && !self.has_snapshots_until(job, quiet_from).await? {
+        if erasure.is_repeating
+            && erasure.after.is_none()
+            && !self.has_snapshots_until(job, quiet_from).await?
+        {
             return Ok(progress);
         }
         let part = self.ports.eraser.erase(&scope, erasure.after.as_ref()).await;
@@ -109,7 +119,13 @@ impl Bus {
                 head: MessageId::from_bytes([0; 16]),
                 version: self.fresh_token(),
             };
-            if self.ports.stories.replace(key, read.version, Some(&tombstone), None).await? == Written::Done {
+            if self
+                .ports
+                .stories
+                .replace(key, read.version, Some(&tombstone), None)
+                .await?
+                == Written::Done
+            {
                 return Ok(Written::Done);
             }
         }

@@ -53,7 +53,12 @@ impl<'a> WantedSnapshots<'a> {
             correlations: latest.correlation_ids.clone(),
             filter: filter.clone(),
         };
-        Self { workspace, latest, selection, began }
+        Self {
+            workspace,
+            latest,
+            selection,
+            began,
+        }
     }
 
     pub(super) fn query(&self) -> SnapshotQuery {
@@ -80,7 +85,9 @@ impl<'a> WantedSnapshots<'a> {
             (_, true) if head.published_at.plus(SKEW) >= self.began => true,
             _ => !(self.latest.skip_ended && is_ended()),
         };
-        is_wanted && bus.keeps_snapshot(self.workspace, head) && self.selection.matches(&head.attributes, &head.about)
+        is_wanted
+            && bus.keeps_snapshot(self.workspace, head)
+            && self.selection.matches(&head.attributes, &head.about)
     }
 }
 
@@ -117,7 +124,10 @@ impl Bus {
             .filter_map(|snapshot| Some((snapshot.head.about.story?, snapshot.head.message_id)))
             .collect();
         progress.moved = count(snapshots.len());
-        let messages = snapshots.into_iter().map(from_archive).collect::<Result<_, _>>()?;
+        let messages = snapshots
+            .into_iter()
+            .map(from_archive)
+            .collect::<Result<_, _>>()?;
         let mut progress = match self.redeliver(job, messages, progress).await? {
             Some(progress) if progress.end.is_none() => progress,
             ended => return Ok(ended),
@@ -127,10 +137,18 @@ impl Bus {
             let (at, stories) = (self.ports.clock.now(), delivered.iter().map(|(story, _)| *story));
             let heads = self.story_heads(&job.workspace, stories.collect()).await;
             let heads = heads.map_err(failed("stories.get"))?;
-            let overtaken = delivered.into_iter().filter(|(story, id)| heads.get(story) != Some(id));
+            let overtaken = delivered
+                .into_iter()
+                .filter(|(story, id)| heads.get(story) != Some(id));
             for (story, delivered) in overtaken {
                 next.doubtful.retain(|other| other.story != story);
-                next.doubtful.push(Doubtful { story, delivered, at, is_repeated: is_repair, is_due: false });
+                next.doubtful.push(Doubtful {
+                    story,
+                    delivered,
+                    at,
+                    is_repeated: is_repair,
+                    is_due: false,
+                });
             }
         }
         progress.end = (next.walk == Walk::Over && next.doubtful.is_empty()).then_some(JobState::Done);
@@ -171,8 +189,15 @@ impl Bus {
         Ok(part.snapshots)
     }
 
-    async fn snapshots_of(&self, job: &Job, stories: &[Doubtful]) -> Result<Vec<Option<Archived>>, StepFailed> {
-        let key = |doubtful: &Doubtful| StoryKey { workspace: job.workspace.clone(), digest: doubtful.story };
+    async fn snapshots_of(
+        &self,
+        job: &Job,
+        stories: &[Doubtful],
+    ) -> Result<Vec<Option<Archived>>, StepFailed> {
+        let key = |doubtful: &Doubtful| StoryKey {
+            workspace: job.workspace.clone(),
+            digest: doubtful.story,
+        };
         let keys: Vec<_> = stories.iter().map(key).collect();
         let found = try_join_all(keys.iter().map(|key| self.ports.snapshots.get(key))).await;
         found.map_err(failed("snapshots.get"))
@@ -182,12 +207,20 @@ impl Bus {
     async fn take_due(&self, job: &Job, latest: &mut Latest) -> Result<Vec<Archived>, StepFailed> {
         let due = latest.doubtful.extract_if(.., |doubtful| doubtful.is_due);
         let due: Vec<_> = due.take(AT_ONCE).collect();
-        Ok(self.snapshots_of(job, &due).await?.into_iter().flatten().collect())
+        Ok(self
+            .snapshots_of(job, &due)
+            .await?
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// Decides for the oldest doubtful deliveries: in order after all, due, or still unknown.
     async fn review(&self, job: &Job, latest: &mut Latest) -> Result<(), StepFailed> {
-        let mut oldest: Vec<_> = latest.doubtful.drain(..AT_ONCE.min(latest.doubtful.len())).collect();
+        let mut oldest: Vec<_> = latest
+            .doubtful
+            .drain(..AT_ONCE.min(latest.doubtful.len()))
+            .collect();
         let Some(until) = oldest.iter().map(|doubtful| doubtful.at.plus(SKEW)).max() else {
             return Ok(());
         };

@@ -25,9 +25,9 @@ use crate::domain::time::Millis;
 use crate::ports::ledger::Written;
 
 pub use preview::ReplayPreview;
+pub use progress::{StepFailed, Stepped};
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS};
 pub use replay::{MAX_SELECTED, replay_faults};
-pub use progress::{StepFailed, Stepped};
 pub use storybus_protocol::admin::{RedriveMembers, ReplayMembers};
 
 /// The most unfinished jobs of a workspace.
@@ -89,24 +89,30 @@ impl Bus {
     }
 
     /// The same, limited to the jobs that are wanted. A page may be short and still have a `next`.
-///
-/// # Errors
-///
-/// The same.
-pub async fn job_search(&self, tenant: &str, after: Option<&str>, limit: usize, is_wanted: impl Fn(&Job) -> bool) -> Result<Page<Job>, Refusal> {
-    let (mut after, mut scan) = (after.map(str::to_owned), Scan::begin(&*self.ports.clock));
-    loop {
-        let mut page = self.job_list(tenant, after.as_deref(), limit).await?;
-        let continues = scan.continues_after(page.entries.len());
-        page.entries.retain(&is_wanted);
-        if !page.entries.is_empty() || page.next.is_none() || !continues {
-            return Ok(page);
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn job_search(
+        &self,
+        tenant: &str,
+        after: Option<&str>,
+        limit: usize,
+        is_wanted: impl Fn(&Job) -> bool,
+    ) -> Result<Page<Job>, Refusal> {
+        let (mut after, mut scan) = (after.map(str::to_owned), Scan::begin(&*self.ports.clock));
+        loop {
+            let mut page = self.job_list(tenant, after.as_deref(), limit).await?;
+            let continues = scan.continues_after(page.entries.len());
+            page.entries.retain(&is_wanted);
+            if !page.entries.is_empty() || page.next.is_none() || !continues {
+                return Ok(page);
+            }
+            after = page.next;
         }
-        after = page.next;
     }
-}
 
-/// The unfinished jobs of a workspace, the oldest first.
+    /// The unfinished jobs of a workspace, the oldest first.
     ///
     /// # Errors
     ///
@@ -142,9 +148,13 @@ pub async fn job_search(&self, tenant: &str, after: Option<&str>, limit: usize, 
                 ));
             }
             if matches!(job.work, Work::Erasure(_)) {
-return Err(Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, "an erasure cannot be cancelled, because half of the story would stay"));
-}
-if job.cancel_requested {
+                return Err(Refusal::policy(
+                    RefusalKind::Conflict,
+                    rule::REQUEST_INVALID,
+                    "an erasure cannot be cancelled, because half of the story would stay",
+                ));
+            }
+            if job.cancel_requested {
                 return Ok(job);
             }
             job.cancel_requested = true;
@@ -160,16 +170,15 @@ if job.cancel_requested {
     }
 
     /// Makes a job, for a consumer unless it is an erasure.
-async fn job_start(
-&self,
-actor: &Actor,
-(workspace, consumer): (WorkspaceId, Option<ConnectionId>),
+    async fn job_start(
+        &self,
+        actor: &Actor,
+        (workspace, consumer): (WorkspaceId, Option<ConnectionId>),
         work: Work,
         total: Option<u64>,
         details: serde_json::Value,
         now: Millis,
     ) -> Result<Job, Refusal> {
-        
         let unfinished = self.ports.jobs.unfinished(Some(&workspace)).await;
         let unfinished = unfinished.map_err(|e| refused_by_store("job_start", &e))?;
         if unfinished.len() >= MAX_UNFINISHED {
@@ -252,12 +261,12 @@ fn weight(job: &Job) -> usize {
         } => {
             let stories: usize = story_ids.iter().map(|id| id.len() + 3).sum();
             stories + ID * (correlation_ids.len() + message_types.len())
-}
-Work::Latest(latest) => {
-let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();
-stories + ID * (latest.correlation_ids.len() + 4 * latest.doubtful.len())
-}
-Work::Erasure(erasure) => erasure.story_id.len() + ID * erasure.correlation_ids.len(),
+        }
+        Work::Latest(latest) => {
+            let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();
+            stories + ID * (latest.correlation_ids.len() + 4 * latest.doubtful.len())
+        }
+        Work::Erasure(erasure) => erasure.story_id.len() + ID * erasure.correlation_ids.len(),
     };
     600 + lists
 }

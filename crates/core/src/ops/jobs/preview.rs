@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::ReplayMembers;
 use super::latest::WantedSnapshots;
-use crate::domain::filter::Filter;
-use crate::ops::admin::Actor;
 use crate::bus::Bus;
 use crate::domain::archived::{Head, Order, Selection, TimeRange};
 use crate::domain::connection::{Role, Workspace};
+use crate::domain::filter::Filter;
 use crate::domain::job::{Latest, Work};
 use crate::domain::record::story_digest;
 use crate::domain::refusal::Refusal;
+use crate::ops::admin::Actor;
 use crate::ops::refused_by_store;
 use crate::ops::scan::CHUNK;
 
@@ -49,16 +49,19 @@ impl Bus {
     /// Those of [`replay_start`](Self::replay_start).
     pub async fn replay_preview(
         &self,
-actor: &Actor,
+        actor: &Actor,
         tenant: &str,
         consumer: &str,
         members: &ReplayMembers,
     ) -> Result<ReplayPreview, Refusal> {
         let (consumer, work) = self
-            .replay_plan(actor, tenant, consumer, members, self.ports.clock.now()).await?;
-if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
-    return self.latest_preview(&self.tenant_get(tenant).await?, &role.filter, latest).await;
-}
+            .replay_plan(actor, tenant, consumer, members, self.ports.clock.now())
+            .await?;
+        if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
+            return self
+                .latest_preview(&self.tenant_get(tenant).await?, &role.filter, latest)
+                .await;
+        }
         let (
             Role::Consumer(role),
             Some(workspace),
@@ -106,33 +109,51 @@ if let (Role::Consumer(role), Work::Latest(latest)) = (&consumer.role, &work) {
             last.reverse();
         }
         last.drain(..last.len().saturating_sub(SHOWN));
-Ok(ReplayPreview { range: Some(range), count, skipped: counted - count, complete, types, first: heads, last })
-}
+        Ok(ReplayPreview {
+            range: Some(range),
+            count,
+            skipped: counted - count,
+            complete,
+            types,
+            first: heads,
+            last,
+        })
+    }
 
-async fn latest_preview(&self, workspace: &Workspace, filter: &Filter, latest: &Latest) -> Result<ReplayPreview, Refusal> {
-    let now = self.ports.clock.now();
-    let wanted = WantedSnapshots::new(workspace, filter, latest, now);
-    let (mut query, mut preview) = (wanted.query(), ReplayPreview::default());
-    while preview.count + preview.skipped < COUNTED && self.ports.clock.now() < now.plus(LATEST_TIME) {
-        let part = self.ports.snapshots.read(&workspace.id, &query).await;
-        let snapshots = part.map_err(|e| refused_by_store("replay_preview", &e))?.snapshots;
-        let Some(last) = snapshots.last() else {
-            preview.complete = true;
-            break;
-        };
-        query.after = Some(last.head.position.clone());
-        for snapshot in snapshots {
-            if !wanted.has(self, &snapshot) {
-                preview.skipped += 1;
-                continue;
-            }
-            preview.count += 1;
-            *preview.types.entry(snapshot.head.attributes.message_type.clone()).or_default() += 1;
-            if preview.first.len() < SHOWN {
-                preview.first.push(snapshot.head);
+    async fn latest_preview(
+        &self,
+        workspace: &Workspace,
+        filter: &Filter,
+        latest: &Latest,
+    ) -> Result<ReplayPreview, Refusal> {
+        let now = self.ports.clock.now();
+        let wanted = WantedSnapshots::new(workspace, filter, latest, now);
+        let (mut query, mut preview) = (wanted.query(), ReplayPreview::default());
+        while preview.count + preview.skipped < COUNTED && self.ports.clock.now() < now.plus(LATEST_TIME) {
+            let part = self.ports.snapshots.read(&workspace.id, &query).await;
+            let snapshots = part
+                .map_err(|e| refused_by_store("replay_preview", &e))?
+                .snapshots;
+            let Some(last) = snapshots.last() else {
+                preview.complete = true;
+                break;
+            };
+            query.after = Some(last.head.position.clone());
+            for snapshot in snapshots {
+                if !wanted.has(self, &snapshot) {
+                    preview.skipped += 1;
+                    continue;
+                }
+                preview.count += 1;
+                *preview
+                    .types
+                    .entry(snapshot.head.attributes.message_type.clone())
+                    .or_default() += 1;
+                if preview.first.len() < SHOWN {
+                    preview.first.push(snapshot.head);
+                }
             }
         }
+        Ok(preview)
     }
-    Ok(preview)
-}
 }

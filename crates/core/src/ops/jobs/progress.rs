@@ -88,8 +88,10 @@ impl Progress {
         if self.position_at.is_some() {
             job.position_at = self.position_at;
         }
-        if let Some(work) = &self.work { job.work.clone_from(work); }
-job.unremoved.clone_from(&self.unremoved);
+        if let Some(work) = &self.work {
+            job.work.clone_from(work);
+        }
+        job.unremoved.clone_from(&self.unremoved);
         job.exhausted |= self.exhausted;
         job.unmet.retain(|id| !self.met.contains(id));
         job.started_at = job.started_at.or(Some(now));
@@ -109,7 +111,9 @@ impl Bus {
         messages: Vec<Redelivery>,
         progress: Progress,
     ) -> Result<Option<Progress>, StepFailed> {
-        let Some(queue) = job.queue().filter(|_| !messages.is_empty()) else { return Ok(Some(progress)); };
+        let Some(queue) = job.queue().filter(|_| !messages.is_empty()) else {
+            return Ok(Some(progress));
+        };
         let redelivered = self
             .ports
             .queue_control
@@ -121,7 +125,6 @@ impl Bus {
             Redelivered::Overtaken => None,
         })
     }
-
 }
 
 /// The `redelivery` of the job's messages.

@@ -163,8 +163,8 @@ impl Bus {
         let work = Work::Redrive {
             message_ids: chosen.map(|ids| ids.into_iter().collect()),
             filter: members.filter(),
-skip_outdated: members.skip_outdated.unwrap_or_default(),
-};
+            skip_outdated: members.skip_outdated.unwrap_or_default(),
+        };
         let now = self.ports.clock.now();
         self.delivery_start(actor, &consumer, work, Some(total), details(members), now)
             .await

@@ -26,13 +26,17 @@ const GRACE: Duration = Duration::from_secs(60);
 pub fn replay_faults(members: &ReplayMembers) -> Vec<Violation> {
     let mut faults = Vec::new();
     let is_latest = members.latest == Some(true);
-const NOT_WITH_LATEST: &str = "cannot be combined with `latest`";
-if is_latest && members.message_types.is_some() { faults.push(limits::fault("/message_types", NOT_WITH_LATEST)); }
-if !is_latest && members.skip_ended == Some(true) { faults.push(limits::fault("/skip_ended", "needs `latest`")); }
-for (path, text) in [("/from", &members.from), ("/to", &members.to)] {
-match text {
-None if is_latest => {}
-Some(_) if is_latest => faults.push(limits::fault(path, NOT_WITH_LATEST)),
+    const NOT_WITH_LATEST: &str = "cannot be combined with `latest`";
+    if is_latest && members.message_types.is_some() {
+        faults.push(limits::fault("/message_types", NOT_WITH_LATEST));
+    }
+    if !is_latest && members.skip_ended == Some(true) {
+        faults.push(limits::fault("/skip_ended", "needs `latest`"));
+    }
+    for (path, text) in [("/from", &members.from), ("/to", &members.to)] {
+        match text {
+            None if is_latest => {}
+            Some(_) if is_latest => faults.push(limits::fault(path, NOT_WITH_LATEST)),
             None => faults.push(limits::missing(path)),
             Some(text) if ceil_millis(text).is_none() => faults.push(limits::fault(
                 path,
@@ -101,7 +105,7 @@ impl Bus {
     /// Checks a request, and returns the consumer and the work.
     pub(super) async fn replay_plan(
         &self,
-actor: &Actor,
+        actor: &Actor,
         tenant: &str,
         consumer: &str,
         members: &ReplayMembers,
@@ -110,26 +114,34 @@ actor: &Actor,
         refuse_faults(replay_faults(members))?;
         let consumer = self.consumer_get(tenant, consumer).await?;
         let story_ids = members.story_ids.clone().unwrap_or_default();
-let correlation_ids = members.correlation_ids.iter().flatten();
-let correlation_ids = correlation_ids.filter_map(|id| id.parse().ok()).collect();
-if members.latest == Some(true) {
-    let latest = Latest { story_ids, correlation_ids, skip_ended: members.skip_ended.unwrap_or_default(),
-        settled_by: self.filter_settles_at(&consumer).filter(|at| *at > now), ..Latest::default() };
-    return Ok((consumer, Work::Latest(latest)));
-}
-let (mut from, to) = range(members).ok_or_else(Refusal::internal)?;
+        let correlation_ids = members.correlation_ids.iter().flatten();
+        let correlation_ids = correlation_ids.filter_map(|id| id.parse().ok()).collect();
+        if members.latest == Some(true) {
+            let latest = Latest {
+                story_ids,
+                correlation_ids,
+                skip_ended: members.skip_ended.unwrap_or_default(),
+                settled_by: self.filter_settles_at(&consumer).filter(|at| *at > now),
+                ..Latest::default()
+            };
+            return Ok((consumer, Work::Latest(latest)));
+        }
+        let (mut from, to) = range(members).ok_or_else(Refusal::internal)?;
         let retention = self.ports.archive.retention();
         if from >= to {
             return Err(Refusal::request_invalid("/from", "must be before `to`"));
         }
         if actor.is(&consumer.id) {
-    from = from.max(consumer.created_at);
-    if from >= to {
-        let why = format!("a consumer can replay from its creation on, {}; ask for `latest`, or ask an operator", from.to_rfc3339());
-        return Err(Refusal::request_invalid("/to", why));
-    }
-}
-if from > now {
+            from = from.max(consumer.created_at);
+            if from >= to {
+                let why = format!(
+                    "a consumer can replay from its creation on, {}; ask for `latest`, or ask an operator",
+                    from.to_rfc3339()
+                );
+                return Err(Refusal::request_invalid("/to", why));
+            }
+        }
+        if from > now {
             return Err(Refusal::request_invalid(
                 "/from",
                 format!(
@@ -152,15 +164,19 @@ if from > now {
             from,
             to: to.min(now),
             message_types: limits::parsed(members.message_types.as_deref().unwrap_or_default()),
-            story_ids, correlation_ids, };
-Ok((consumer, work))
-}
+            story_ids,
+            correlation_ids,
+        };
+        Ok((consumer, work))
+    }
 
-/// From when on the topic applies the consumer's filter to every message. `None` if it always had none.
-fn filter_settles_at(&self, consumer: &Connection) -> Option<Millis> {
-    let Role::Consumer(role) = &consumer.role else { return None };
-    let changed_at = role.former_filters.last().map(|former| former.until);
-    let set_at = changed_at.or((role.filter != Filter::default()).then_some(consumer.created_at))?;
-    Some(set_at.plus(self.ports.connections.filter_settles_in()))
-}
+    /// From when on the topic applies the consumer's filter to every message. `None` if it always had none.
+    fn filter_settles_at(&self, consumer: &Connection) -> Option<Millis> {
+        let Role::Consumer(role) = &consumer.role else {
+            return None;
+        };
+        let changed_at = role.former_filters.last().map(|former| former.until);
+        let set_at = changed_at.or((role.filter != Filter::default()).then_some(consumer.created_at))?;
+        Some(set_at.plus(self.ports.connections.filter_settles_in()))
+    }
 }

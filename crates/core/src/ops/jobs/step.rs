@@ -20,7 +20,9 @@
 use storybus_protocol::id::{JobId, MessageId};
 
 use super::MAX_ATTEMPTS;
-use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive, from_dead_letter, mark};
+use super::progress::{
+    Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive, from_dead_letter, mark,
+};
 use crate::bus::Bus;
 use crate::domain::archived::{Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
@@ -51,19 +53,15 @@ impl Bus {
             return Ok(Stepped::Over);
         }
         let redriven = job.queue().filter(|_| matches!(job.work, Work::Redrive { .. }));
-if let Some(queue) = redriven.as_ref().filter(|_| !job.unremoved.is_empty()) {
-            let removed = self
-                .ports
-                .dead_letters
-                .remove(queue, id, &job.unremoved)
-                .await;
+        if let Some(queue) = redriven.as_ref().filter(|_| !job.unremoved.is_empty()) {
+            let removed = self.ports.dead_letters.remove(queue, id, &job.unremoved).await;
             removed.map_err(failed("dead_letters.remove"))?;
         }
         let Some(progress) = self.advance(&job).await? else {
             return Ok(Stepped::Goes); // another runner has the turn
         };
         if let Some(queue) = redriven.as_ref().filter(|_| progress.end.is_some()) {
-self.letters_release(queue, id).await?;
+            self.letters_release(queue, id).await?;
         }
         let stepped = self.write_down(job, &progress).await?;
         if let Some(queue) = redriven.filter(|_| stepped == Stepped::Over) {
@@ -84,10 +82,12 @@ self.letters_release(queue, id).await?;
             return Ok(Some(Progress::end(JobState::Cancelled)));
         }
         if let Work::Erasure(erasure) = &job.work {
-return self.erase(job, erasure.clone()).await.map(Some);
-}
-let Some(queue) = job.queue() else { return Ok(Some(Progress::no_queue(job))); };
-let consumer = self.ports.connections.get(&queue.consumer).await;
+            return self.erase(job, erasure.clone()).await.map(Some);
+        }
+        let Some(queue) = job.queue() else {
+            return Ok(Some(Progress::no_queue(job)));
+        };
+        let consumer = self.ports.connections.get(&queue.consumer).await;
         let Some(Connection {
             role: Role::Consumer(consumer),
             ..
@@ -96,9 +96,16 @@ let consumer = self.ports.connections.get(&queue.consumer).await;
             return Ok(Some(Progress::no_queue(job)));
         };
         match &job.work {
-            Work::Redrive { message_ids, filter, skip_outdated } => self.redrive(job, &queue, message_ids.as_deref(), filter, *skip_outdated).await,
-Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
-Work::Erasure(_) => Ok(None),
+            Work::Redrive {
+                message_ids,
+                filter,
+                skip_outdated,
+            } => {
+                self.redrive(job, &queue, message_ids.as_deref(), filter, *skip_outdated)
+                    .await
+            }
+            Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
+            Work::Erasure(_) => Ok(None),
             Work::Replay {
                 from,
                 to,
@@ -120,7 +127,11 @@ Work::Erasure(_) => Ok(None),
 
     async fn redrive(
         &self,
-        job: &Job, queue: &QueueKey, chosen: Option<&[MessageId]>, filter: &DeadLetterFilter, skip_outdated: bool,
+        job: &Job,
+        queue: &QueueKey,
+        chosen: Option<&[MessageId]>,
+        filter: &DeadLetterFilter,
+        skip_outdated: bool,
     ) -> Result<Option<Progress>, StepFailed> {
         let ending = job.cancel_requested || job.exhausted;
         let until = filter
@@ -160,15 +171,18 @@ Work::Erasure(_) => Ok(None),
         // that rejects it again and again would keep the job running for ever.
         let mark = mark(job);
         taken.retain(|letter| letter.redelivery.as_ref() != Some(&mark));
-        let (scanned, met) = (count(taken.len()), taken.iter().map(|letter| letter.message_id).collect());
-if skip_outdated {
-    // They stay taken until the job ends and releases them.
-    let outdated = self.outdated(&job.workspace, &taken).await;
-    let mut outdated = outdated.map_err(failed("stories.get"))?.into_iter();
-    taken.retain(|_| outdated.next() != Some(true));
-}
-let progress = Progress {
-scanned,
+        let (scanned, met) = (
+            count(taken.len()),
+            taken.iter().map(|letter| letter.message_id).collect(),
+        );
+        if skip_outdated {
+            // They stay taken until the job ends and releases them.
+            let outdated = self.outdated(&job.workspace, &taken).await;
+            let mut outdated = outdated.map_err(failed("stories.get"))?.into_iter();
+            taken.retain(|_| outdated.next() != Some(true));
+        }
+        let progress = Progress {
+            scanned,
             moved: count(taken.len()),
             position,
             unremoved: taken.iter().map(|letter| letter.position.clone()).collect(),
@@ -240,4 +254,3 @@ scanned,
         Ok(Stepped::Goes)
     }
 }
-

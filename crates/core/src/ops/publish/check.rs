@@ -50,8 +50,8 @@ pub(super) struct Snapshot<'d> {
     pub(super) story: StoryKey,
     pub(super) story_id: &'d str,
     pub(super) payload: Value<'d>,
-/// Whether only the owner of the story may publish it.
-pub(super) needs_owner: bool,
+    /// Whether only the owner of the story may publish it.
+    pub(super) needs_owner: bool,
 }
 
 /// A body that is JSON.
@@ -258,7 +258,7 @@ fn assemble<'d>(
                 },
                 story_id,
                 payload: checked.payload,
-needs_owner: caller.workspace.enforce_story_owner,
+                needs_owner: caller.workspace.enforce_story_owner,
             })
         }
         _ => None,

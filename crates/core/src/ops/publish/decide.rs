@@ -124,7 +124,9 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     let owner = last.and_then(StoryState::owner).unwrap_or(producer);
     if snapshot.needs_owner && owner != producer {
         let why = format!("this story belongs to the producer {owner}; an operator can hand it over");
-        return Step::Refuse(Refusal::policy(RefusalKind::Forbidden, rule::STORY_NOT_OWNER, why).at(STORY_ID));
+        return Step::Refuse(
+            Refusal::policy(RefusalKind::Forbidden, rule::STORY_NOT_OWNER, why).at(STORY_ID),
+        );
     }
     let judgement = StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now);
     if !judgement.refused.is_empty() {

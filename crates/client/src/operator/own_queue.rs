@@ -1,0 +1,80 @@
+//! The operators' requests that a consumer may send about itself.
+
+use http::Method;
+use serde_json::value::RawValue;
+use storybus_protocol::admin::{DeadLetter, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers};
+
+use super::queues::DEAD_LETTERS;
+use super::{Document, Operator, Pager, read, write};
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::text::percent_encoded;
+
+/// A consumer's own queue, from [`Consumer::own_queue`](crate::Consumer::own_queue).
+///
+/// ```no_run
+/// # async fn run(consumer: storybus_client::Consumer) -> Result<(), storybus_client::Error> {
+/// use storybus_client::protocol::admin::ReplayMembers;
+///
+/// let latest = ReplayMembers {
+///     latest: Some(true),
+///     ..Default::default()
+/// };
+/// consumer.own_queue().replay(&latest).await?; // the last snapshot of every story
+/// # Ok(())
+/// # }
+/// ```
+///
+/// A consumer has one unfinished job at a time. A second start is rejected with `job.limit`.
+#[derive(Debug, Clone)]
+pub struct OwnQueue(Operator);
+
+impl OwnQueue {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        Self(connection.below_consumer().into())
+    }
+
+    /// Reads how full the queue is.
+    pub async fn counts(&self) -> Result<Document<Queue>, Error> {
+        self.0.get("queue").await
+    }
+
+    /// Lists the dead letters with their envelopes, oldest first.
+    pub fn dead_letters(&self) -> Pager<DeadLetter<Box<RawValue>>> {
+        self.0.pager("dead-letters".to_owned(), DEAD_LETTERS)
+    }
+
+    /// Counts what a redrive would find, and the outdated snapshots among it.
+    pub async fn preview_redrive(
+        &self,
+        selection: &RedriveMembers,
+    ) -> Result<Document<RedrivePreview>, Error> {
+        read(
+            &self
+                .0
+                .send_repeatable(Method::POST, "redrive-previews", &write(selection)?)
+                .await?,
+        )
+    }
+
+    /// Starts a job that moves the selected dead letters back to the queue.
+    pub async fn redrive(&self, selection: &RedriveMembers) -> Result<Document<Job>, Error> {
+        self.0.post("redrives", selection).await
+    }
+
+    /// Starts a job that delivers the last snapshots, or a range of time since the consumer's creation.
+    pub async fn replay(&self, selection: &ReplayMembers) -> Result<Document<Job>, Error> {
+        self.0.post("replays", selection).await
+    }
+
+    /// Reads a job's state and progress.
+    pub async fn job(&self, job: &str) -> Result<Document<Job>, Error> {
+        self.0.get(&format!("jobs/{}", percent_encoded(job))).await
+    }
+
+    /// Asks a job that the consumer has started to end after its current step.
+    pub async fn cancel_job(&self, job: &str) -> Result<Document<Job>, Error> {
+        let path = format!("jobs/{}", percent_encoded(job));
+        read(&self.0.send_repeatable(Method::DELETE, &path, b"").await?)
+    }
+}

@@ -1,0 +1,82 @@
+//! What an operator does with one story: download its last snapshot, reset it, hand it over, erase it.
+
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::MAX_PAGE;
+use storybus_protocol::admin::{ERASURE_NOTE, HandoverMembers, RESET_NOTE};
+
+use crate::form::{Field, Form, Input};
+use crate::reply::{self, Answer, redirect};
+use crate::text;
+use crate::visit::Visit;
+
+fn confirmation(v: &Visit, verb: &str) -> Form {
+    let title = format!("{verb} the story {}?", text::cut(v.id(), 80));
+    Form::new(v, title, format!("{verb} the story"), v.about("story"))
+}
+
+pub(crate) async fn download(v: &Visit) -> Answer {
+    let snapshot = v
+        .bus
+        .snapshot(&v.bus.tenant_get(v.tenant()).await?, v.id())
+        .await?;
+    let id = snapshot.head.message_id.to_string();
+    v.bus
+        .audit_download(&v.session.actor, "message", &[v.tenant(), &id], 1)
+        .await?;
+    reply::download(&id, snapshot.body.to_vec())
+}
+
+pub(crate) async fn reset(v: &Visit) -> Answer {
+    let write = async {
+        v.bus
+            .story_reset(&v.session.actor, v.grants()?, v.tenant(), v.id())
+            .await?;
+        redirect(v.about("story").with("done", "reset"))
+    };
+    confirmation(v, "Reset")
+        .dangerous()
+        .says(RESET_NOTE)
+        .handle(v, write)
+        .await
+}
+
+pub(crate) async fn hand_over(v: &Visit) -> Answer {
+    let story = v.bus.story_timeline(v.tenant(), v.id(), None, 1).await?.story;
+    let owner = story.as_ref().and_then(|named| named.story.state.owner());
+    let producers = v.bus.producer_list(v.tenant(), None, MAX_PAGE).await?.entries;
+    let choices = producers.into_iter().map(|it| (it.id.into(), it.name)).collect();
+    let mut form = confirmation(v, "Hand over").says(match v.bus.tenant_get(v.tenant()).await?.enforce_story_owner {
+        true => "Only the owner may publish snapshots of the story.",
+        false => "This workspace does not enforce owners, so any producer of snapshots may still change the story.",
+    });
+    form.fields = vec![Field::new("producer_id", "Owner", Input::Select(choices), owner)];
+    let members = HandoverMembers {
+        producer_id: v.form.get("producer_id").map(str::to_owned),
+        _non_exhaustive: (),
+    };
+    let write = async {
+        v.bus
+            .story_hand_over(&v.session.actor, v.tenant(), v.id(), &members)
+            .await?;
+        redirect(v.about("story").with("done", "saved"))
+    };
+    form.handle(v, write).await
+}
+
+pub(crate) async fn erase(v: &Visit) -> Answer {
+    let mut form = confirmation(v, "Erase").dangerous().says(ERASURE_NOTE);
+    form.fields = vec![Field::checkbox(
+        "sure",
+        "Confirmation",
+        "I understand that this cannot be undone",
+        false,
+    )];
+    let write = async {
+        if v.form.get("sure").is_none() {
+            return Err(Refusal::request_invalid("/sure", "tick it to erase the story"));
+        }
+        let job = v.bus.erasure_start(&v.session.actor, v.tenant(), v.id()).await?;
+        redirect(v.to("job").id(job.id))
+    };
+    form.handle(v, write).await
+}
