@@ -785,6 +785,20 @@ Resources:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
                 Resource: !GetAtt ReplayLogs.Arn
+              # It also erases stories, and gives those of earlier releases their last snapshots.
+              - Effect: Allow
+                Action: [dynamodb:Query, dynamodb:BatchGetItem, dynamodb:UpdateItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
+              - Effect: Allow
+                Action: [dynamodb:BatchGetItem, dynamodb:DeleteItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
+              - Effect: Allow
+                Action: [dynamodb:Query]
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus/index/by_list"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -906,6 +920,10 @@ Resources:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
                 Resource: !GetAtt ArchiveLogs.Arn
+              # How long a workspace keeps a story's last snapshot.
+              - Effect: Allow
+                Action: [dynamodb:GetItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - Effect: Allow
                 Action: [dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
@@ -1080,6 +1098,16 @@ Resources:
               - Effect: Allow
                 Action: [logs:CreateLogStream, logs:PutLogEvents]
                 Resource: !GetAtt SetupLogs.Arn
+              # The upkeep of the last snapshots.
+              - Effect: Allow
+                Action: [dynamodb:Query, dynamodb:BatchGetItem, dynamodb:UpdateItem]
+                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
+              - Effect: Allow
+                Action: [dynamodb:Query]
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus/index/by_list"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -1404,6 +1432,57 @@ Resources:
       ApiId: !Ref Api
       RouteKey: GET /v1/tenants/{t}/activity
       Target: !Sub integrations/${AdminIntegration}
+
+  # A consumer's own queue and jobs need what the function admin may do. The gateway prefers these to PullRoute.
+  OwnQueueRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/queue
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnDeadLettersRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/dead-letters
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnRedrivesRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/redrives
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnRedrivePreviewsRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/redrive-previews
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnReplaysRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/replays
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnJobsRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/jobs/{job}
+      Target: !Sub integrations/${AdminIntegration}
+
+  # Greedy, because the gateway decodes a slash in a story id before it routes.
+  SnapshotRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: GET /v1/tenants/{t}/stories/{proxy+}
+      Target: !Sub integrations/${PullIntegration}
 
   ConsoleRoute:
     Type: AWS::ApiGatewayV2::Route

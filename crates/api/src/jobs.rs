@@ -32,6 +32,7 @@ pub(crate) fn job(job: job::Job) -> Shown {
     }
 }
 
+/// It has every member of a job, so that generated clients read both with one class.
 fn erasure(job: &job::Job) -> serde_json::Value {
     serde_json::json!({
         "job_id": job.id,
@@ -39,7 +40,12 @@ fn erasure(job: &job::Job) -> serde_json::Value {
         "tenant": job.workspace,
         "story_id": match &job.work { Work::Erasure(erasure) => Some(&erasure.story_id), _ => None },
         "state": job.state,
-        "erased": job.moved,
+        "consumer": "",
+        "moved": job.moved,
+        "scanned": job.scanned,
+        "progress": job.progress(),
+        "cancel_requested": false,
+        "started_at": job.started_at.map(Millis::to_rfc3339),
         "created_at": job.created_at.to_rfc3339(),
         "finished_at": job.finished_at.map(Millis::to_rfc3339),
         "created_by": job.created_by,

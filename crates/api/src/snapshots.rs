@@ -19,12 +19,12 @@ pub(crate) async fn get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer
 
 /// The same below `/admin`. The audit has it as a download.
 pub(crate) async fn get_as_operator(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    operator(bus, call, outcome).await?;
+    let actor = operator(bus, call, outcome).await?;
     let [tenant, story_id] = call.path();
-    answer(
-        call,
-        bus.snapshot(&bus.tenant_get(tenant).await?, story_id).await?,
-    )
+    let snapshot = bus.snapshot(&bus.tenant_get(tenant).await?, story_id).await?;
+    let id = snapshot.head.message_id.to_string();
+    bus.audit_download(&actor, "message", &[tenant, &id], 1).await?;
+    answer(call, snapshot)
 }
 
 /// `If-None-Match` compares weakly, because proxies that compress make a tag weak (RFC 9110, 13.1.2).

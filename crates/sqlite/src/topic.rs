@@ -199,7 +199,7 @@ fn insert(tx: &mut Tx<'_>, workspace: i64, publication: &Publication) -> Result<
         (attributes, about),
         &publication.body,
     )?;
-    if let Some(story) = &publication.story {
+    if let Some(story) = about.story.as_ref().filter(|_| attributes.is_snapshot()) {
         snapshots::point_to(tx, workspace, story, seq)?;
     }
     Ok(seq)

@@ -6,7 +6,7 @@ use std::io;
 
 use zstd::bulk::{Compressor, Decompressor};
 
-/// Measured, see `examples/bench_archive`. Higher levels take twice the time and save nothing.
+/// Measured, see `bench/src/bin/archive`. Higher levels take twice the time and save nothing.
 const LEVEL: i32 = 1;
 
 thread_local! {

@@ -36,13 +36,13 @@ fn the_skipped_behaviours_are_counted() {
     }
     let known = [
         ("Arrivals", 1),
-        ("Claims", 7),
-        ("Compaction", 52),
+        ("Claims", 8),
+        ("Compaction", 66),
         ("Forward", 1),
         ("Purges", 1),
-        ("Reopen", 19),
-        ("Time", 76),
-        ("Traces", 6),
+        ("Reopen", 20),
+        ("Time", 77),
+        ("Traces", 8),
         ("Turns", 1),
     ];
     assert_eq!(

@@ -6,7 +6,6 @@ use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
 use storybus_protocol::skills::Registration;
-use storybus_server::text_file;
 
 use super::api::Api;
 use super::flags::{self, Noun, Paging, either};
@@ -16,6 +15,7 @@ use super::{filters, push};
 use crate::exit::Failure;
 use crate::output::secret::SecretFile;
 use crate::output::{self, Cell, Fields, Yes};
+use crate::text_file;
 
 #[derive(Debug, Subcommand)]
 pub enum ConsumersVerb {

@@ -89,7 +89,8 @@ pub struct Erasure {
     /// Its state. It cannot be cancelled.
     pub state: JobState,
     /// How many archived messages it has erased.
-    pub erased: u64,
+    #[serde(rename = "moved")]
+pub erased: u64,
     /// When it was made.
     #[serde(with = "rfc3339")]
     pub created_at: Millis,

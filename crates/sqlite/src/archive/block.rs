@@ -80,7 +80,7 @@ impl Block {
 
     /// Reads its messages.
     pub(super) fn messages(self, rows: &impl Rows) -> Result<Vec<Placed>, Failure> {
-        let (heads, bodies, id) = (self.heads(rows)?, self.bodies(rows)?);
+        let (heads, bodies) = (self.heads(rows)?, self.bodies(rows)?);
         let message = |head: HeadRef<'_>| Ok((head.seq, heads.archived(&head, &bodies)?));
         heads.iter().map(|head| head.and_then(message)).collect()
     }
@@ -297,7 +297,7 @@ impl NewBlock {
     pub(super) fn insert_as(&self, tx: &Tx<'_>, id: Option<i64>) -> Result<(), Failure> {
         tx.execute(
             "INSERT INTO archive_block (workspace, first_seq, last_seq, first_at, last_at, count, heads_bytes, bodies_bytes,
-                                        heads, bodies)
+                                        heads, bodies, id)
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
             (
                 self.workspace,

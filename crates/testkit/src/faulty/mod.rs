@@ -22,8 +22,8 @@ use storybus_core::ports::ledger::{Recorded, Written};
 use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{
-    ActivityLog, Archive, AuditLog, Connections, DeadLetters, Jobs, Ledger, QueueControl, Queues, StoreError,
-    Stories, Topic, Workspaces,
+    ActivityLog, Archive, AuditLog, Connections, DeadLetters, Eraser, Jobs, Ledger, QueueControl, Queues,
+    Snapshots, StoreError, Stories, Topic, Workspaces,
 };
 
 pub use plan::{Hold, Plan};
@@ -161,6 +161,8 @@ impl Call {
             | Self::WorkspaceDelete
             | Self::ConnectionCreate
             | Self::ConnectionUpdate
+            | Self::StoryReplace
+            | Self::Erase
             | Self::ConnectionDelete => true,
         }
     }

@@ -33,7 +33,7 @@ impl State {
             attributes: publication.attributes.clone(),
             about: publication.about.clone(),
         };
-        if let Some(digest) = publication.story {
+        if let Some(digest) = head.about.story.filter(|_| head.attributes.is_snapshot()) {
             let story = StoryKey {
                 workspace: publication.workspace.clone(),
                 digest,

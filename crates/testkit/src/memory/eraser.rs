@@ -20,6 +20,7 @@ impl Eraser for Memory {
         });
         let erased: Vec<_> = erased.map(|stored| stored.message.head).collect();
         for head in &erased {
+            state.erased.insert((workspace.clone(), head.message_id));
             let key = RecordKey {
                 workspace: workspace.clone(),
                 message_id: head.message_id,

@@ -21,7 +21,7 @@ mod stories;
 mod topic;
 mod workspaces;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
@@ -85,6 +85,8 @@ struct State {
     snapshots: BTreeMap<StoryKey, Vec<Archived>>,
     /// How long after its publication a snapshot is stored, on an engine that lags.
     snapshot_lag: Option<Duration>,
+    /// Messages that a job may have read before they were erased.
+    erased: BTreeSet<(WorkspaceId, MessageId)>,
     /// What each story is called.
     names: BTreeMap<StoryKey, Name>,
     jobs: BTreeMap<JobId, Job>,

@@ -45,7 +45,15 @@ impl QueueControl for Memory {
                         && last.is_none_or(|last| last.head.position != message.position)
                 })
             };
-            let messages: Vec<_> = messages.iter().filter(|message| !is_replaced(message)).collect();
+            let messages: Vec<_> = messages
+                .iter()
+                .filter(|message| {
+                    !is_replaced(message)
+                        && !state
+                            .erased
+                            .contains(&(queue.workspace.clone(), message.message_id))
+                })
+                .collect();
             let Some(queue) = state.queues.get_mut(queue) else {
                 return Ok(Redelivered::NoQueue);
             };

@@ -50,6 +50,22 @@ impl Message {
         Self::of_story(format!("S{n}'"), n, "two")
     }
 
+    /// A snapshot of one of several stories, each with its own order group. `n` is unique among all.
+    #[must_use]
+    pub fn snapshot_of(story: u64, n: u64) -> Self {
+        let payload = format!(
+            r#"{{"story_id":"s{story}","slug":"S","headline":"h","story_type":"PLANNED","sequence_number":{n},"updated_at":"2026-09-11T16:41:00Z"}}"#
+        );
+        Self::made(
+            &format!("s{story}:{n}"),
+            n,
+            story,
+            Some(n),
+            "story.context",
+            &payload,
+        )
+    }
+
     fn of_story(name: String, n: u64, headline: &str) -> Self {
         let payload = format!(
             r#"{{"story_id":"s","slug":"S","headline":"{headline}","story_type":"PLANNED","sequence_number":{n},"updated_at":"2026-09-11T16:41:00Z"}}"#

@@ -8,6 +8,7 @@
 //! - [`sequence`] makes attempts one after the other, each with its faults.
 //! - [`interleave`] lets attempts overlap, call by call.
 //! - [`jobs`] does the same with the steps of replays and redrives.
+//! - [`present`] publishes between the calls of a replay of the last snapshots, and of an erasure.
 //!
 //! After each schedule `invariants` compares what the clients were told with what the consumer received. If a guarantee is
 //! broken, the shortest schedule that breaks it is reported, step by step.
@@ -20,6 +21,7 @@ mod invariants;
 pub mod jobs;
 mod length;
 mod message;
+pub mod present;
 mod reopened;
 mod sequence;
 mod state;

@@ -48,6 +48,8 @@ pub fn workspace(id: &str, now: Millis) -> Workspace {
         id: id.parse().unwrap(),
         name: format!("Workspace {id}"),
         strict_message_types: false,
+        snapshot_days: None,
+        enforce_story_owner: false,
         created_at: now,
         version: 1,
     }
@@ -88,13 +90,7 @@ pub fn producer(id: &str, workspace: &WorkspaceId, system_ids: &[&str], now: Mil
 pub fn consumer(id: &str, workspace: &WorkspaceId, filter: Filter, now: Millis) -> Connection {
     let role = Role::Consumer(Consumer {
         filter,
-        max_receives: 5,
-        visibility_seconds: 60,
-        reader_role_arn: None,
-        paused: false,
-        reader_renewals: 0,
-        push: None,
-        former_filters: Vec::new(),
+        ..Consumer::default()
     });
     connection(id, Some(workspace), role, now)
 }
@@ -249,10 +245,11 @@ pub fn job(id: &str, queue: &QueueKey, now: Millis) -> Job {
     Job {
         id: id.parse().unwrap(),
         workspace: queue.workspace.clone(),
-        consumer: queue.consumer.clone(),
+        consumer: Some(queue.consumer.clone()),
         work: Work::Redrive {
             message_ids: None,
             filter: Default::default(),
+            skip_outdated: false,
         },
         created_by: "o1".to_owned(),
         created_at: now,

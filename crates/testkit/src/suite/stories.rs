@@ -25,9 +25,12 @@ super::behaviours![
     workspaces_are_apart,
     stories_survive_a_reopening needs Reopen,
     foreign_texts_are_no_positions,
+    a_story_is_replaced_with_its_audit_entry,
+    a_story_of_another_version_is_not_replaced,
+    an_erased_story_leaves_the_list_and_can_be_deleted,
 ];
 
-fn key(workspace: &WorkspaceId, story_id: &str) -> StoryKey {
+pub(super) fn key(workspace: &WorkspaceId, story_id: &str) -> StoryKey {
     StoryKey {
         workspace: workspace.clone(),
         digest: story_digest(story_id),
@@ -281,4 +284,110 @@ async fn foreign_texts_are_no_positions(world: &mut World) {
             "{text:?}"
         );
     }
+}
+
+async fn stored(world: &World, story: &StoryKey) -> Story {
+    world.stories().get(story).await.unwrap().unwrap().story
+}
+
+async fn a_story_is_replaced_with_its_audit_entry(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    let (story, new) = (
+        key(&workspace, "s"),
+        snapshot(world, &workspace, "s", 1, None).await,
+    );
+    let read = stored(world, &story).await;
+    let reset = Story {
+        state: read.state.reset().with_owner("p2".parse().unwrap()),
+        head: read.head,
+        version: world.token(),
+    };
+    world.clock.advance(Duration::from_millis(1));
+    let entry = sample::audit("story.reset", &["w1"], world.now());
+    let written = world
+        .stories()
+        .replace(&story, read.version, Some(&reset), Some(&entry))
+        .await;
+    assert_eq!(written.unwrap(), Written::Done);
+
+    let reading = world
+        .ledger()
+        .read(&new.key, Some(&story), world.now())
+        .await
+        .unwrap();
+    assert_eq!(reading.story, Some(reset));
+    assert_eq!(
+        names(&world.stories().list(&workspace, None, 10).await.unwrap()),
+        ["s"]
+    );
+    assert_eq!(world.audit().list(None, 1).await.unwrap().unwrap().0, [entry]);
+}
+
+async fn a_story_of_another_version_is_not_replaced(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    snapshot(world, &workspace, "s", 1, None).await;
+    let (story, entry) = (
+        key(&workspace, "s"),
+        sample::audit("story.reset", &["w1"], world.now()),
+    );
+    let read = stored(world, &story).await;
+    let other = Story {
+        version: world.token(),
+        ..read.clone()
+    };
+    for (key, version, new) in [
+        (&story, world.token(), Some(&other)),
+        (&story, world.token(), None),
+        (&key(&workspace, "t"), read.version, Some(&other)),
+    ] {
+        let written = world.stories().replace(key, version, new, Some(&entry)).await;
+        assert_eq!(written.unwrap(), Written::Lost);
+    }
+    assert_eq!(stored(world, &story).await, read);
+    assert!(
+        !world
+            .audit()
+            .list(None, 10)
+            .await
+            .unwrap()
+            .unwrap()
+            .0
+            .contains(&entry)
+    );
+}
+
+async fn an_erased_story_leaves_the_list_and_can_be_deleted(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    for (n, story_id) in [(1, "r"), (2, "s"), (3, "t")] {
+        snapshot(world, &workspace, story_id, n, None).await;
+    }
+    let story = key(&workspace, "s");
+    let read = stored(world, &story).await;
+    let tombstone = Story {
+        state: read.state.erased(),
+        head: read.head,
+        version: world.token(),
+    };
+    let written = world
+        .stories()
+        .replace(&story, read.version, Some(&tombstone), None)
+        .await;
+    assert_eq!(written.unwrap(), Written::Done);
+    assert_eq!(
+        names(&world.stories().list(&workspace, None, 2).await.unwrap()),
+        ["t", "r"]
+    );
+    assert_eq!(stored(world, &story).await, tombstone);
+
+    let deleted = world
+        .stories()
+        .replace(&story, tombstone.version, None, None)
+        .await;
+    assert_eq!(deleted.unwrap(), Written::Done);
+    assert_eq!(world.stories().get(&story).await.unwrap(), None);
+    snapshot(world, &workspace, "s", 4, None).await;
+    assert_eq!(
+        names(&world.stories().list(&workspace, None, 10).await.unwrap()),
+        ["s", "t", "r"]
+    );
 }

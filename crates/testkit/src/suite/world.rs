@@ -389,7 +389,7 @@ impl World {
 
 /// A receive of up to `max` that does not wait.
 #[must_use]
-pub(super) fn receive(max: usize) -> Receive {
+pub(crate) fn receive(max: usize) -> Receive {
     Receive {
         max,
         wait: Duration::ZERO,

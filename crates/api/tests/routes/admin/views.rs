@@ -6,7 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use storybus_core::domain::archived::Position;
-use storybus_core::domain::record::StoryKey;
+use storybus_core::domain::record::{Story, StoryKey, Token};
+use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::ledger::Written;
 use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
 use storybus_protocol::id::WorkspaceId;
@@ -258,6 +260,15 @@ impl Stories for Untitled {
     }
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError> {
         self.0.get(key).await
+    }
+    async fn replace(
+        &self,
+        key: &StoryKey,
+        read: Token,
+        story: Option<&Story>,
+        audit: Option<&AuditEntry>,
+    ) -> Result<Written, StoreError> {
+        self.0.replace(key, read, story, audit).await
     }
     fn is_position(&self, position: &Position) -> bool {
         self.0.is_position(position)

@@ -89,7 +89,7 @@ impl Answer {
     pub(super) fn check(&self) {
         let told = format!("{} {}", self.status, self.json);
         assert!(self.header(CACHE_CONTROL).is_some(), "cacheable? {told}");
-        if self.status == 204 {
+        if matches!(self.status, 204 | 304) {
             assert!(self.body.is_empty(), "{told}");
             return;
         }
@@ -143,7 +143,7 @@ impl Answer {
                     assert!(self.headers.contains_key(name), "no {name}: {told}");
                 }
             }
-            if self.status != 204 {
+            if !matches!(self.status, 204 | 304) {
                 let schema = format!("{pointer}/content/application~1json/schema");
                 assert_eq!(openapi().faults(&schema, &self.json), [""; 0], "{told}");
                 let media = &answer["content"]["application/json"];

@@ -5,6 +5,7 @@ mod ask;
 mod document;
 mod jobs;
 mod sample;
+mod stories;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub(crate) use answer::Answer;
 pub(crate) use ask::{Ask, ask};
 pub(crate) use document::{Document, asyncapi, names, openapi};
 pub(crate) use sample::{note, snapshot};
+pub(crate) use stories::snapshot_of;
 
 /// A bus with one operator.
 pub(crate) struct World {
@@ -83,6 +85,8 @@ impl World {
             dead_letters: engine.clone(),
             archive: engine.clone(),
             stories: engine.clone(),
+            snapshots: engine.clone(),
+            eraser: engine.clone(),
             jobs: engine.clone(),
             activity: engine.clone(),
             workspaces: engine.clone(),

@@ -146,6 +146,8 @@ impl Engine for AwsEngine {
                 moving,
                 filing: self.filing.clone(),
             }),
+            snapshots: archive.clone(),
+            eraser: archive.clone(),
             archive: Arc::new(Filed {
                 archive,
                 filing: self.filing.clone(),

@@ -22,6 +22,8 @@ fn bus() -> Bus {
         dead_letters: memory.clone(),
         archive: memory.clone(),
         stories: memory.clone(),
+        snapshots: memory.clone(),
+        eraser: memory.clone(),
         jobs: memory.clone(),
         activity: memory.clone(),
         workspaces: memory.clone(),

@@ -95,6 +95,8 @@ pub(crate) fn stores(store: &Store) -> Stores {
         dead_letters: Arc::new(store.dead_letters()),
         archive: Arc::new(store.archive()),
         stories: Arc::new(store.stories()),
+        snapshots: Arc::new(store.snapshots()),
+        eraser: Arc::new(store.eraser()),
         jobs: Arc::new(store.jobs()),
         activity: Arc::new(store.activity_log()),
         workspaces: Arc::new(store.workspaces()),

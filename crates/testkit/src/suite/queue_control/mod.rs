@@ -21,7 +21,7 @@ pub(super) async fn replayed(world: &World, workspace: &WorkspaceId) -> Vec<Rede
     all.into_iter().map(redelivery).collect()
 }
 
-fn redelivery(message: Archived) -> Redelivery {
+pub(super) fn redelivery(message: Archived) -> Redelivery {
     Redelivery {
         position: message.head.position,
         message_id: message.head.message_id,

@@ -1,0 +1,222 @@
+//! The last snapshot of each story: [`Snapshots`](storybus_core::ports::Snapshots).
+
+use std::time::Duration;
+
+use storybus_core::domain::archived::Archived;
+use storybus_core::domain::record::story_digest;
+use storybus_core::domain::time::Millis;
+use storybus_core::ports::queue_control::Redelivered;
+use storybus_core::ports::snapshots::SnapshotQuery;
+use storybus_protocol::id::WorkspaceId;
+
+use super::queue_control::{drained, of_job, redeliver, redelivery};
+use super::sample::{self, Letter};
+use super::stories::key;
+use super::world::{World, number};
+
+super::behaviours_both_ways![
+    snapshots, snapshots_compacted:
+    the_last_one_is_kept_with_its_bytes_and_attributes,
+    other_messages_and_workspaces_do_not_count,
+    a_walk_meets_each_story_once_within_its_limits,
+    a_walk_can_choose_stories,
+    a_job_delivers_one_once,
+    a_replaced_one_is_not_delivered needs Claims,
+    one_outlives_the_archive_if_the_workspace_says_so needs Time,
+    they_survive_a_reopening needs Reopen,
+];
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Publishes message `n` as a snapshot.
+async fn publish(world: &World, workspace: &WorkspaceId, story_id: &str, n: u64) -> Letter {
+    let letter = Letter::new(n, story_digest(story_id)[0].into()).snapshot(story_id, n);
+    world.send(workspace, &letter).await;
+    letter
+}
+
+pub(super) async fn last(world: &World, workspace: &WorkspaceId, story_id: &str) -> Option<Archived> {
+    world.file().await;
+    world
+        .ports()
+        .snapshots
+        .get(&key(workspace, story_id))
+        .await
+        .unwrap()
+}
+
+fn all() -> SnapshotQuery {
+    SnapshotQuery {
+        stories: Vec::new(),
+        after: None,
+        begun_by: Millis(i64::MAX),
+        limit: 100,
+        bytes: usize::MAX,
+    }
+}
+
+/// The parts of a walk to its end.
+async fn walk(world: &World, workspace: &WorkspaceId, mut query: SnapshotQuery) -> Vec<Vec<Archived>> {
+    world.file().await;
+    let mut parts = Vec::new();
+    loop {
+        let part = world
+            .ports()
+            .snapshots
+            .read(workspace, &query)
+            .await
+            .unwrap()
+            .snapshots;
+        let Some(last) = part.last() else { return parts };
+        query.after = Some(last.head.position.clone());
+        parts.push(part);
+    }
+}
+
+fn sorted(parts: &[Vec<Archived>]) -> Vec<u64> {
+    let mut numbers: Vec<_> = parts
+        .iter()
+        .flatten()
+        .map(|it| number(it.head.message_id))
+        .collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+async fn the_last_one_is_kept_with_its_bytes_and_attributes(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    assert_eq!(last(world, &workspace, "s").await, None);
+    for n in 1..=3 {
+        let letter = publish(world, &workspace, "s", n).await;
+        let Archived { head, body } = last(world, &workspace, "s").await.unwrap();
+        assert_eq!(
+            (head.message_id, head.attributes, head.about, body),
+            (letter.message_id, letter.attributes, letter.about, letter.body)
+        );
+    }
+    let published_at = last(world, &workspace, "s").await.unwrap().head.published_at;
+    let snapshots = world.ports().snapshots;
+    assert!(snapshots.is_complete(&workspace, published_at).await.unwrap());
+}
+
+async fn other_messages_and_workspaces_do_not_count(world: &mut World) {
+    let (one, two) = (world.workspace("w1").await, world.workspace("w2").await);
+    publish(world, &one, "s", 1).await;
+    world.send(&one, &Letter::new(2, 1).about("s")).await;
+    world.send(&one, &Letter::new(3, 1).about("t")).await;
+    publish(world, &two, "s", 4).await;
+    assert_eq!(sorted(&walk(world, &one, all()).await), [1]);
+    assert_eq!(sorted(&walk(world, &two, all()).await), [4]);
+    assert_eq!(last(world, &one, "t").await, None);
+}
+
+async fn a_walk_meets_each_story_once_within_its_limits(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    for n in 0..20 {
+        publish(world, &workspace, &format!("s{n}"), n).await;
+    }
+    let by_count = walk(world, &workspace, SnapshotQuery { limit: 2, ..all() }).await;
+    assert!(by_count.iter().all(|part| part.len() <= 2));
+    assert_eq!(sorted(&by_count), Vec::from_iter(0..20));
+    assert_eq!(
+        walk(world, &workspace, SnapshotQuery { bytes: 1, ..all() })
+            .await
+            .len(),
+        20
+    );
+
+    // All stories change after the first part. The rest of the walk has the others, as they are now.
+    let met = sorted(&by_count[..1]);
+    for n in (0..20).rev() {
+        publish(world, &workspace, &format!("s{n}"), 100 + n).await;
+    }
+    let after = by_count[0].last().map(|last| last.head.position.clone());
+    let others = (0..20).filter(|n| !met.contains(n)).map(|n| 100 + n);
+    assert_eq!(
+        sorted(&walk(world, &workspace, SnapshotQuery { after, ..all() }).await),
+        Vec::from_iter(others)
+    );
+}
+
+async fn a_walk_can_choose_stories(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    for n in 0..6 {
+        publish(world, &workspace, &format!("s{n}"), n).await;
+    }
+    let stories = ["s4", "unknown", "s1", "s3"].map(story_digest).to_vec();
+    assert_eq!(
+        sorted(
+            &walk(
+                world,
+                &workspace,
+                SnapshotQuery {
+                    stories,
+                    limit: 2,
+                    ..all()
+                }
+            )
+            .await
+        ),
+        [1, 3, 4]
+    );
+}
+
+async fn a_job_delivers_one_once(world: &mut World) {
+    let queue = world.queue().await;
+    publish(world, &queue.workspace, "s", 1).await;
+    world.drain(&queue).await;
+    let messages = [redelivery(last(world, &queue.workspace, "s").await.unwrap())];
+    let turn = world.job(&queue, "j1").await;
+    for _ in 0..2 {
+        assert_eq!(
+            redeliver(world, &queue, &turn, &messages).await,
+            Redelivered::Done
+        );
+    }
+    assert_eq!(drained(world, &queue).await, of_job("j1", &[1]));
+}
+
+async fn a_replaced_one_is_not_delivered(world: &mut World) {
+    let queue = world.queue().await;
+    publish(world, &queue.workspace, "s", 1).await;
+    let messages = [redelivery(last(world, &queue.workspace, "s").await.unwrap())];
+    publish(world, &queue.workspace, "s", 2).await;
+    let turn = world.job(&queue, "j1").await;
+    assert_eq!(
+        redeliver(world, &queue, &turn, &messages).await,
+        Redelivered::Done
+    );
+    assert_eq!(drained(world, &queue).await, [(1, None), (2, None)]);
+}
+
+async fn one_outlives_the_archive_if_the_workspace_says_so(world: &mut World) {
+    let queue = world.queue().await;
+    let mut workspace = world.workspaces().get(&queue.workspace).await.unwrap().unwrap();
+    (workspace.snapshot_days, workspace.version) = (Some(100), 2);
+    let entry = sample::audit("tenant.update", &["w1"], world.now());
+    world.workspaces().update(&workspace, &entry).await.unwrap();
+    let letter = publish(world, &queue.workspace, "s", 1).await;
+    world.drain(&queue).await;
+    world.file().await;
+    world.clock.advance(99 * DAY);
+
+    assert_eq!(
+        world
+            .archive()
+            .find(&queue.workspace, letter.message_id)
+            .await
+            .unwrap(),
+        []
+    );
+    let messages = [redelivery(last(world, &queue.workspace, "s").await.unwrap())];
+    redeliver(world, &queue, &world.job(&queue, "j1").await, &messages).await;
+    assert_eq!(world.drain(&queue).await[0].body, letter.body);
+}
+
+async fn they_survive_a_reopening(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    publish(world, &workspace, "s", 1).await;
+    let before = last(world, &workspace, "s").await;
+    world.reopen().await;
+    assert_eq!(last(world, &workspace, "s").await, Some(before.unwrap()));
+}
