@@ -1189,7 +1189,8 @@ Resources:
     DependsOn: [SigningKeys, SetupRole, PushFunction, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
       ArchiveQueuePolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
       TokenRoute, KeysRoute, PullRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
-      ProducerActivityRoute, AdminRefusedLines, JobsStuck, Dashboard]
+      ProducerActivityRoute, OwnQueueRoute, OwnDeadLettersRoute, OwnRedrivesRoute, OwnRedrivePreviewsRoute, OwnReplaysRoute,
+      OwnJobsRoute, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]
     Properties:
       ServiceToken: !GetAtt SetupFunction.Arn
       ServiceTimeout: 60

@@ -160,8 +160,10 @@ fn who_may_call_is_what_the_path_says() {
             let expected = match path.as_str() {
                 p if p.starts_with("/admin/") => json!([{"token": ["sombus/admin"]}]),
                 p if p.contains("/iam/") => json!([{"signature": []}]),
-                p if p.ends_with("/snapshot") => json!([{"token": ["sombus/consume"]}, {"token": ["sombus/publish"]}]),
-p if p.contains("/consumers/") => json!([{"token": ["sombus/consume"]}]),
+                p if p.ends_with("/snapshot") => {
+                    json!([{"token": ["sombus/consume"]}, {"token": ["sombus/publish"]}])
+                }
+                p if p.contains("/consumers/") => json!([{"token": ["sombus/consume"]}]),
                 p if p.starts_with("/tenants/") || p.starts_with("/jwt/") => {
                     json!([{"token": ["sombus/publish"]}])
                 }

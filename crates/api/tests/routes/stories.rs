@@ -17,7 +17,11 @@ fn read(world: &World, room: &Room, who: &Who) -> Answer {
 }
 
 fn set(world: &World, room: &Room, settings: Value) -> Answer {
-    world.operate("PATCH", &format!("/v1/admin/tenants/{}", room.tenant), Some(settings))
+    world.operate(
+        "PATCH",
+        &format!("/v1/admin/tenants/{}", room.tenant),
+        Some(settings),
+    )
 }
 
 fn tolerated(answer: &Answer) -> Vec<&str> {
@@ -61,14 +65,19 @@ fn only_clients_that_could_have_the_message_read_it() {
     unknown.is_refused(404, "story.not_found");
     for who in [
         client("consumers", json!({"name": "c", "sources": ["desk-9"]})),
-        client("producers", json!({"name": "p", "system_ids": ["desk-3"], "message_types": ["telling.*"]})),
+        client(
+            "producers",
+            json!({"name": "p", "system_ids": ["desk-3"], "message_types": ["telling.*"]}),
+        ),
         other.consumer,
         other.producer,
         world.operator.clone(),
     ] {
         assert_eq!(read(&world, &room, &who).json, unknown.json);
     }
-    world.send(ask("GET", path(&room, "story-1"))).is_refused(401, "consumer.unauthenticated");
+    world
+        .send(ask("GET", path(&room, "story-1")))
+        .is_refused(401, "consumer.unauthenticated");
 }
 
 #[test]
@@ -76,7 +85,10 @@ fn a_snapshot_is_kept_as_long_as_the_workspace_says() {
     for (days, kept) in [(None, 30), (Some(2), 2), (Some(400), 400)] {
         let world = World::new();
         let room = world.room();
-        assert_eq!(set(&world, &room, json!({"snapshot_days": days})).json["snapshot_days"], json!(days));
+        assert_eq!(
+            set(&world, &room, json!({"snapshot_days": days})).json["snapshot_days"],
+            json!(days)
+        );
         set(&world, &room, json!({"snapshot_days": 0})).is_invalid_at(&["/snapshot_days"]);
         world.accept(&room, &snapshot_of(1, 1));
         world.clock.advance(kept * DAY - Duration::from_secs(1));
@@ -95,13 +107,18 @@ fn a_time_far_ahead_is_tolerated_and_never_blocks() {
         message["payload"]["updated_at"] = json!(world.clock.now().plus(days * DAY).to_rfc3339());
         message
     };
-    assert_eq!(tolerated(&world.accept(&room, &dated(1, 370))), ["updated_at.future"]);
+    assert_eq!(
+        tolerated(&world.accept(&room, &dated(1, 370))),
+        ["updated_at.future"]
+    );
     // By now it is less than a year ahead.
     world.clock.advance(60 * DAY);
     room.producer = world.logged_in(&room.producer.id, &room.producer.secret);
     assert_eq!(tolerated(&world.accept(&room, &dated(2, 0))), [""; 0]);
     assert_eq!(tolerated(&world.accept(&room, &dated(3, 360))), [""; 0]);
-    world.publish_as(&room, &room.producer, &dated(4, 0)).is_refused(409, "updated_at.backwards");
+    world
+        .publish_as(&room, &room.producer, &dated(4, 0))
+        .is_refused(409, "updated_at.backwards");
 }
 
 #[test]
@@ -111,7 +128,10 @@ fn a_prefixed_type_is_named_and_a_strict_workspace_refuses_it() {
     let mut message = note(1);
     message["message_type"] = json!("som.link.committed");
     let answer = world.accept(&room, &message);
-    assert_eq!(tolerated(&answer), ["message_type.prefixed", "payload.unvalidated"]);
+    assert_eq!(
+        tolerated(&answer),
+        ["message_type.prefixed", "payload.unvalidated"]
+    );
     assert!(answer.text("/tolerated/0/message").contains(" link.committed"));
     set(&world, &room, json!({"strict_message_types": true})).is_ok();
     let refused = world.publish_as(&room, &room.producer, &message);
@@ -124,17 +144,29 @@ fn a_reset_frees_a_story_for_one_first_snapshot() {
     let world = World::new();
     let room = world.room();
     world.accept(&room, &snapshot_of(1, 59));
-    world.publish_as(&room, &room.producer, &snapshot_of(1, 6)).is_refused(409, "sequence_number.not_increasing");
+    world
+        .publish_as(&room, &room.producer, &snapshot_of(1, 6))
+        .is_refused(409, "sequence_number.not_increasing");
 
     let reset = |story| world.operate("POST", &room.of_tenant(&format!("stories/{story}/reset")), None);
     assert!(reset("story-1").is_ok().text("/note").contains("sequence_number"));
     let entry = &world.operate("GET", "/v1/admin/audit?limit=1", None).json["entries"][0];
-    assert_eq!((&entry["action"], &entry["details"], &entry["previous"]), (&json!("story.reset"), &json!({"story_id": "story-1"}), &json!({"sequence_number": "59"})));
+    assert_eq!(
+        (&entry["action"], &entry["details"], &entry["previous"]),
+        (
+            &json!("story.reset"),
+            &json!({"story_id": "story-1"}),
+            &json!({"sequence_number": "59"})
+        )
+    );
     assert_eq!(read(&world, &room, &room.consumer).json, snapshot_of(1, 59));
 
     world.accept(&room, &snapshot_of(1, 6));
     assert_eq!(read(&world, &room, &room.consumer).json, snapshot_of(1, 6));
-    assert_eq!(world.publish_as(&room, &room.producer, &snapshot_of(1, 5)).status, 409);
+    assert_eq!(
+        world.publish_as(&room, &room.producer, &snapshot_of(1, 5)).status,
+        409
+    );
     reset("story-2").is_refused(404, "story.not_found");
 }
 
@@ -152,18 +184,32 @@ fn a_story_belongs_to_its_first_producer_where_the_workspace_says_so() {
 
     set(&world, &room, json!({"enforce_story_owner": true})).is_ok();
     as_rival(snapshot_of(1, 3)).is_refused(403, "story.not_owner");
-    assert_eq!(as_rival(snapshot_of(1, 2)).status, 200, "a retry is still a duplicate");
+    assert_eq!(
+        as_rival(snapshot_of(1, 2)).status,
+        200,
+        "a retry is still a duplicate"
+    );
     assert_eq!(as_rival(snapshot_of(2, 1)).status, 202);
-    world.operate("POST", &room.of_tenant("stories/story-1/reset"), None).is_ok();
+    world
+        .operate("POST", &room.of_tenant("stories/story-1/reset"), None)
+        .is_ok();
     as_rival(snapshot_of(1, 3)).is_refused(403, "story.not_owner");
 
     let hand_over = |body| world.operate("POST", &room.of_tenant("stories/story-1/handover"), Some(body));
     hand_over(json!({})).is_invalid_at(&["/producer_id"]);
-    hand_over(json!({"producer_id": world.room_of("desk-3").producer.id})).is_refused(404, "producer.not_found");
+    hand_over(json!({"producer_id": world.room_of("desk-3").producer.id}))
+        .is_refused(404, "producer.not_found");
     hand_over(json!({"producer_id": rival.id})).is_ok();
     assert_eq!(as_rival(snapshot_of(1, 3)).status, 202);
-    world.publish_as(&room, &room.producer, &snapshot_of(1, 4)).is_refused(403, "story.not_owner");
-    assert_eq!(world.operate("GET", &room.of_tenant("stories/story-1"), None).text("/owner"), rival.id);
+    world
+        .publish_as(&room, &room.producer, &snapshot_of(1, 4))
+        .is_refused(403, "story.not_owner");
+    assert_eq!(
+        world
+            .operate("GET", &room.of_tenant("stories/story-1"), None)
+            .text("/owner"),
+        rival.id
+    );
 }
 
 #[test]
@@ -183,33 +229,65 @@ fn an_erased_story_is_in_no_list_and_does_not_come_back() {
     world.reject_all(&room, "no");
     [&second, &about, &snapshot_of(2, 1)].map(|message| world.accept(&room, message));
 
-    let (story, reset) = (room.of_tenant("stories/story-1"), room.of_tenant("stories/story-1/reset"));
+    let (story, reset) = (
+        room.of_tenant("stories/story-1"),
+        room.of_tenant("stories/story-1/reset"),
+    );
     let started = world.operate("DELETE", &story, None);
     assert_eq!(started.status, 202);
-    world.operate("POST", &reset, None).is_refused(409, "story.erased");
+    world
+        .operate("POST", &reset, None)
+        .is_refused(409, "story.erased");
     let job = room.of_tenant(&format!("jobs/{}", started.text("/job_id")));
-    world.operate("DELETE", &job, None).is_refused(409, "request.invalid");
+    world
+        .operate("DELETE", &job, None)
+        .is_refused(409, "request.invalid");
     let done = world.work(&room, &started.json);
     assert_eq!((&done["state"], &done["moved"]), (&json!("done"), &json!(3)));
 
-    world.operate("GET", &story, None).is_refused(404, "story.not_found");
+    world
+        .operate("GET", &story, None)
+        .is_refused(404, "story.not_found");
     read(&world, &room, &room.consumer).is_refused(404, "story.not_found");
-    for list in [room.of_tenant("stories"), room.of_tenant("activity"), room.of_tenant("jobs"), room.operated("dead-letters")] {
+    for list in [
+        room.of_tenant("stories"),
+        room.of_tenant("activity"),
+        room.of_tenant("jobs"),
+        room.operated("dead-letters"),
+    ] {
         let text = world.operate("GET", &list, None).is_ok().json.to_string();
-        assert!(!text.contains("story-1") && !text.contains("confidential"), "{text}");
+        assert!(
+            !text.contains("story-1") && !text.contains("confidential"),
+            "{text}"
+        );
     }
-    assert_eq!(world.operate("GET", &room.of_tenant("erasures"), None).json["erasures"], json!([done]));
-    assert_eq!(world.operate("GET", "/v1/admin/audit?limit=1", None).json["entries"][0]["details"], json!({"story_id": "story-1"}));
+    assert_eq!(
+        world.operate("GET", &room.of_tenant("erasures"), None).json["erasures"],
+        json!([done])
+    );
+    assert_eq!(
+        world.operate("GET", "/v1/admin/audit?limit=1", None).json["entries"][0]["details"],
+        json!({"story_id": "story-1"})
+    );
 
     for retry in [secret(1), second, about] {
         assert_eq!(world.publish_as(&room, &room.producer, &retry).status, 200);
     }
-    world.publish_as(&room, &room.producer, &secret(3)).is_refused(409, "story.erased");
+    world
+        .publish_as(&room, &room.producer, &secret(3))
+        .is_refused(409, "story.erased");
     assert_eq!(world.drain(&room), [snapshot_of(2, 1)]);
 
-    let night = world.client("/v1/admin/operators", json!({"name": "night", "role": "operator"}));
-    world.send(ask("POST", &reset).of(&night)).is_refused(403, "operator.not_registered");
+    let night = world.client(
+        "/v1/admin/operators",
+        json!({"name": "night", "role": "operator"}),
+    );
+    world
+        .send(ask("POST", &reset).of(&night))
+        .is_refused(403, "operator.not_registered");
     world.operate("POST", &reset, None).is_ok();
     world.accept(&room, &snapshot_of(1, 4));
-    world.operate("DELETE", &room.of_tenant("stories/story-9"), None).is_refused(404, "story.not_found");
+    world
+        .operate("DELETE", &room.of_tenant("stories/story-9"), None)
+        .is_refused(404, "story.not_found");
 }

@@ -7,4 +7,5 @@ mod engine;
 mod lossy;
 mod proxy;
 mod registry;
+mod snapshot_upkeep;
 mod wire;

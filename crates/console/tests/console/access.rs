@@ -10,14 +10,17 @@ const ROLES: [&str; 4] = ["viewer", "reader", "operator", "admin"];
 /// The pages that each role adds, in a workspace.
 const PAGES: [&str; 4] = [
     "stories story activity rule message search consumers consumer dead-letters producers producer jobs job",
-    "compare message-download dead-letters-download try",
-    "pause resume purge dead-letters-delete redrive replay job-cancel",
+    "compare message-download dead-letters-download try snapshot-download",
+    "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
-     push-secrets push-secret-new push-secret-delete",
+     push-secrets push-secret-new push-secret-delete story-erase",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
                           operator-secret-new operator-secret-delete sign-out-everyone";
+/// A consumer's pages, and those that it has only with its own id.
+const OF_CONSUMERS: &str = "overview zone sign-out jobs job job-cancel";
+const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay";
 const OF_PRODUCERS: &str = "overview zone sign-out activity rule message message-download search try";
 
 fn has(list: &str, page: &str) -> bool {
@@ -69,6 +72,13 @@ fn every_page_needs_its_role() {
                 check(&cookie, page, allowed, role);
             }
         }
+    }
+    let (consumer, stranger) = (world.sign_in(&own.consumer), world.sign_in(&other.consumer));
+    for page in all_pages() {
+        check(&consumer, page, has(OF_CONSUMERS, page), "consumer");
+        check(&stranger, page, has("overview zone sign-out", page), "another consumer");
+        let is_allowed = has(OF_CONSUMERS, page) || has(OF_ITSELF, page);
+        assert_eq!(world.get(&consumer, &own.page(page)).status != 403, is_allowed, "{page}");
     }
     let (producer, stranger) = (world.sign_in(&own.producer), world.sign_in(&other.producer));
     for page in all_pages() {
@@ -231,6 +241,7 @@ fn every_link_works_and_hostile_values_stay_text() {
         .to_vec();
     clients.extend([
         ("producer", room.producer.clone()),
+        ("consumer", room.consumer.clone()),
         ("admin of all", world.admin.clone()),
     ]);
     let (before, mut reached) = (world.audit(), BTreeSet::new());

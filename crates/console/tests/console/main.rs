@@ -9,4 +9,5 @@ mod pages;
 mod provider;
 mod sessions;
 mod sso;
+mod stories;
 mod world;

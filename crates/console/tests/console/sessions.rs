@@ -107,7 +107,6 @@ fn a_session_is_no_access_token_and_the_reverse() {
             .status,
         303
     );
-    assert_eq!(world.sign_in(&world.room("desk").consumer), "");
 }
 
 #[test]

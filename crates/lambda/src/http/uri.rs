@@ -17,8 +17,8 @@ const LONGEST: usize = 30_720;
 /// that no client can send becomes `/`, which is no route.
 pub(super) fn path(raw: &str, context: &ApiGatewayV2httpRequestContext) -> String {
     let path = encoded(without_root(raw, context), in_path);
-    let path = match story(&path) {
-        Some((before, id)) if id.contains('/') => format!("{before}{}", id.replace('/', "%2F")),
+    let path = match story(context.http.method.as_str(), &path) {
+        Some([before, id, after]) if id.contains('/') => format!("{before}{}{after}", id.replace('/', "%2F")),
         _ => path.into_owned(),
     };
     if path.starts_with('/') && path.len() <= LONGEST {
@@ -64,13 +64,23 @@ fn without_root<'a>(raw: &'a str, context: &ApiGatewayV2httpRequestContext) -> &
     raw
 }
 
-/// A story's id is what newsrooms make it, and the last that stands in its path.
-fn story(path: &str) -> Option<(&str, &str)> {
-    let (tenant, _) = path.strip_prefix("/v1/admin/tenants/")?.split_once('/')?;
-    let before = "/v1/admin/tenants/".len() + tenant.len() + "/stories/".len();
-    path.get(..before)?
-        .ends_with("/stories/")
-        .then(|| path.split_at(before))
+/// What stands before a story's id, the id, and what follows it. An id is what newsrooms make it. If
+/// it ends like a route of the same method, the route is meant.
+fn story<'a>(method: &str, path: &'a str) -> Option<[&'a str; 3]> {
+    let below = path
+        .strip_prefix("/v1/admin/tenants/")
+        .or(path.strip_prefix("/v1/tenants/"))?;
+    let rest = below.split_once('/')?.1.strip_prefix("stories/")?;
+    let endings: &[&str] = match method {
+        "GET" | "HEAD" => &["/snapshot"],
+        "POST" => &["/reset", "/handover"],
+        _ => &[],
+    };
+    let id = endings
+        .iter()
+        .find_map(|ending| rest.strip_suffix(ending))
+        .unwrap_or(rest);
+    Some([&path[..path.len() - rest.len()], id, &rest[id.len()..]])
 }
 
 /// Whether a byte stands for itself in a path (RFC 3986 §3.3).
@@ -140,6 +150,28 @@ mod tests {
             ("/v1/v1/tenants", "v1", OWN, "/v1/tenants"),
         ] {
             assert_eq!(of(raw, stage, domain), path, "{raw} {stage} {domain}");
+        }
+    }
+
+    #[test]
+    fn a_story_id_ends_where_a_route_of_the_method_goes_on() {
+        for (method, below, rest, meant) in [
+            ("GET", "", "a/b/snapshot", "a%2Fb/snapshot"),
+            ("GET", "", "a/snapshot/snapshot", "a%2Fsnapshot/snapshot"),
+            ("GET", "/admin", "a/snapshot", "a/snapshot"),
+            ("GET", "/admin", "snapshot", "snapshot"),
+            ("GET", "/admin", "a/reset", "a%2Freset"),
+            ("POST", "/admin", "a/b/reset", "a%2Fb/reset"),
+            ("POST", "/admin", "a/b/handover", "a%2Fb/handover"),
+            ("DELETE", "/admin", "a/snapshot", "a%2Fsnapshot"),
+        ] {
+            let mut context = ApiGatewayV2httpRequestContext::default();
+            context.http.method = method.parse().unwrap();
+            let stories = format!("/v1{below}/tenants/w1/stories/");
+            assert_eq!(
+                path(&format!("{stories}{rest}"), &context),
+                format!("{stories}{meant}")
+            );
         }
     }
 

@@ -90,7 +90,7 @@ pub struct Erasure {
     pub state: JobState,
     /// How many archived messages it has erased.
     #[serde(rename = "moved")]
-pub erased: u64,
+    pub erased: u64,
     /// When it was made.
     #[serde(with = "rfc3339")]
     pub created_at: Millis,

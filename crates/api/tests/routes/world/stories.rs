@@ -33,7 +33,12 @@ impl World {
                 return all;
             }
             let handles: Vec<_> = received.iter().map(|it| &it["receipt_handle"]).collect();
-            self.send(ask("POST", room.pull("ack")).of(&room.consumer).json(&json!({"receipt_handles": handles}))).is_ok();
+            self.send(
+                ask("POST", room.pull("ack"))
+                    .of(&room.consumer)
+                    .json(&json!({"receipt_handles": handles})),
+            )
+            .is_ok();
             all.extend(received.iter().map(|it| it["envelope"].clone()));
         }
     }

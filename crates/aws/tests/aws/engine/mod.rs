@@ -106,6 +106,22 @@ pub(crate) struct AwsEngine {
     filing: Arc<Filing>,
 }
 
+impl AwsEngine {
+    pub(crate) async fn on(aws: Aws, clock: FakeClock) -> Self {
+        let random = random();
+        aws.make_seal(&*random).await.unwrap();
+        let activity = Followed::new(aws.activity(Arc::new(clock.clone())));
+        let filing = Filing::new(&shared(), aws.config(), aws.archiver());
+        Self {
+            activity: Arc::new(activity),
+            filing: Arc::new(filing),
+            aws,
+            clock,
+            random,
+        }
+    }
+}
+
 #[async_trait]
 impl Engine for AwsEngine {
     fn stores(&self) -> Stores {
@@ -171,18 +187,7 @@ pub(crate) struct AwsFactory;
 #[async_trait]
 impl Factory for AwsFactory {
     async fn engine(&self, clock: FakeClock) -> Box<dyn Engine> {
-        let aws = deployment().await;
-        let random = random();
-        aws.make_seal(&*random).await.unwrap();
-        let activity = Followed::new(aws.activity(Arc::new(clock.clone())));
-        let filing = Filing::new(&shared(), aws.config(), aws.archiver());
-        Box::new(AwsEngine {
-            activity: Arc::new(activity),
-            filing: Arc::new(filing),
-            aws,
-            clock,
-            random,
-        })
+        Box::new(AwsEngine::on(deployment().await, clock).await)
     }
 
     fn begins(&self) -> Millis {

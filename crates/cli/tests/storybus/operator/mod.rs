@@ -12,6 +12,7 @@ mod night;
 mod output;
 mod profiles;
 mod scripted;
+mod stories;
 pub(crate) mod terminal;
 mod tools;
 mod typed;

@@ -302,6 +302,7 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
             .count,
         2
     );
+    assert_eq!(calls.run("redrive_preview", operator.preview_redrive(w, c, &all)).count, 0);
     calls.run("redrive_create", operator.redrive(w, c, &all));
     let job = calls.run("replay_create", operator.replay(w, c, &range));
     calls.run("job_cancel", operator.cancel_job(w, job.job_id.as_str()));
@@ -310,4 +311,12 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
         JobKind::Replay
     );
     assert_eq!(calls.run("job_list", operator.jobs(w).all()).entries.len(), 2);
+
+    let last = calls.run("story_snapshot_get", operator.snapshot(w, STORY));
+    assert_eq!(last.as_ref(), Some(&envelopes[1]));
+    calls.run("story_hand_over", operator.hand_over_story(w, STORY, p));
+    calls.run("story_reset", operator.reset_story(w, STORY));
+    let job = calls.run("story_erase", operator.erase_story(w, STORY));
+    assert_eq!(calls.run("job_get", operator.erasure(w, job.job_id.as_str())).story_id, STORY);
+    assert_eq!(calls.run("erasure_list", operator.erasures(w).all()).entries.len(), 1);
 }

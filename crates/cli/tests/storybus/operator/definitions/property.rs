@@ -70,11 +70,15 @@ impl Generator {
             self.entry::<ConsumerMembers>(id, &json!({
                 "message_types": [null, ["story.*"]], "topic_prefixes": [null, ["som.story.", "som.link."]], "sources": [null, [], ["s0"]],
                 "max_receives": [null, 5, 9], "visibility_seconds": [null, 1], "reader_role_arn": [null, role(7)],
+                "self_service": [null, true, false],
+                "registrations": [null, [], [{"skill_id": "a", "instance_label": "b", "values": {"c": [1, {"d": "e"}]}}]],
                 "push_url": [null, "https://a.example/in?key=1", "https://b.example/"], "paused": [null, true, false], "disabled": [null, true, false],
             }))
         });
         let mut workspaces = ["w0", "w1"]
-            .map(|id| self.entry::<TenantMembers>(id, &json!({"strict_message_types": [null, true, false]})));
+            .map(|id| self.entry::<TenantMembers>(id, &json!({
+                "strict_message_types": [null, true, false], "snapshot_days": [null, 1, 400], "enforce_story_owner": [null, true, false],
+            })));
         (workspaces[0]["producers"], workspaces[1]["consumers"]) = (json!(producers), json!(consumers));
         let [first, second] = [0, 1].map(|n| &workspaces[n]["name"]);
         let operators = ["o0", "o1"].map(|id| {

@@ -1,0 +1,139 @@
+#!/usr/bin/env python3
+"""Measures the present state on one machine: a read, a replay of the latest, and an erasure.
+
+    bench/stories.py target/dist/storybus [STORIES ...]
+
+Each number of stories gets a bus of its own, which is started again before it is measured.
+"""
+
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import random
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+import uuid
+from collections.abc import Iterator
+from typing import Any
+
+READS = 3000
+BATCH = 100
+
+
+class Client:
+    """One client of the bus, on one connection."""
+
+    def __init__(self, url: str, login: dict[str, str]) -> None:
+        self.connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc)
+        self.headers = {"Content-Type": "application/x-www-form-urlencoded"}
+        form = {name: login[name] for name in ("client_id", "client_secret")}
+        body = urllib.parse.urlencode(form | {"grant_type": "client_credentials"})
+        self.headers = {"Authorization": f"Bearer {self.call('POST', 'oauth/token', body)['access_token']}"}
+
+    def call(self, method: str, path: str, body: str = "") -> Any:
+        self.connection.request(method, f"/v1/{path}", body or None, self.headers)
+        answer = self.connection.getresponse()
+        text = answer.read()
+        if answer.status >= 300:
+            sys.exit(f"{method} {path}: {answer.status} {text!r}")
+        return json.loads(text)
+
+
+@contextlib.contextmanager
+def served(program: str, folder: pathlib.Path) -> Iterator[tuple[int, dict[str, Any]]]:
+    """A running bus: its process id and its credentials."""
+    file = folder / "started.json"
+    file.unlink(missing_ok=True)
+    flags = ["--demo", "--addr", "127.0.0.1:0", "--log", "warn", "--data", str(folder / "data")]
+    command = [program, "serve", *flags, "--credentials-file", str(file)]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as bus:
+        try:
+            while not file.exists():
+                if bus.poll() is not None:
+                    sys.exit("the bus did not start")
+                time.sleep(0.02)
+            yield bus.pid, json.loads(file.read_text())
+        finally:
+            bus.terminate()
+
+
+def processor_seconds(pid: int) -> float:
+    threads = pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat")
+    return sum(int(file.read_text().split()[0]) for file in threads) / 1e9
+
+
+def megabytes(pid: int) -> float:
+    """The memory that the process has allocated, without files that it has mapped."""
+    status = pathlib.Path(f"/proc/{pid}/status").read_text()
+    return int(status.partition("RssAnon:")[2].split()[0]) / 1000
+
+
+def fill(producer: Client, example: str, stories: int) -> None:
+    """Publishes one snapshot of each story."""
+    message = json.loads(example)
+    for first in range(0, stories, BATCH):
+        lines = []
+        for n in range(first, min(first + BATCH, stories)):
+            message |= {"message_id": str(uuid.uuid4()), "correlation_id": str(uuid.uuid4())}
+            message["payload"] |= {"story_id": f"s{n}", "extensions": {"com.example.notes": os.urandom(500).hex()}}
+            lines.append(json.dumps(message))
+        results = producer.call("POST", "jwt/messages:batch", "\n".join(lines))["results"]
+        if any(result["status"] != 202 for result in results):
+            sys.exit(f"a snapshot was refused: {results[0]}")
+
+
+def finish(operator: Client, pid: int, job: dict[str, Any]) -> tuple[dict[str, Any], float, float]:
+    """Waits for a job. Returns it, its seconds, and the most memory that the bus had meanwhile."""
+    begun, peak = time.monotonic(), megabytes(pid)
+    while job["finished_at"] is None:
+        time.sleep(0.02)
+        peak = max(peak, megabytes(pid))
+        job = operator.call("GET", f"admin/tenants/{job['tenant']}/jobs/{job['job_id']}")
+    return job, time.monotonic() - begun, peak
+
+
+def measure(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
+    consumer, operator = (Client(logins["base_url"], logins[who]) for who in ("consumer", "operator"))
+    tenant, times, before = logins["tenant"], [], processor_seconds(pid)
+    for _ in range(READS):
+        begun = time.perf_counter()
+        consumer.call("GET", f"tenants/{tenant}/stories/s{random.randrange(stories)}/snapshot")
+        times.append(time.perf_counter() - begun)
+    row = [f"{statistics.median(times) * 1e6:.0f}", f"{(processor_seconds(pid) - before) / READS * 1e6:.0f}"]
+
+    vendor = operator.call("POST", f"admin/tenants/{tenant}/consumers", '{"name": "vendor"}')["client_id"]
+    before = processor_seconds(pid)
+    job = operator.call("POST", f"admin/tenants/{tenant}/consumers/{vendor}/replays", '{"latest": true}')
+    job, seconds, peak = finish(operator, pid, job)
+    if job["moved"] != stories:
+        sys.exit(f"the replay is not whole: {job}")
+    row += [f"{seconds:.2f}", f"{(processor_seconds(pid) - before) / stories * 1e6:.0f}", f"{peak:.0f}"]
+
+    _, seconds, _ = finish(operator, pid, operator.call("DELETE", f"admin/tenants/{tenant}/stories/s0"))
+    return [*row, f"{seconds:.2f}"]
+
+
+def main() -> None:
+    program = os.path.abspath(sys.argv[1])
+    example = subprocess.check_output([program, "example", "story.context"], text=True)
+    print("| stories | read, µs | processor, µs | replay, s | processor, µs a story | memory, MB | erasure, s | database, MB |")
+    print("|---" * 8 + "|")
+    for stories in map(int, sys.argv[2:] or ["1000", "10000", "100000"]):
+        with tempfile.TemporaryDirectory() as name:
+            folder = pathlib.Path(name)
+            with served(program, folder) as (_, logins):
+                fill(Client(logins["base_url"], logins["producer"]), example, stories)
+            with served(program, folder) as (pid, again):
+                row = measure(pid, logins | {"base_url": again["base_url"]}, stories)
+            size = (folder / "data" / "bus.db").stat().st_size / 1e6
+            print(f"| {stories:,} | {' | '.join(row)} | {size:.0f} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()

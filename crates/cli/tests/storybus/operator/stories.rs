@@ -1,0 +1,140 @@
+//! The present state of stories, as a vendor and an admin use it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{done, fails, json, text};
+use crate::bus::{BINARY, Bus, Home, pause, wait_for};
+use crate::client::{Client, snapshot};
+use crate::verbs::{told, with_bus};
+
+const STORIES: u32 = 150;
+
+/// Runs a command with a client's own credentials, and no others.
+fn as_client(home: &Home, bus: &Bus, client: &Value, words: &[&str]) -> (i32, String, String) {
+    let output = std::process::Command::new(BINARY)
+        .args(words)
+        .env_clear()
+        .env("STORYBUS_URL", bus.text("/base_url"))
+        .env("STORYBUS_CLIENT_ID", text(client, "/client_id"))
+        .env("STORYBUS_CLIENT_SECRET", text(client, "/client_secret"))
+        .current_dir(home.folder.path())
+        .output();
+    told(&output.unwrap())
+}
+
+fn publish_round(producer: &mut Client, number: u32) {
+    for story in 0..STORIES {
+        assert_eq!(producer.publish(&snapshot(&format!("s{story}"), number)).status, 202);
+    }
+}
+
+/// Empties a queue, and returns the sequence number that came last for each story.
+fn last_seen(bus: &Bus, tenant: &str, client: &Value) -> BTreeMap<String, Value> {
+    let (mut consumer, id) = (bus.connect(), text(client, "/client_id"));
+    consumer.log_in(id, text(client, "/client_secret"));
+    let (base, mut seen) = (format!("/v1/tenants/{tenant}/consumers/{id}"), BTreeMap::new());
+    loop {
+        let messages = consumer.get(&format!("{base}/messages?max=10")).body["messages"].take();
+        let messages = messages.as_array().unwrap();
+        if messages.is_empty() {
+            return seen;
+        }
+        for payload in messages.iter().map(|message| &message["envelope"]["payload"]) {
+            seen.insert(text(payload, "/story_id").to_owned(), payload["sequence_number"].clone());
+        }
+        let handles = Vec::from_iter(messages.iter().map(|message| &message["receipt_handle"]));
+        consumer.post(&format!("{base}/ack"), &json!({"receipt_handles": handles}));
+    }
+}
+
+#[test]
+fn a_vendor_joins_a_busy_bus_and_is_current_after_one_command() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    publish_round(&mut producer, 1);
+    publish_round(&mut producer, 2);
+    let vendor = json(&home, &["consumers", "create", "vendor"]);
+    let run = |words: &[&str]| as_client(&home, &bus, &vendor, words);
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for story in (0..STORIES).step_by(2) {
+                assert_eq!(producer.publish(&snapshot(&format!("s{story}"), 3)).status, 202);
+                pause(5);
+            }
+        });
+        let (code, out, err) = run(&["replay", "--latest", "--wait"]);
+        assert_eq!(code, 0, "{out}{err}");
+    });
+    let present = (0..STORIES).map(|story| (format!("s{story}"), json!(3 - story % 2)));
+    assert_eq!(last_seen(&bus, bus.text("/tenant"), &vendor), present.collect());
+
+    assert!(run(&["stories", "snapshot", "s1"]).1.contains("Headline 2"));
+    for words in [&["queue"][..], &["dead-letters", "list"], &["redrive", "--all", "--dry-run"]] {
+        let (code, out, err) = run(words);
+        assert_eq!(code, 0, "{words:?}: {out}{err}");
+    }
+    assert!(run(&["queue", "demo consumer"]).2.contains("only its own queue"));
+    done(&home, &["consumers", "update", "vendor", "--no-self-service"]);
+    assert!(run(&["replay", "--latest"]).2.contains("consumer.self_service_disabled"));
+}
+
+#[test]
+fn a_replay_of_the_latest_continues_after_kills() {
+    let (home, mut bus) = with_bus(&["--demo"]);
+    let first = bus.credentials.clone();
+    publish_round(&mut bus.log_in(&first, "producer"), 1);
+    let (tenant, vendor) = (text(&first, "/tenant"), json(&home, &["consumers", "create", "vendor", "--from-latest"]));
+    for n in 0..4 {
+        pause(n * 7);
+        bus.kill();
+        bus = home.serve();
+    }
+    let mut operator = bus.log_in(&first, "operator");
+    let job = wait_for("the job's end", || {
+        let job = operator.get(&format!("/v1/admin/tenants/{tenant}/jobs")).body["jobs"][0].take();
+        (job["state"] == "done").then_some(job)
+    });
+    assert_eq!(job["moved"], STORIES);
+    assert_eq!(last_seen(&bus, tenant, &vendor).len(), STORIES as usize);
+}
+
+fn files_with(folder: &Path, word: &str) -> Vec<String> {
+    let search = |path: &Path| match std::fs::read(path) {
+        Ok(bytes) if bytes.windows(word.len()).any(|part| part == word.as_bytes()) => vec![path.display().to_string()],
+        Err(_) if path.is_dir() => files_with(path, word),
+        _ => Vec::new(),
+    };
+    std::fs::read_dir(folder).unwrap().flat_map(|entry| search(&entry.unwrap().path())).collect()
+}
+
+#[test]
+fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    let mut secret = snapshot("trial", 1);
+    secret["payload"]["headline"] = json!("Witness Jane Roe");
+    for message in [&secret, &snapshot("other", 1)] {
+        assert_eq!(producer.publish(message).status, 202);
+    }
+    done(&home, &["replay", "demo consumer", "--latest", "--wait"]);
+    assert!(done(&home, &["stories", "list"]).contains("Jane Roe"));
+    assert!(!files_with(home.folder.path(), "Jane Roe").is_empty());
+
+    fails(&home, &["stories", "erase", "trial"], 2, &["ackups", "--yes"]);
+    assert_eq!(json(&home, &["stories", "erase", "trial", "--yes", "--wait"])["state"], "done");
+    assert_eq!(files_with(home.folder.path(), "Jane Roe"), [""; 0]);
+    assert_eq!(producer.publish(&secret).body["duplicate"], true);
+    assert_eq!(producer.publish(&snapshot("trial", 2)).rule(), "story.erased");
+    assert_eq!(files_with(home.folder.path(), "Jane Roe"), [""; 0]);
+    let seen = last_seen(&bus, bus.text("/tenant"), &bus.credentials["consumer"]);
+    assert!(seen.keys().eq(["other"]));
+    assert!(done(&home, &["stories", "erasures"]).contains("trial"));
+
+    done(&home, &["stories", "reset", "trial", "--yes"]);
+    assert_eq!(producer.publish(&snapshot("trial", 1)).status, 202);
+    done(&home, &["stories", "hand-over", "trial", "demo producer"]);
+}

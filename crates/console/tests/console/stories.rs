@@ -1,0 +1,58 @@
+//! A consumer's own pages, and what an operator does with a story.
+
+use serde_json::json;
+
+use crate::world::World;
+
+#[test]
+fn a_consumer_redrives_without_the_outdated_and_replays_the_latest() {
+    let world = World::new();
+    let room = world.room("desk");
+    let older = world.dead_letter(&room, "older", "no");
+    world.dead_letter(&room, "newer", "no");
+    let cookie = world.sign_in(&room.consumer);
+    let start = world.get(&cookie, "overview");
+    let queue = world.get(&cookie, start.header("location"));
+
+    let letters = world.get(&cookie, &room.page("dead-letters"));
+    let form = world.get(&cookie, &letters.says("Outdated").link("Redrive all"));
+    form.says("1 snapshot is older").says(&older);
+    let job = world.submit(&cookie, &form, &[]);
+    world.finish_jobs();
+    world.get(&cookie, job.header("location")).says("Left out as outdated");
+    let letters = world.get(&cookie, &room.page("dead-letters"));
+    assert!(!letters.says("older").text().contains("story.context: newer"));
+
+    let latest = queue.link("Replay the last snapshots");
+    let preview = world.get(&cookie, &format!("{latest}&preview=yes"));
+    let job = world.submit(&cookie, &preview, &[]);
+    world.finish_jobs();
+    world.get(&cookie, job.header("location")).says("Replay of the last snapshots").says("1 message");
+    assert_eq!(world.audit()[0]["actor"], room.consumer.id);
+}
+
+#[test]
+fn an_admin_resets_hands_over_and_erases_a_story() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    world.dead_letter(&room, "the witness", "no");
+    let story = world.get(&cookie, &format!("story?w={}&id=desk", room.id));
+    let open = |label| world.get(&cookie, &story.link(label));
+    assert!(open("Download the last snapshot").html.contains("the witness"));
+
+    let heir = json!({"name": "heir", "system_ids": [], "message_types": []});
+    let heir = world.create(&format!("tenants/{}/producers", room.id), heir);
+    world.submit(&cookie, &open("Hand over"), &[("producer_id", &heir.id)]);
+    let reset = world.submit(&cookie, open("Reset").says("sequence_number"), &[]);
+    assert!(world.get(&cookie, reset.header("location")).link("Its owner").contains(&heir.id));
+
+    let form = open("Erase");
+    world.submit(&cookie, form.says("ackups"), &[]).says("tick it");
+    let job = world.submit(&cookie, &form, &[("sure", "yes")]);
+    world.finish_jobs();
+    world.get(&cookie, job.header("location")).says("Erasure of desk").says("1 message");
+    for page in ["stories", "activity", "dead-letters", "audit", "jobs", "consumer"] {
+        let page = world.get(&cookie, &room.page(page));
+        assert!(page.status == 200 && !page.html.contains("witness"), "{}", page.text());
+    }
+}

@@ -1,0 +1,76 @@
+//! After an erasure no file has the story's bytes, plain or compressed.
+
+use std::path::Path;
+
+use storybus_core::domain::record::{StoryKey, story_digest};
+use storybus_core::ports::Eraser as _;
+use storybus_core::ports::eraser::ErasureScope;
+use storybus_sqlite::check;
+use storybus_testkit::executor::run;
+use storybus_testkit::suite::sample::Letter;
+
+use crate::archive::place::{Place, everything};
+
+const SECRET: &str = "the name of the witness";
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
+fn has_secret(bytes: &[u8]) -> bool {
+    bytes.windows(SECRET.len()).any(|part| part == SECRET.as_bytes())
+}
+
+/// In how many places of the files the secret stands plainly, and in how many zstd frames.
+fn traces(directory: &Path) -> (usize, usize) {
+    let (mut plain, mut packed) = (0, 0);
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let bytes = std::fs::read(entry.unwrap().path()).unwrap();
+        for rest in (0..bytes.len()).map(|at| &bytes[at..]) {
+            plain += usize::from(rest.starts_with(SECRET.as_bytes()));
+            if rest.starts_with(&ZSTD_MAGIC) {
+                let length = zstd::zstd_safe::find_frame_compressed_size(rest).unwrap_or(0);
+                let frame = zstd::decode_all(&rest[..length]).unwrap_or_default();
+                packed += usize::from(has_secret(&frame));
+            }
+        }
+    }
+    (plain, packed)
+}
+
+fn letter(n: u64) -> Letter {
+    let (story, text) = if n.is_multiple_of(3) { ("s", SECRET) } else { ("t", "harmless") };
+    // Some are larger than a page.
+    let text = text.repeat(if n.is_multiple_of(2) { 1 } else { 500 });
+    let body = serde_json::json!({"payload": {"story_id": story, "sequence_number": n, "headline": text}});
+    Letter::new(n, n).snapshot(story, n).saying(body.to_string())
+}
+
+#[test]
+fn no_file_has_the_bytes_of_an_erased_story() {
+    run(async {
+        let place = Place::new();
+        let world = place.world();
+        let queue = world.queue().await;
+        for n in 0..60 {
+            world.send(&queue.workspace, &letter(n)).await;
+            // That leaves free pages, and copies of snapshots that were the last.
+            if n == 20 || n == 40 {
+                place.store.compact().await.unwrap();
+            }
+        }
+        world.reject(&queue, &world.receive(&queue, 10).await, "no").await;
+        let (plain, packed) = traces(place.directory.path());
+        assert!(plain > 0 && packed > 0, "the search finds {plain} and {packed}");
+
+        let story = StoryKey { workspace: queue.workspace.clone(), digest: story_digest("s") };
+        let (scope, mut after) = (ErasureScope { story, correlations: Vec::new() }, None);
+        while let Some(next) = place.store.eraser().erase(&scope, after.as_ref()).await.unwrap().next {
+            after = Some(next);
+        }
+        assert_eq!(traces(place.directory.path()), (0, 0), "while the store is open");
+        let kept = everything(&place.store, &queue.workspace).await;
+        let others = (0..60).filter(|n| n % 3 > 0).map(|n| letter(n).body);
+        assert!(kept.into_iter().map(|it| it.body).eq(others));
+        assert_eq!(check(place.directory.path()).unwrap().findings, []);
+        assert_eq!(world.drain(&queue).await.len() + world.dead_letters(&queue).await.len(), 40);
+        place.store.close().await;
+    });
+}
