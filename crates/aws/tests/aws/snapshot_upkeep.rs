@@ -9,8 +9,8 @@ use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::StoryMove;
 use storybus_testkit::FakeClock;
-use storybus_testkit::suite::sample::{self, Letter};
 use storybus_testkit::suite::World;
+use storybus_testkit::suite::sample::{self, Letter};
 
 use crate::engine::{self, AwsEngine};
 
@@ -34,16 +34,31 @@ fn expiry(item: &HashMap<String, AttributeValue>) -> u64 {
 #[tokio::test]
 async fn the_upkeep_fills_and_renews_page_by_page() {
     let (aws, clock) = (engine::deployment().await, FakeClock::new());
-    let world = World::new(Box::new(AwsEngine::on(aws.clone(), clock.clone()).await), clock.clone());
+    let world = World::new(
+        Box::new(AwsEngine::on(aws.clone(), clock.clone()).await),
+        clock.clone(),
+    );
     let id = world.workspace("w1").await;
-    let key = |n: u64| StoryKey { workspace: id.clone(), digest: story_digest(&format!("s{n}")) };
+    let key = |n: u64| StoryKey {
+        workspace: id.clone(),
+        digest: story_digest(&format!("s{n}")),
+    };
     let letter = |n: u64| Letter::new(n, n).snapshot(&format!("s{n}"), 1);
     for n in 0..STORIES {
         let mut new = world.record_of(&id, &letter(n));
         new.record.story = Some(key(n).digest);
-        new.story = Some(StoryMove { key: key(n), story_id: format!("s{n}"), read: None, state: sample::story_state(1), version: world.token() });
+        new.story = Some(StoryMove {
+            key: key(n),
+            story_id: format!("s{n}"),
+            read: None,
+            state: sample::story_state(1),
+            version: world.token(),
+        });
         world.ledger().record(&new).await.unwrap();
-        world.publish(&world.publication(&id, &letter(n), new.record.attempt)).await.unwrap();
+        world
+            .publish(&world.publication(&id, &letter(n), new.record.attempt))
+            .await
+            .unwrap();
     }
     world.file().await;
     let by_the_archiver = stored(&aws).await;
@@ -52,7 +67,11 @@ async fn the_upkeep_fills_and_renews_page_by_page() {
     for item in &by_the_archiver {
         let delete = aws_sdk_dynamodb::Client::new(&engine::shared()).delete_item();
         let delete = delete.key("pk", item["pk"].clone()).key("sk", item["sk"].clone());
-        delete.table_name(&aws.config().archive_table).send().await.unwrap();
+        delete
+            .table_name(&aws.config().archive_table)
+            .send()
+            .await
+            .unwrap();
     }
     let meanwhile = world.ports().snapshots.get(&key(7)).await.unwrap();
     assert_eq!(meanwhile.unwrap().body, letter(7).body);

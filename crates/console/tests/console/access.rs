@@ -76,9 +76,18 @@ fn every_page_needs_its_role() {
     let (consumer, stranger) = (world.sign_in(&own.consumer), world.sign_in(&other.consumer));
     for page in all_pages() {
         check(&consumer, page, has(OF_CONSUMERS, page), "consumer");
-        check(&stranger, page, has("overview zone sign-out", page), "another consumer");
+        check(
+            &stranger,
+            page,
+            has("overview zone sign-out", page),
+            "another consumer",
+        );
         let is_allowed = has(OF_CONSUMERS, page) || has(OF_ITSELF, page);
-        assert_eq!(world.get(&consumer, &own.page(page)).status != 403, is_allowed, "{page}");
+        assert_eq!(
+            world.get(&consumer, &own.page(page)).status != 403,
+            is_allowed,
+            "{page}"
+        );
     }
     let (producer, stranger) = (world.sign_in(&own.producer), world.sign_in(&other.producer));
     for page in all_pages() {

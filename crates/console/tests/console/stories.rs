@@ -19,7 +19,9 @@ fn a_consumer_redrives_without_the_outdated_and_replays_the_latest() {
     form.says("1 snapshot is older").says(&older);
     let job = world.submit(&cookie, &form, &[]);
     world.finish_jobs();
-    world.get(&cookie, job.header("location")).says("Left out as outdated");
+    world
+        .get(&cookie, job.header("location"))
+        .says("Left out as outdated");
     let letters = world.get(&cookie, &room.page("dead-letters"));
     assert!(!letters.says("older").text().contains("story.context: newer"));
 
@@ -27,7 +29,10 @@ fn a_consumer_redrives_without_the_outdated_and_replays_the_latest() {
     let preview = world.get(&cookie, &format!("{latest}&preview=yes"));
     let job = world.submit(&cookie, &preview, &[]);
     world.finish_jobs();
-    world.get(&cookie, job.header("location")).says("Replay of the last snapshots").says("1 message");
+    world
+        .get(&cookie, job.header("location"))
+        .says("Replay of the last snapshots")
+        .says("1 message");
     assert_eq!(world.audit()[0]["actor"], room.consumer.id);
 }
 
@@ -44,15 +49,27 @@ fn an_admin_resets_hands_over_and_erases_a_story() {
     let heir = world.create(&format!("tenants/{}/producers", room.id), heir);
     world.submit(&cookie, &open("Hand over"), &[("producer_id", &heir.id)]);
     let reset = world.submit(&cookie, open("Reset").says("sequence_number"), &[]);
-    assert!(world.get(&cookie, reset.header("location")).link("Its owner").contains(&heir.id));
+    assert!(
+        world
+            .get(&cookie, reset.header("location"))
+            .link("Its owner")
+            .contains(&heir.id)
+    );
 
     let form = open("Erase");
     world.submit(&cookie, form.says("ackups"), &[]).says("tick it");
     let job = world.submit(&cookie, &form, &[("sure", "yes")]);
     world.finish_jobs();
-    world.get(&cookie, job.header("location")).says("Erasure of desk").says("1 message");
+    world
+        .get(&cookie, job.header("location"))
+        .says("Erasure of desk")
+        .says("1 message");
     for page in ["stories", "activity", "dead-letters", "audit", "jobs", "consumer"] {
         let page = world.get(&cookie, &room.page(page));
-        assert!(page.status == 200 && !page.html.contains("witness"), "{}", page.text());
+        assert!(
+            page.status == 200 && !page.html.contains("witness"),
+            "{}",
+            page.text()
+        );
     }
 }

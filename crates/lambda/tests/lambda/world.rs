@@ -64,6 +64,8 @@ impl World {
             details: Value::Null,
         };
         let workspace = Workspace {
+            snapshot_days: None,
+            enforce_story_owner: false,
             id: "w-demo".parse().unwrap(),
             name: "demo".to_owned(),
             strict_message_types: false,
@@ -78,6 +80,8 @@ impl World {
             rate: None,
         });
         let consumer = Role::Consumer(Consumer {
+            self_service: true,
+            registrations: Vec::new(),
             filter: Filter::default(),
             max_receives: 5,
             visibility_seconds: 60,

@@ -27,7 +27,10 @@ fn as_client(home: &Home, bus: &Bus, client: &Value, words: &[&str]) -> (i32, St
 
 fn publish_round(producer: &mut Client, number: u32) {
     for story in 0..STORIES {
-        assert_eq!(producer.publish(&snapshot(&format!("s{story}"), number)).status, 202);
+        assert_eq!(
+            producer.publish(&snapshot(&format!("s{story}"), number)).status,
+            202
+        );
     }
 }
 
@@ -43,7 +46,10 @@ fn last_seen(bus: &Bus, tenant: &str, client: &Value) -> BTreeMap<String, Value>
             return seen;
         }
         for payload in messages.iter().map(|message| &message["envelope"]["payload"]) {
-            seen.insert(text(payload, "/story_id").to_owned(), payload["sequence_number"].clone());
+            seen.insert(
+                text(payload, "/story_id").to_owned(),
+                payload["sequence_number"].clone(),
+            );
         }
         let handles = Vec::from_iter(messages.iter().map(|message| &message["receipt_handle"]));
         consumer.post(&format!("{base}/ack"), &json!({"receipt_handles": handles}));
@@ -73,13 +79,21 @@ fn a_vendor_joins_a_busy_bus_and_is_current_after_one_command() {
     assert_eq!(last_seen(&bus, bus.text("/tenant"), &vendor), present.collect());
 
     assert!(run(&["stories", "snapshot", "s1"]).1.contains("Headline 2"));
-    for words in [&["queue"][..], &["dead-letters", "list"], &["redrive", "--all", "--dry-run"]] {
+    for words in [
+        &["queue"][..],
+        &["dead-letters", "list"],
+        &["redrive", "--all", "--dry-run"],
+    ] {
         let (code, out, err) = run(words);
         assert_eq!(code, 0, "{words:?}: {out}{err}");
     }
     assert!(run(&["queue", "demo consumer"]).2.contains("only its own queue"));
     done(&home, &["consumers", "update", "vendor", "--no-self-service"]);
-    assert!(run(&["replay", "--latest"]).2.contains("consumer.self_service_disabled"));
+    assert!(
+        run(&["replay", "--latest"])
+            .2
+            .contains("consumer.self_service_disabled")
+    );
 }
 
 #[test]
@@ -87,7 +101,10 @@ fn a_replay_of_the_latest_continues_after_kills() {
     let (home, mut bus) = with_bus(&["--demo"]);
     let first = bus.credentials.clone();
     publish_round(&mut bus.log_in(&first, "producer"), 1);
-    let (tenant, vendor) = (text(&first, "/tenant"), json(&home, &["consumers", "create", "vendor", "--from-latest"]));
+    let (tenant, vendor) = (
+        text(&first, "/tenant"),
+        json(&home, &["consumers", "create", "vendor", "--from-latest"]),
+    );
     for n in 0..4 {
         pause(n * 7);
         bus.kill();
@@ -104,11 +121,16 @@ fn a_replay_of_the_latest_continues_after_kills() {
 
 fn files_with(folder: &Path, word: &str) -> Vec<String> {
     let search = |path: &Path| match std::fs::read(path) {
-        Ok(bytes) if bytes.windows(word.len()).any(|part| part == word.as_bytes()) => vec![path.display().to_string()],
+        Ok(bytes) if bytes.windows(word.len()).any(|part| part == word.as_bytes()) => {
+            vec![path.display().to_string()]
+        }
         Err(_) if path.is_dir() => files_with(path, word),
         _ => Vec::new(),
     };
-    std::fs::read_dir(folder).unwrap().flat_map(|entry| search(&entry.unwrap().path())).collect()
+    std::fs::read_dir(folder)
+        .unwrap()
+        .flat_map(|entry| search(&entry.unwrap().path()))
+        .collect()
 }
 
 #[test]
@@ -125,7 +147,10 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
     assert!(!files_with(home.folder.path(), "Jane Roe").is_empty());
 
     fails(&home, &["stories", "erase", "trial"], 2, &["ackups", "--yes"]);
-    assert_eq!(json(&home, &["stories", "erase", "trial", "--yes", "--wait"])["state"], "done");
+    assert_eq!(
+        json(&home, &["stories", "erase", "trial", "--yes", "--wait"])["state"],
+        "done"
+    );
     assert_eq!(files_with(home.folder.path(), "Jane Roe"), [""; 0]);
     assert_eq!(producer.publish(&secret).body["duplicate"], true);
     assert_eq!(producer.publish(&snapshot("trial", 2)).rule(), "story.erased");

@@ -302,7 +302,12 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
             .count,
         2
     );
-    assert_eq!(calls.run("redrive_preview", operator.preview_redrive(w, c, &all)).count, 0);
+    assert_eq!(
+        calls
+            .run("redrive_preview", operator.preview_redrive(w, c, &all))
+            .count,
+        0
+    );
     calls.run("redrive_create", operator.redrive(w, c, &all));
     let job = calls.run("replay_create", operator.replay(w, c, &range));
     calls.run("job_cancel", operator.cancel_job(w, job.job_id.as_str()));
@@ -317,6 +322,17 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     calls.run("story_hand_over", operator.hand_over_story(w, STORY, p));
     calls.run("story_reset", operator.reset_story(w, STORY));
     let job = calls.run("story_erase", operator.erase_story(w, STORY));
-    assert_eq!(calls.run("job_get", operator.erasure(w, job.job_id.as_str())).story_id, STORY);
-    assert_eq!(calls.run("erasure_list", operator.erasures(w).all()).entries.len(), 1);
+    assert_eq!(
+        calls
+            .run("job_get", operator.erasure(w, job.job_id.as_str()))
+            .story_id,
+        STORY
+    );
+    assert_eq!(
+        calls
+            .run("erasure_list", operator.erasures(w).all())
+            .entries
+            .len(),
+        1
+    );
 }

@@ -36,7 +36,11 @@ fn traces(directory: &Path) -> (usize, usize) {
 }
 
 fn letter(n: u64) -> Letter {
-    let (story, text) = if n.is_multiple_of(3) { ("s", SECRET) } else { ("t", "harmless") };
+    let (story, text) = if n.is_multiple_of(3) {
+        ("s", SECRET)
+    } else {
+        ("t", "harmless")
+    };
     // Some are larger than a page.
     let text = text.repeat(if n.is_multiple_of(2) { 1 } else { 500 });
     let body = serde_json::json!({"payload": {"story_id": story, "sequence_number": n, "headline": text}});
@@ -60,9 +64,25 @@ fn no_file_has_the_bytes_of_an_erased_story() {
         let (plain, packed) = traces(place.directory.path());
         assert!(plain > 0 && packed > 0, "the search finds {plain} and {packed}");
 
-        let story = StoryKey { workspace: queue.workspace.clone(), digest: story_digest("s") };
-        let (scope, mut after) = (ErasureScope { story, correlations: Vec::new() }, None);
-        while let Some(next) = place.store.eraser().erase(&scope, after.as_ref()).await.unwrap().next {
+        let story = StoryKey {
+            workspace: queue.workspace.clone(),
+            digest: story_digest("s"),
+        };
+        let (scope, mut after) = (
+            ErasureScope {
+                story,
+                correlations: Vec::new(),
+            },
+            None,
+        );
+        while let Some(next) = place
+            .store
+            .eraser()
+            .erase(&scope, after.as_ref())
+            .await
+            .unwrap()
+            .next
+        {
             after = Some(next);
         }
         assert_eq!(traces(place.directory.path()), (0, 0), "while the store is open");
@@ -70,7 +90,10 @@ fn no_file_has_the_bytes_of_an_erased_story() {
         let others = (0..60).filter(|n| n % 3 > 0).map(|n| letter(n).body);
         assert!(kept.into_iter().map(|it| it.body).eq(others));
         assert_eq!(check(place.directory.path()).unwrap().findings, []);
-        assert_eq!(world.drain(&queue).await.len() + world.dead_letters(&queue).await.len(), 40);
+        assert_eq!(
+            world.drain(&queue).await.len() + world.dead_letters(&queue).await.len(),
+            40
+        );
         place.store.close().await;
     });
 }

@@ -21,7 +21,10 @@ const TO_VERSION_7: &str = "DROP TABLE snapshot; DROP TABLE snapshot_copy; DROP 
     ALTER TABLE story DROP COLUMN erased; PRAGMA user_version = 7";
 
 async fn last(place: &Place, workspace: &WorkspaceId, story_id: &str) -> Option<Bytes> {
-    let key = StoryKey { workspace: workspace.clone(), digest: story_digest(story_id) };
+    let key = StoryKey {
+        workspace: workspace.clone(),
+        digest: story_digest(story_id),
+    };
     Some(place.store.snapshots().get(&key).await.unwrap()?.body)
 }
 
@@ -41,17 +44,30 @@ fn the_stories_of_version_7_get_their_snapshots_from_blocks_and_rows() {
             world.send(&workspace, &snapshot(n)).await;
         }
         world.send(&workspace, &Letter::new(2000, 1).about("s1")).await;
-        world.send(&workspace, &Letter::new(2001, 9).about("no snapshot")).await;
+        world
+            .send(&workspace, &Letter::new(2001, 9).about("no snapshot"))
+            .await;
         place.store.compact().await.unwrap();
         world.send(&workspace, &snapshot(1100)).await;
-        place.between(|database| database.execute_batch(TO_VERSION_7).unwrap()).await;
+        place
+            .between(|database| database.execute_batch(TO_VERSION_7).unwrap())
+            .await;
 
         for n in 1096..=1100 {
-            assert_eq!(last(&place, &workspace, &format!("s{}", n % 5)).await, Some(snapshot(n).body));
+            assert_eq!(
+                last(&place, &workspace, &format!("s{}", n % 5)).await,
+                Some(snapshot(n).body)
+            );
         }
         assert_eq!(last(&place, &other, "s0").await, Some(snapshot(0).body));
         assert_eq!(last(&place, &workspace, "no snapshot").await, None);
-        let query = SnapshotQuery { stories: Vec::new(), after: None, begun_by: Millis(i64::MAX), limit: 10, bytes: 1 << 20 };
+        let query = SnapshotQuery {
+            stories: Vec::new(),
+            after: None,
+            begun_by: Millis(i64::MAX),
+            limit: 10,
+            bytes: 1 << 20,
+        };
         let part = place.store.snapshots().read(&workspace, &query).await.unwrap();
         let walked = Vec::from_iter(part.snapshots.iter().map(|it| number(it.head.message_id)));
         assert_eq!(walked, [1096, 1097, 1098, 1099, 1100]);
@@ -71,7 +87,9 @@ fn a_snapshot_is_kept_for_its_workspaces_time() {
         let audit = sample::audit("tenant.update", &["w2"], world.now());
         world.workspaces().update(&entry, &audit).await.unwrap();
         for n in 0..10 {
-            world.send(if n < 5 { &usual } else { &longer }, &snapshot(n)).await;
+            world
+                .send(if n < 5 { &usual } else { &longer }, &snapshot(n))
+                .await;
         }
         place.store.compact().await.unwrap();
 
@@ -84,7 +102,10 @@ fn a_snapshot_is_kept_for_its_workspaces_time() {
 
         place.clock.advance(DAY * 2);
         place.store.sweep().await.unwrap();
-        assert_eq!(place.number("SELECT (SELECT count(*) FROM snapshot) + count(*) FROM snapshot_copy"), 0);
+        assert_eq!(
+            place.number("SELECT (SELECT count(*) FROM snapshot) + count(*) FROM snapshot_copy"),
+            0
+        );
         place.store.close().await;
     });
 }

@@ -136,7 +136,9 @@ impl Simulation {
                     return breach(Promise::Delivered, format!("{n} was not wanted: {told}"));
                 }
             }
-            (_, Work::Replay { .. }) => return breach(Promise::Exact, told),
+            (_, Work::Replay { .. } | Work::Latest(_) | Work::Erasure(_)) => {
+                return breach(Promise::Exact, told);
+            }
         }
         Ok(())
     }
