@@ -22,7 +22,7 @@ import uuid
 from collections.abc import Iterator
 from typing import Any
 
-READS = 3000
+READS = 2000
 BATCH = 100
 
 
@@ -34,7 +34,8 @@ class Client:
         self.headers = {"Content-Type": "application/x-www-form-urlencoded"}
         form = {name: login[name] for name in ("client_id", "client_secret")}
         body = urllib.parse.urlencode(form | {"grant_type": "client_credentials"})
-        self.headers = {"Authorization": f"Bearer {self.call('POST', 'oauth/token', body)['access_token']}"}
+        token = self.call("POST", "oauth/token", body)["access_token"]
+        self.headers = {"Authorization": f"Bearer {token}"}
 
     def call(self, method: str, path: str, body: str = "") -> Any:
         self.connection.request(method, f"/v1/{path}", body or None, self.headers)
@@ -81,7 +82,8 @@ def fill(producer: Client, example: str, stories: int) -> None:
         lines = []
         for n in range(first, min(first + BATCH, stories)):
             message |= {"message_id": str(uuid.uuid4()), "correlation_id": str(uuid.uuid4())}
-            message["payload"] |= {"story_id": f"s{n}", "extensions": {"com.example.notes": os.urandom(500).hex()}}
+            notes = {"com.example.notes": os.urandom(500).hex()}
+            message["payload"] |= {"story_id": f"s{n}", "extensions": notes}
             lines.append(json.dumps(message))
         results = producer.call("POST", "jwt/messages:batch", "\n".join(lines))["results"]
         if any(result["status"] != 202 for result in results):
@@ -98,31 +100,36 @@ def finish(operator: Client, pid: int, job: dict[str, Any]) -> tuple[dict[str, A
     return job, time.monotonic() - begun, peak
 
 
-def measure(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
-    consumer, operator = (Client(logins["base_url"], logins[who]) for who in ("consumer", "operator"))
-    tenant, times, before = logins["tenant"], [], processor_seconds(pid)
+def reads(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
+    consumer, path = Client(logins["base_url"], logins["consumer"]), f"tenants/{logins['tenant']}"
+    times, before = [], processor_seconds(pid)
     for _ in range(READS):
         begun = time.perf_counter()
-        consumer.call("GET", f"tenants/{tenant}/stories/s{random.randrange(stories)}/snapshot")
+        consumer.call("GET", f"{path}/stories/s{random.randrange(stories)}/snapshot")
         times.append(time.perf_counter() - begun)
-    row = [f"{statistics.median(times) * 1e6:.0f}", f"{(processor_seconds(pid) - before) / READS * 1e6:.0f}"]
+    used = (processor_seconds(pid) - before) / READS
+    return [f"{statistics.median(times) * 1e6:.0f}", f"{used * 1e6:.0f}"]
 
-    vendor = operator.call("POST", f"admin/tenants/{tenant}/consumers", '{"name": "vendor"}')["client_id"]
+
+def jobs(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
+    operator = Client(logins["base_url"], logins["operator"])
+    path = f"admin/tenants/{logins['tenant']}"
+    vendor = operator.call("POST", f"{path}/consumers", '{"name": "vendor"}')["client_id"]
     before = processor_seconds(pid)
-    job = operator.call("POST", f"admin/tenants/{tenant}/consumers/{vendor}/replays", '{"latest": true}')
+    job = operator.call("POST", f"{path}/consumers/{vendor}/replays", '{"latest": true}')
     job, seconds, peak = finish(operator, pid, job)
     if job["moved"] != stories:
         sys.exit(f"the replay is not whole: {job}")
-    row += [f"{seconds:.2f}", f"{(processor_seconds(pid) - before) / stories * 1e6:.0f}", f"{peak:.0f}"]
-
-    _, seconds, _ = finish(operator, pid, operator.call("DELETE", f"admin/tenants/{tenant}/stories/s0"))
-    return [*row, f"{seconds:.2f}"]
+    used = (processor_seconds(pid) - before) / stories
+    _, erasure, _ = finish(operator, pid, operator.call("DELETE", f"{path}/stories/s0"))
+    return [f"{seconds:.2f}", f"{used * 1e6:.0f}", f"{peak:.0f}", f"{erasure:.2f}"]
 
 
 def main() -> None:
     program = os.path.abspath(sys.argv[1])
     example = subprocess.check_output([program, "example", "story.context"], text=True)
-    print("| stories | read, µs | processor, µs | replay, s | processor, µs a story | memory, MB | erasure, s | database, MB |")
+    print("| stories | read, µs | processor, µs | replay, s | processor, µs a story ", end="")
+    print("| memory, MB | erasure, s | database, MB |")
     print("|---" * 8 + "|")
     for stories in map(int, sys.argv[2:] or ["1000", "10000", "100000"]):
         with tempfile.TemporaryDirectory() as name:
@@ -130,7 +137,8 @@ def main() -> None:
             with served(program, folder) as (_, logins):
                 fill(Client(logins["base_url"], logins["producer"]), example, stories)
             with served(program, folder) as (pid, again):
-                row = measure(pid, logins | {"base_url": again["base_url"]}, stories)
+                logins["base_url"] = again["base_url"]
+                row = reads(pid, logins, stories) + jobs(pid, logins, stories)
             size = (folder / "data" / "bus.db").stat().st_size / 1e6
             print(f"| {stories:,} | {' | '.join(row)} | {size:.0f} |", flush=True)
 

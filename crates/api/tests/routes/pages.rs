@@ -172,6 +172,7 @@ fn of_every_rule() {
     registry(&world, &room, &mut compared);
     in_flight(&mut compared);
     batches_and_push(&mut compared);
+    stories_and_own_jobs(&mut compared);
     compared.is_all(TABLE.iter().map(|known| known.rule.to_owned()));
 }
 
@@ -406,4 +407,38 @@ fn batches_and_push(compared: &mut Compared) {
     );
     let receive = ask("GET", room.pull("messages")).of(&room.consumer);
     compared.see("consumer.push_enabled", &world.send(receive));
+}
+
+/// The answer with the id that its page shows in place of a generated one.
+fn with_id(mut answer: Answer, generated: &str, shown: &str) -> Answer {
+    answer.json = serde_json::from_str(&answer.json.to_string().replace(generated, shown)).expect("JSON");
+    answer
+}
+
+fn stories_and_own_jobs(compared: &mut Compared) {
+    let world = World::new();
+    let room = world.room();
+    let mut prefixed = note(100);
+    prefixed["message_type"] = json!("som.link.committed");
+    compared.see("message_type.prefixed", &world.send(publish(&room, &prefixed)));
+    let future = story(1, |payload| payload["updated_at"] = json!("2126-09-11T10:00:00Z"));
+    compared.see("updated_at.future", &world.send(publish(&room, &future)));
+
+    let path = room.of_tenant(&format!("stories/{}", future["payload"]["story_id"].as_str().expect("an id")));
+    let heir = json!({"name": "heir", "system_ids": [], "message_types": []});
+    let heir = world.operate("POST", &room.of_tenant("producers"), Some(heir)).text("/client_id");
+    world.operate("POST", &format!("{path}/handover"), Some(json!({"producer_id": heir})));
+    let owners = json!({"enforce_story_owner": true});
+    world.operate("PATCH", &format!("/v1/admin/tenants/{}", room.tenant), Some(owners));
+    let next = || world.send(publish(&room, &story(2, |_| {})));
+    compared.see("story.not_owner", &with_id(next(), &heir, "p4k2m9x7q1w8e5r3"));
+    world.work(&room, &world.operate("DELETE", &path, None).json);
+    compared.see("story.erased", &next());
+
+    let redrive = || world.send(ask("POST", room.pull("redrives")).of(&room.consumer));
+    let first = redrive().text("/job_id");
+    compared.see("job.limit", &with_id(redrive(), &first, "j7c1v5b9n3m6k2h8"));
+    let consumer = room.of_tenant(&format!("consumers/{}", room.consumer.id));
+    world.operate("PATCH", &consumer, Some(json!({"self_service": false})));
+    compared.see("consumer.self_service_disabled", &redrive());
 }

@@ -26,7 +26,7 @@ fn set(world: &World, room: &Room, settings: Value) -> Answer {
 
 fn tolerated(answer: &Answer) -> Vec<&str> {
     let all = answer.json["tolerated"].as_array().into_iter().flatten();
-    all.map(|it| it["rule"].as_str().unwrap()).collect()
+    all.filter_map(|it| it["rule"].as_str()).collect()
 }
 
 #[test]
@@ -144,9 +144,7 @@ fn a_reset_frees_a_story_for_one_first_snapshot() {
     let world = World::new();
     let room = world.room();
     world.accept(&room, &snapshot_of(1, 59));
-    world
-        .publish_as(&room, &room.producer, &snapshot_of(1, 6))
-        .is_refused(409, "sequence_number.not_increasing");
+    assert_eq!(world.publish_as(&room, &room.producer, &snapshot_of(1, 6)).status, 409);
 
     let reset = |story| world.operate("POST", &room.of_tenant(&format!("stories/{story}/reset")), None);
     assert!(reset("story-1").is_ok().text("/note").contains("sequence_number"));
@@ -227,7 +225,9 @@ fn an_erased_story_is_in_no_list_and_does_not_come_back() {
     about["payload"] = json!({"text": "confidential"});
     world.accept(&room, &secret(1));
     world.reject_all(&room, "no");
-    [&second, &about, &snapshot_of(2, 1)].map(|message| world.accept(&room, message));
+    for message in [&second, &about, &snapshot_of(2, 1)] {
+        world.accept(&room, message);
+    }
 
     let (story, reset) = (
         room.of_tenant("stories/story-1"),

@@ -197,8 +197,8 @@ fn no_page_takes_a_write_from_another_site() {
 }
 
 /// Follows every link from the first page.
-fn crawl(world: &World, cookie: &str) -> BTreeMap<String, Page> {
-    let (mut seen, mut waiting) = (BTreeMap::new(), vec!["activity".to_owned()]);
+fn crawl(world: &World, cookie: &str, first: String) -> BTreeMap<String, Page> {
+    let (mut seen, mut waiting) = (BTreeMap::new(), vec![first]);
     while let Some(address) = waiting.pop() {
         seen.entry(address).or_insert_with_key(|address| {
             let page = world.get(cookie, address);
@@ -256,7 +256,8 @@ fn every_link_works_and_hostile_values_stay_text() {
     let (before, mut reached) = (world.audit(), BTreeSet::new());
 
     for (role, client) in clients {
-        for (address, page) in crawl(&world, &world.sign_in(&client)) {
+        let first = if role == "consumer" { room.page("consumer") } else { "activity".to_owned() };
+        for (address, page) in crawl(&world, &world.sign_in(&client), first) {
             let name = address.split('?').next().unwrap();
             reached.insert(name.to_owned());
             assert!(

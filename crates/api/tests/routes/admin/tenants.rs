@@ -13,7 +13,9 @@ fn made_shown_changed_deleted() {
     assert_json_snapshot!(made.redacted(), @r#"
     {
       "created_at": "2026-09-11T16:41:00.000Z",
+      "enforce_story_owner": false,
       "name": "Newsroom é",
+      "snapshot_days": null,
       "strict_message_types": false,
       "tenant": "[w]"
     }

@@ -143,7 +143,7 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
         assert_eq!(producer.publish(message).status, 202);
     }
     done(&home, &["replay", "demo consumer", "--latest", "--wait"]);
-    assert!(done(&home, &["stories", "list"]).contains("Jane Roe"));
+    assert!(done(&home, &["stories", "list", "--json"]).contains("Jane Roe"));
     assert!(!files_with(home.folder.path(), "Jane Roe").is_empty());
 
     fails(&home, &["stories", "erase", "trial"], 2, &["ackups", "--yes"]);
