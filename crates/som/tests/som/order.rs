@@ -411,7 +411,7 @@ fn the_state_is_small_and_readable_by_later_versions() {
     );
     assert_eq!(stored["a"].as_str().unwrap().len(), 2 * 32);
     let mut later = stored.clone();
-    later["x"] = json!(1);
+    later["unknown"] = json!(1);
     assert_eq!(
         serde_json::from_value::<StoryState>(later).unwrap(),
         first(&snapshot(1).to_string())
