@@ -15,13 +15,13 @@ Metadata:
       - Label: {default: Data}
         Parameters: [ArchiveDays, ArchiveSettleSeconds, PointInTimeRecovery, DeletionProtection, DataOnDeletion, ExistingTables]
       - Label: {default: Load}
-        Parameters: [ThrottleRate, ThrottleBurst, PublishConcurrency, PullConcurrency, GrantsSeconds]
+        Parameters: [ThrottleRate, ThrottleBurst, PublishConcurrency, PullConcurrency, PushConcurrency, GrantsSeconds]
       - Label: {default: Releases}
         Parameters: [Release, Architecture]
       - Label: {default: Monitoring}
         Parameters: [LogRetentionDays, AlarmEmail, AlarmTopicArn, Tracing]
       - Label: {default: Security}
-        Parameters: [PermissionsBoundary, SingleSignOn, PushAllow]
+        Parameters: [PermissionsBoundary, SingleSignOn, PushAllow, Push]
       - Label: {default: Addresses}
         Parameters: [DomainName, CertificateArn, TruststoreUri, BaseUrl, EndpointUrl]
 
@@ -94,6 +94,13 @@ Parameters:
     Default: 0
     MinValue: 0
     Description: The reserved concurrency of the pull function, which is also its maximum. Each waiting receive uses one instance. 0 reserves none.
+  PushConcurrency:
+    Type: Number
+    Default: 0
+    MinValue: 0
+    Description: >-
+      The reserved concurrency of the push function, which is also its maximum. Each busy push consumer uses up to 5 instances.
+      0 reserves none; then at most 100 instances wait for endpoints that are known to be slow.
   LogRetentionDays:
     Type: Number
     Default: 30
@@ -126,6 +133,11 @@ Parameters:
     Default: ""
     AllowedPattern: "[0-9A-Fa-f:./, ]*"
     Description: Networks that push endpoints may be in besides the public internet, also without TLS, separated by commas. Empty for none.
+  Push:
+    Type: String
+    Default: "true"
+    AllowedValues: ["true", "false"]
+    Description: Whether messages are pushed to the consumers' endpoints. With false they wait, as they must in a restored copy.
   DomainName:
     Type: String
     Default: ""
@@ -171,6 +183,7 @@ Conditions:
   IsGradual: !Not [!Equals [!Ref Release, AllAtOnce]]
   ReservesPublish: !Not [!Equals [!Ref PublishConcurrency, 0]]
   ReservesPull: !Not [!Equals [!Ref PullConcurrency, 0]]
+  ReservesPush: !Not [!Equals [!Ref PushConcurrency, 0]]
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopicArn, ""]]
   MakesAlarmTopic: !And [!Not [!Condition HasAlarmTopic], !Not [!Equals [!Ref AlarmEmail, ""]]]
   TellsOfAlarms: !Or [!Condition HasAlarmTopic, !Condition MakesAlarmTopic]
@@ -597,8 +610,10 @@ Resources:
       MemorySize: 256
       Timeout: 60
       LoggingConfig: {LogGroup: !Ref PushLogs}
+      ReservedConcurrentExecutions: !If [ReservesPush, !Ref PushConcurrency, !Ref AWS::NoValue]
       Environment:
         Variables:
+          STORYBUS_PUSH: !Ref Push
           STORYBUS_PUSH_ALLOW: !Ref PushAllow
 
   # A secret is checked by a slow hash of 19 MiB, hence the memory, which is also processor time.
@@ -749,6 +764,7 @@ Resources:
       Environment:
         Variables:
           STORYBUS_SINGLE_SIGN_ON: !Ref SingleSignOn
+          STORYBUS_PUSH: !Ref Push
           STORYBUS_PUSH_ALLOW: !Ref PushAllow
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
@@ -1456,6 +1472,27 @@ Resources:
       RouteKey: ANY /v1/tenants/{t}/consumers/{c}/redrives
       Target: !Sub integrations/${AdminIntegration}
 
+  OwnPushAttemptsRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/push-attempts
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnPushTestsRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/push-tests
+      Target: !Sub integrations/${AdminIntegration}
+
+  OwnPushesRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/pushes/{proxy+}
+      Target: !Sub integrations/${AdminIntegration}
+
   OwnRedrivePreviewsRoute:
     Type: AWS::ApiGatewayV2::Route
     Properties:
@@ -1778,6 +1815,22 @@ Resources:
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
+  ThrottlesPush:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-throttles-push
+      AlarmDescription: Calls of push found no free instance; their messages come 90 seconds later. Find the slow endpoints, or raise PushConcurrency.
+      Namespace: AWS/Lambda
+      MetricName: Throttles
+      Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1

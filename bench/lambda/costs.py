@@ -76,7 +76,7 @@ def consumer(batch: int, direct: bool = False) -> float:
 
 def push(batch: int) -> float:
     """A delivery to an endpoint. The function deletes each message itself, and Lambda the batch once more."""
-    invocation = LAMBDA + seconds("push", PUSH_MS) + LINE * LOGS + READ + 2 * SQS
+    invocation = LAMBDA + seconds("push", PUSH_MS) + LINE * LOGS + READ + 3 * SQS
     return into_a_queue() + SQS + invocation / batch
 
 

@@ -68,8 +68,8 @@ class Workspace:
     def consumer(self) -> Client:
         return self.connect("consumers", topic_prefixes=[], sources=[])
 
-    def publish(self, count: int) -> list[Json]:
-        """Publishes messages with one correlation id, so that they have one order."""
+    def publish(self, count: int, is_one_story: bool = True) -> list[Json]:
+        """Publishes messages with one correlation id, so that they have one order, or with one each."""
         system_id = unique_name()
         producer = self.connect("producers", system_ids=[system_id])
         common = {
@@ -83,13 +83,16 @@ class Workspace:
         envelopes = [
             {**common, "message_id": str(uuid.uuid4()), "payload": {"n": n}} for n in range(count)
         ]
+        if not is_one_story:
+            envelopes = [{**one, "correlation_id": str(uuid.uuid4())} for one in envelopes]
         rest = envelopes
         while rest:
             lines = "\n".join(map(json.dumps, rest[:100])).encode()
             results = producer.call(f"tenants/{self.id}/messages:batch", data=lines)["results"]
             statuses = [result["status"] for result in results]
             check(set(statuses) <= {200, 202, 503}, f"a batch was answered {statuses}")
-            rest = rest[sum(status < 300 for status in statuses) :]
+            again = [one for one, status in zip(rest, statuses, strict=False) if status == 503]
+            rest = again + rest[len(statuses) :]
         return envelopes
 
     def drain(self, consumer: Client) -> list[Json]:

@@ -42,6 +42,19 @@ groups:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has messages that expire within two days"
           runbook: docs/troubleshooting.md#a-consumer-is-stalled
 
+      - alert: StorybusPushEndpointDown
+        expr: |
+          (storybus_push_endpoint_state{state=~"paused|gone"} == 1
+            and ignoring (state) storybus_queue_oldest_seconds > 0
+            unless ignoring (state) storybus_consumer_paused == 1
+            unless ignoring (state) storybus_consumer_disabled == 1)
+          * on (job, instance, consumer) group_left (name, workspace) storybus_consumer_info
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The push endpoint of {{ $labels.name }} in {{ $labels.workspace }} takes no messages ({{ $labels.state }})"
+          runbook: docs/push.md#see-the-attempts-and-free-a-story
+
       - alert: StorybusDeadLetters
         expr: |
           (storybus_queue_messages{state="dead_lettered"} > 0)

@@ -8,7 +8,7 @@ from string import Template
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from support import ROOT, blocks, run, running, wait_for
+from support import PROGRAM, ROOT, blocks, run, running, wait_for
 
 RULES = ROOT / "packaging/monitoring/alerts.yml"
 DASHBOARD = json.loads(RULES.with_name("grafana.json").read_text())
@@ -20,7 +20,7 @@ def test_promtool():
     assert "SUCCESS" in run("promtool", "test", "rules", ROOT / "packaging/tests/alerts.test.yml")
 
 
-def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path):
+def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
 
@@ -31,8 +31,15 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path)
     def has_data(query):
         return any(one["value"][1] != "NaN" for one in api("query", query=query)["result"])
 
+    # The package passes no variable of the bus on.
+    pushing = tmp_path / "storybus"
+    pushing.write_text(f'#!/bin/sh\nSTORYBUS_PUSH_ALLOW=127.0.0.1 exec "{PROGRAM}" "$@"\n')
+    pushing.chmod(0o755)
+    monkeypatch.setenv("STORYBUS_BINARY", str(pushing))
     with storybus.server() as bus, (tmp_path / "log").open("w") as log:
         instance = bus.url.split("/")[2]
+        # The bus itself is the endpoint, and answers 404.
+        bus.operator.run("consumers", "create", "web", "--push", f"http://{instance}/hook")
         config = blocks("monitoring.md", "yaml")[0].replace("127.0.0.1:8787", instance)
         quick = "global: {scrape_interval: 1s, evaluation_interval: 1s}\n"
         (tmp_path / "prometheus.yml").write_text(quick + config)

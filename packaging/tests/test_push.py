@@ -50,10 +50,9 @@ class Desk:
         return run(PROGRAM, *words, cwd=self.folder, **options)
 
     @contextlib.contextmanager
-    def bus(self):
+    def bus(self, *more):
         flags = ["--demo", f"--addr=127.0.0.1:{self.port}", "--push-allow=127.0.0.1"]
-        env = os.environ | {"SSL_CERT_FILE": str(TLS / "ca.pem")}
-        with killed(PROGRAM, "serve", *flags, cwd=self.folder, env=env):
+        with killed(PROGRAM, "serve", *flags, *more, cwd=self.folder):
             wait_for((self.folder / "storybus-data/credentials.json").exists)
             wait_for_bus(PROGRAM, cwd=self.folder)
             yield
@@ -71,6 +70,13 @@ class Desk:
         lines = "\n".join(json.dumps(envelope, ensure_ascii=False) for envelope in envelopes)
         self.run("publish", "-", input=lines)
         return list(ids.values())
+
+    def post(self, body):
+        """Publishes these very bytes."""
+        token = self.run("token", "producer").strip()
+        headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
+        url = f"http://127.0.0.1:{self.port}/v1/jwt/messages"
+        urllib.request.urlopen(urllib.request.Request(url, body, headers)).close()
 
     def secrets(self):
         return json.loads(self.run("secrets", "list", NAME, "--push", "--json"))["secrets"]
@@ -157,7 +163,8 @@ def test_every_message_once_and_in_order_while_requests_fail_and_the_bus_is_kill
 ):
     with unreliable_gateway(port) as (url, failures), contextlib.ExitStack() as stack:
         with desk.bus():
-            desk.run("consumers", "update", NAME, "--push", url, "--visibility=2", "--pause")
+            settings = ["--visibility=2", "--pause", "--push-trust-file", TLS / "ca.pem"]
+            desk.run("consumers", "update", NAME, "--push", url, *settings)
             secret = desk.secrets()[0]["secret"]
             handled = stack.enter_context(desk.endpoint(language, port, secret))
             stories = desk.publish(20, 10)
@@ -221,3 +228,96 @@ def test_the_bus_stops_while_an_endpoint_hangs(desk):
             began = time.monotonic()
         connection.close()
     assert time.monotonic() - began < 25, "the request's own limit is 30 s"
+
+
+@contextlib.contextmanager
+def recording(answer=lambda body: 204, certificate=None):
+    """An endpoint that answers with this status. Yields its port and the requests that it got."""
+    requests = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["content-length"]))
+            requests.append((self.headers, body))
+            self.send_response(answer(body))
+            self.end_headers()
+            self.wfile.write(b"no such desk\x1b[2J")
+
+        def log_message(self, *_):
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate, certificate.with_suffix(".key"))
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        yield server.server_port, requests
+        server.shutdown()
+
+
+def test_an_endpoint_is_trusted_by_its_own_certificate_or_its_authority(desk):
+    own = desk.folder / "own.pem"
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=cms".split()
+    run(*request, "-out", own, "-keyout", own.with_suffix(".key"))
+    issued, authority = TLS / "server.pem", TLS / "ca.pem"
+    with desk.bus():
+        for certificate, trust, expected in [
+            (own, "", "not from a trusted authority; give its certificate"),
+            (own, authority, "self-signed, and is not among the trusted ones"),
+            (own, own, "HTTP 204"),
+            (issued, own, "not from a trusted authority"),
+            (issued, issued, "HTTP 204"),
+            (issued, authority, "HTTP 204"),
+        ]:
+            with recording(certificate=certificate) as (port, _):
+                url = f"https://localhost:{port}/"
+                desk.run("consumers", "update", NAME, "--push", url, f"--push-trust-file={trust}")
+                test = [PROGRAM, "push", "test", NAME]
+                done = subprocess.run(test, cwd=desk.folder, capture_output=True, text=True)
+                assert expected in done.stdout, (certificate, trust)
+                assert done.returncode == (0 if expected == "HTTP 204" else 1)
+
+
+def test_an_operator_finds_why_a_story_waits_and_frees_it(desk):
+    headers, failing = desk.folder / "headers.txt", []
+    headers.write_bytes("\ufeffAuthorization: Bearer SECRET\r\n\r\n".encode("utf-16-le"))
+    with recording(lambda body: 500 if failing[0].encode() in body else 204) as (port, requests):
+        with desk.bus("--no-push"):
+            settings = ["--push", f"http://127.0.0.1:{port}/", "--push-headers-file", headers]
+            assert "SECRET" not in desk.run("consumers", "update", NAME, *settings)
+            ((first, second),) = desk.publish(1, 2)
+            failing.append(first)
+            assert "started without pushes" in desk.run("status")
+        assert requests == []
+        with desk.bus():
+            wait_for(lambda: f"{first}  failed, waits" in desk.run("push", "attempts", NAME))
+            shown = desk.run("push", "attempts", NAME, first)
+            assert "no such desk" in shown
+            assert "\x1b" not in shown
+            desk.run("push", "dead-letter", NAME, first)
+            wait_for(lambda: requests[-1][0]["webhook-id"] == second)
+            assert requests[-1][0]["authorization"] == "Bearer SECRET"
+            assert "by hand" in desk.run("dead-letters", "list", NAME)
+
+
+def test_listen_has_the_bytes_and_the_dead_letters_of_push(desk):
+    answers = {b"rejected": 422, b"fails": 500, b"good": 204}
+
+    def answer(body):
+        return answers[json.loads(body)["payload"]["target"]["id"].encode()]
+
+    with desk.bus(), recording(answer) as (port, requests):
+        desk.run("consumers", "update", NAME, "--max-receives=2")
+        example, published = json.loads(desk.run("example", "system.audit")), []
+        for name in answers:
+            example["payload"]["target"]["id"] = name.decode()
+            ids = {"message_id": str(uuid.uuid4()), "correlation_id": str(uuid.uuid4())}
+            published.append(f" \r\n{json.dumps(example | ids, indent=2)}\n".encode())
+            desk.post(published[-1])
+        listen = [PROGRAM, "listen", "--forward", f"http://127.0.0.1:{port}/"]
+        with running(*listen, cwd=desk.folder, stdout=subprocess.DEVNULL):
+            wait_for(lambda: "HTTP 422" in desk.run("dead-letters", "list", NAME))
+        bodies = [body for _, body in requests]
+        assert set(bodies) == set(published)
+        assert (bodies.count(published[0]), bodies.count(published[2])) == (2, 1)

@@ -124,6 +124,7 @@ fn consumer(client: Connection, grants: &Grants) -> Result<Consumer, Refusal> {
     let mut consumer = Consumer::try_from(client)?;
     if grants.role_in(consumer.tenant.as_str()) != Some(OperatorRole::Admin) {
         consumer.push_url = consumer.push_url.as_deref().map(without_key);
+        consumer.push_header_digests.clear();
     }
     Ok(consumer)
 }

@@ -1,13 +1,15 @@
 //! Publishes many messages with one request.
 
+use std::borrow::Cow;
+
 use http::StatusCode;
 use serde::Serialize;
 use storybus_core::Bus;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::publish::Published;
-use storybus_protocol::Violation;
 use storybus_protocol::answer::{Accepted, Duplicate, Refused};
 use storybus_protocol::batch::{LineResult, Results};
+use storybus_protocol::{Violation, rule};
 
 use crate::answer::{Answer, json};
 use crate::extract::{Call, Outcome, producer};
@@ -30,8 +32,21 @@ enum LineBody {
 pub(crate) async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, call.path.first().map(String::as_str)).await?;
     let results = bus.publish_batch(&caller, &request(call)?).await?;
+    outcome.lines = results.iter().filter_map(counted).collect();
     let results = results.into_iter().map(line_result).collect();
     json(StatusCode::OK, &Results { results })
+}
+
+/// What a single publish of a line would have counted as. A line that was not attempted is none.
+fn counted(published: &Result<Published, Refusal>) -> Option<(StatusCode, Option<Cow<'static, str>>)> {
+    match published {
+        Ok(Published::Accepted(_)) => Some((StatusCode::ACCEPTED, None)),
+        Ok(Published::Duplicate(_)) => Some((StatusCode::OK, None)),
+        Err(refusal) => {
+            let first = refusal.violations.first().map(|violation| violation.rule.clone());
+            (first.as_deref() != Some(rule::BATCH_NOT_ATTEMPTED)).then(|| (status(refusal.kind), first))
+        }
+    }
 }
 
 fn line_result(published: Result<Published, Refusal>) -> LineResult<LineBody> {

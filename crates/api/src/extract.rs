@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use http::header::{AUTHORIZATION, CONTENT_ENCODING, HOST};
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, StatusCode};
 use storybus_core::Bus;
 use storybus_core::domain::connection::Connection;
 use storybus_core::domain::grants::Grants;
@@ -73,6 +73,16 @@ pub struct Outcome {
     pub message_id: Option<String>,
     /// How many messages a receive has handed out.
     pub delivered: usize,
+    /// The status and the first rule of each line of a batch that was attempted.
+    pub lines: Vec<(StatusCode, Option<Cow<'static, str>>)>,
+}
+
+impl Outcome {
+    /// The route of a single publish, under which the lines of a batch count.
+    #[must_use]
+    pub fn route_of_lines(&self) -> Option<&'static str> {
+        self.route?.strip_suffix(":batch")
+    }
 }
 
 /// A host's limit on receives that are under way at the same time: each may wait for 20 s. It

@@ -203,6 +203,10 @@ static TABLE: &[Route] = table! {
     POST "/tenants/{tenant}/consumers/{consumer}/replays" => own_queue::replay;
     GET "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => own_queue::job_get;
     DELETE "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => own_queue::job_cancel;
+    GET "/tenants/{tenant}/consumers/{consumer}/push-attempts" => push::attempt_list;
+    POST "/tenants/{tenant}/consumers/{consumer}/push-tests" => push::test;
+    POST "/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/retry" => push::retry;
+    POST "/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/dead-letter" => push::dead_letter;
     GET "/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get;
 
     POST "/admin/tenants" => admin::tenant_create;
@@ -242,6 +246,10 @@ static TABLE: &[Route] = table! {
     POST "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets" => push::secret_create, Admin;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets" => push::secret_list, Admin;
     DELETE "/admin/tenants/{tenant}/consumers/{consumer}/push-secrets/{secret}" => push::secret_delete, Admin;
+    GET "/admin/tenants/{tenant}/consumers/{consumer}/push-attempts" => push::attempt_list, Reader;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/push-tests" => push::test, Operator;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/retry" => push::retry, Operator;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/dead-letter" => push::dead_letter, Operator;
 
     GET "/admin/tenants/{tenant}/jobs" => jobs::job_list, Viewer;
     GET "/admin/tenants/{tenant}/jobs/{job}" => jobs::job_get, Viewer;

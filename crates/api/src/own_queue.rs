@@ -10,7 +10,7 @@ use crate::answer::{Answer, json};
 use crate::extract::{Call, Outcome, consumer};
 use crate::{dead_letters, jobs};
 
-async fn actor(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Actor, Refusal> {
+pub(crate) async fn actor(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Actor, Refusal> {
     Ok(Actor::client(&consumer(bus, call, outcome).await?.connection.id))
 }
 

@@ -41,6 +41,10 @@ pub(crate) async fn receive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
     let deliveries = bus.receive(&caller, &request).await?;
     outcome.delivered = deliveries.len();
     let mut response = messages(deliveries.into_iter().map(received), None)?;
+    if let Role::Consumer(consumer) = &caller.connection.role {
+        let name = storybus_protocol::pull::MAX_RECEIVES;
+        response.headers_mut().insert(name, consumer.max_receives.into());
+    }
     if let Some(place) = place {
         response.extensions_mut().insert(place);
     }

@@ -17,6 +17,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
 use aws_smithy_types::byte_stream::ByteStream;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use storybus_core::ops::push::FUNCTIONS_PER_CONSUMER;
 use storybus_core::ports::{Connections, StoreError};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
@@ -26,8 +27,6 @@ use crate::query::Range;
 use crate::{Aws, keys};
 
 const PATH: &str = "/2015-03-31/event-source-mappings";
-/// The most functions that push for one consumer at a time, each with up to ten stories.
-const MAX_CONCURRENCY: u32 = 5;
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// More consumers than a workspace can have.
@@ -92,7 +91,7 @@ impl PushSources {
                         "FunctionName": self.aws.config.push_function(),
                         "BatchSize": 10,
                         "FunctionResponseTypes": ["ReportBatchItemFailures"],
-                        "ScalingConfig": {"MaximumConcurrency": MAX_CONCURRENCY},
+                        "ScalingConfig": {"MaximumConcurrency": FUNCTIONS_PER_CONSUMER},
                     });
                     self.ask("POST", PATH, Some(mapping)).await.map(drop)
                 }

@@ -94,6 +94,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "console",
             "queue",
             "dead-letters",
+            "push",
             "redrive",
             "replay",
             "jobs",

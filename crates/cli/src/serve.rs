@@ -95,6 +95,9 @@ pub struct ServeArgs {
     /// Let push endpoints be in these networks besides the public internet, also with http://. Such as 10.20.0.0/16,127.0.0.1
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_PUSH_ALLOW")]
     pub push_allow: Option<Networks>,
+    /// Push nothing to the consumers' endpoints; their messages wait. For a copy of a live bus
+    #[arg(long, env = "STORYBUS_NO_PUSH", value_parser = clap::builder::BoolishValueParser::new())]
+    pub no_push: bool,
     /// Let people sign in to the console with OpenID Connect; the JSON file names the provider and maps a claim to roles
     #[arg(long, value_name = "FILE", env = "STORYBUS_SSO")]
     pub sso: Option<PathBuf>,
@@ -222,6 +225,7 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
         connections: usize::try_from(args.connections).unwrap_or(usize::MAX),
         proxies: args.proxies.clone(),
         push_networks: args.push_allow.clone().unwrap_or_default(),
+        pushes: !args.no_push,
         #[cfg(feature = "faults")]
         faults: args.faults,
     })

@@ -175,8 +175,11 @@ impl Consumer {
         let call = Call::of_consumer(Method::GET, &path, b"").work(wait);
         let reply = self.0.call(&call).await?;
         let received: Received = read(&reply.body)?;
+        let max_receives = reply.headers.get(storybus_protocol::pull::MAX_RECEIVES);
+        let max_receives = max_receives.and_then(|value| value.to_str().ok()?.parse().ok());
         let message = |json: Box<RawValue>| {
             Ok(Message {
+                max_receives,
                 received: read(json.get().as_bytes())?,
                 json,
                 consumer: self.clone(),
@@ -275,6 +278,7 @@ fn handles(messages: &[Message]) -> Vec<String> {
 pub struct Message {
     received: ReceivedMessage<Box<RawValue>>,
     json: Box<RawValue>,
+    max_receives: Option<u32>,
     consumer: Consumer,
 }
 
@@ -287,10 +291,27 @@ impl std::ops::Deref for Message {
 }
 
 impl Message {
-    /// The envelope, byte for byte as the producer sent it.
+    /// The envelope as the producer sent it, from its first brace to its last.
     #[must_use]
     pub fn envelope(&self) -> &str {
         self.received.envelope.get()
+    }
+
+    /// Every byte that the producer sent: the envelope with the white space around it.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        // The envelope is the last member.
+        let whole = self.json().strip_suffix('}').and_then(|members| {
+            let before = members.trim_end().strip_suffix(self.envelope())?.trim_end();
+            members.get(before.len()..)
+        });
+        whole.unwrap_or(self.envelope()).as_bytes()
+    }
+
+    /// After so many receives the message becomes a dead letter. `None` if the bus is too old to say.
+    #[must_use]
+    pub fn max_receives(&self) -> Option<u32> {
+        self.max_receives
     }
 
     /// Parses the envelope, for example into a `serde_json::Value`.

@@ -50,6 +50,10 @@ const IDLE_TIME: Duration = Duration::from_secs(20);
 /// How long the certificates that were read from this machine are used for further clients.
 const CERTIFICATES: Duration = Duration::from_secs(60);
 
+/// How long and how far a body that nobody needs is read, to keep its connection.
+const LATE_BODY: Duration = Duration::from_secs(1);
+const LONGEST_UNUSED_BODY: usize = 256 * 1024;
+
 /// An HTTP client of one partner.
 #[derive(Clone)]
 pub struct Http {
@@ -185,6 +189,18 @@ impl Http {
         Self::build(builder, options, clock, tls)
     }
 
+    /// The same with TLS that trusts only these certificates: as a server's own, whatever its names and
+    /// dates are, or as its authority.
+    pub fn trusting_only(
+        certificates: &Authorities,
+        resolver: Arc<dyn dns::Resolve>,
+        options: Options,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, String> {
+        let builder = reqwest::Client::builder().no_proxy().dns_resolver(resolver);
+        Self::build(builder, options, clock, certificates.alone())
+    }
+
     fn with_tls(
         url: &Url,
         options: Options,
@@ -269,6 +285,39 @@ impl Http {
         }
         self.answered.store(true, Ordering::Relaxed);
         // Dropping the rest of the answer closes the connection.
+        Ok(Reply::new(status, response.headers().clone(), body, self.clock()))
+    }
+
+    /// Sends a request whose status is all that counts, and returns within `timeout`. Of the body it keeps
+    /// at most `most` bytes, and only what comes within a second.
+    pub async fn exchange_for_status(
+        &self,
+        request: Request,
+        most: usize,
+        timeout: Duration,
+    ) -> Result<Reply, NoReply> {
+        let began = self.clock.elapsed();
+        let Some(head) = within(self.clock(), timeout, self.client.execute(request)).await else {
+            let rounded = Duration::from_secs_f64(timeout.as_secs_f64().round());
+            return Err(NoReply {
+                kind: NoReplyKind::Other,
+                left: Left::Maybe,
+                detail: format!("no answer within {}", seconds(rounded)),
+            });
+        };
+        let (mut response, mut body, mut read) = (head?, Vec::new(), 0);
+        // The connection can be used again only after the end of the body.
+        let reading = async {
+            while read < LONGEST_UNUSED_BODY
+                && let Ok(Some(chunk)) = response.chunk().await
+            {
+                read += chunk.len();
+                body.extend_from_slice(&chunk[..chunk.len().min(most - body.len())]);
+            }
+        };
+        let left = timeout.saturating_sub(self.clock.elapsed().saturating_sub(began));
+        within(self.clock(), left.min(LATE_BODY), reading).await;
+        let status = response.status().as_u16();
         Ok(Reply::new(status, response.headers().clone(), body, self.clock()))
     }
 
@@ -367,6 +416,8 @@ fn no_reply(error: &reqwest::Error) -> NoReply {
         (Other, "no connection: the host does not answer".to_owned())
     } else if let Some((kind, why)) = tls::refused_certificate(error) {
         (kind, format!("no connection: {why}"))
+    } else if let Some(why) = tls::failed_handshake(error) {
+        (Other, format!("no connection: {why}"))
     } else if root.to_string().contains("InvalidContentType") {
         let detail = "no connection: the server does not use TLS; try http:// instead of https://";
         (NoTls, detail.to_owned())

@@ -120,6 +120,11 @@ fn notice(v: &Visit) -> Option<String> {
         "resumed" => "Resumed.".to_owned(),
         "reset" => format!("Reset. {RESET_NOTE}"),
         "purged" => format!("Purged {}.", count("message")),
+        "retrying" => "The message is sent again within seconds, on AWS within a minute.".to_owned(),
+        "giving-up" => {
+            "The message moves to the dead letters within seconds, on AWS within a minute.".to_owned()
+        }
+        "on-resume" => "This happens when the consumer is resumed.".to_owned(),
         "discarded" => format!("Deleted {}.", count("dead letter")),
         _ => return None,
     })

@@ -11,7 +11,7 @@ use storybus_protocol::rule;
 use crate::link::Link;
 use crate::pages::{
     account, activity, audit, client_forms, clients, consumer, dead_letters, jobs, message, overview,
-    push_secrets, replay, search, secrets, stories, story_actions, try_message, workspaces,
+    push_secrets, pushes, replay, search, secrets, stories, story_actions, try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -92,6 +92,10 @@ static TABLE: &[Route] = table! {
         "consumer-delete" => clients::delete, Role(Admin);
         "consumer-secret-new" => secrets::create, Role(Admin);
         "consumer-secret-delete" => secrets::delete, Role(Admin);
+        "push-attempts" => pushes::attempts, RoleOrItself(Viewer);
+        "push-retry" => pushes::retry, RoleOrItself(Operator);
+        "push-dead-letter" => pushes::dead_letter, RoleOrItself(Operator);
+        "push-test" => pushes::test, RoleOrItself(Operator);
         "push-secrets" => push_secrets::list, Role(Admin);
         "push-secret-new" => push_secrets::create, Role(Admin);
         "push-secret-delete" => push_secrets::delete, Role(Admin);

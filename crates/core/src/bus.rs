@@ -10,7 +10,7 @@ use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
 use crate::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos,
+    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Endpoints, Eraser, Jobs, Ledger, Memos,
     QueueControl, Queues, Random, Rates, SecretHasher, SigningKeys, Snapshots, Stories, Topic, Workspaces,
 };
 
@@ -83,6 +83,8 @@ pub struct Settings {
     pub log_ins: LogInLimits,
     /// Where push endpoints may be, besides the public internet.
     pub push_networks: Networks,
+    /// Whether messages are pushed. A restored copy must not post to the live endpoints.
+    pub pushes: bool,
 }
 
 /// How many failed log-ins are checked. Those that are being checked count too, because each of them may fail.
@@ -134,6 +136,7 @@ impl Settings {
             audience: "storybus".to_owned(),
             log_ins: LogInLimits::PROCESS,
             push_networks: Networks::default(),
+            pushes: true,
         }
     }
 }
@@ -152,6 +155,8 @@ pub struct Bus {
     pub(crate) tokens: Arc<TokenCache>,
     /// When this process last recorded each kind of call of each consumer.
     pub(crate) recorded_calls: Arc<Mutex<HashMap<String, Millis>>>,
+    /// Where test requests go. Most functions on AWS post nothing, and are smaller without it.
+    pub(crate) test_endpoints: Option<Arc<dyn Endpoints>>,
 }
 
 impl Bus {
@@ -163,6 +168,16 @@ impl Bus {
             settings,
             tokens: Arc::default(),
             recorded_calls: Arc::default(),
+            test_endpoints: None,
+        }
+    }
+
+    /// The same bus, able to send test requests to the consumers' endpoints.
+    #[must_use]
+    pub fn with_test_endpoints(self, endpoints: Arc<dyn Endpoints>) -> Self {
+        Self {
+            test_endpoints: Some(endpoints),
+            ..self
         }
     }
 

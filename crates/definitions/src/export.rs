@@ -7,7 +7,8 @@ use serde_json::Value;
 use storybus_core::ops::admin::without_key;
 
 use super::format::{Definable, Defined, File, STATE, without_nulls};
-use super::registry::{Existing, Kind, name, workspaces};
+use super::push_headers::PUSH_HEADERS;
+use super::registry::{Existing, Kind, name, texts, workspaces};
 
 /// The syntax of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +64,12 @@ pub fn export(all: &[Existing], format: Format, ids: bool) -> anyhow::Result<Exp
     if all.iter().any(has_key) {
         warnings.push("the file has whole push URLs; if one has a key, keep the file secret".to_owned());
     }
+    if all
+        .iter()
+        .any(|one| !texts(&one.settings, PUSH_HEADERS).is_empty())
+    {
+        warnings.push("push_headers has names only; for another bus, write each as `Name: value`".to_owned());
+    }
     let mut file = File {
         workspaces: entries(&existing, ids)?,
         operators: entries(&operators, ids)?,
@@ -103,7 +110,9 @@ fn entries<M: Definable>(sorted: &[&Existing], ids: bool) -> serde_json::Result<
                 |key: &str, value: &Value| M::deserialize(&serde_json::json!({key: value})).is_ok();
             let mut settings = one.settings.clone();
             settings.retain(|key, value| {
-                let is_unset = value.is_null() || (STATE.contains(&key.as_str()) && *value == false);
+                let is_unset = value.is_null()
+                    || (key == PUSH_HEADERS && *value == Value::Array(Vec::new()))
+                    || (STATE.contains(&key.as_str()) && *value == false);
                 !is_unset && is_known(key, value)
             });
             if ids || namesakes.len() > 1 {

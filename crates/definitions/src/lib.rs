@@ -14,6 +14,7 @@ mod format;
 mod matching;
 mod names;
 mod plan;
+mod push_headers;
 mod registry;
 
 pub use client_files::write_client_file;

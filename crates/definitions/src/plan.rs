@@ -9,6 +9,7 @@ use storybus_protocol::admin::ClientSecret;
 use super::conflicts::{Release, beyond_capacity, is_admin, role_releases, system_releases};
 use super::file::{Definitions, Faults};
 use super::matching::{Found, Workspace, find, operators_workspaces};
+use super::push_headers::{self, PUSH_HEADERS};
 use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, workspaces};
 
 /// What happens to a workspace or client.
@@ -224,11 +225,15 @@ fn differences(entry: &Entry, existing: &Existing, known: &HashSet<&str>) -> BTr
         ) == BTreeSet::from_iter(held.iter().filter(|id| known.contains(*id)));
     let settings = entry.settings.iter().chain(&entry.state);
     settings
-        .filter(|(key, _)| *key != "tenants" || !has_its_workspaces)
+        .filter(|(key, _)| (*key != "tenants" || !has_its_workspaces) && *key != PUSH_HEADERS)
         .filter_map(|(key, to)| {
             let from = existing.settings.get(key).cloned().unwrap_or_default();
             (from != *to).then(|| (key.clone(), Difference { from, to: to.clone() }))
         })
+        .chain(
+            push_headers::change(&entry.settings, existing)
+                .map(|(from, to)| (PUSH_HEADERS.to_owned(), Difference { from, to })),
+        )
         .collect()
 }
 
@@ -311,10 +316,15 @@ impl Plan<'_> {
         found: &Found<'_>,
         registry: &mut R,
     ) -> Result<Vec<String>, R::Error> {
+        let mut faults = Vec::new();
+        for ((entry, existing), change) in self.entries.iter().zip(found).zip(&self.changes) {
+            let fault = push_headers::without_value(&entry.settings, *existing);
+            faults.extend(fault.map(|fault| format!("{}: {fault}", change.describe())));
+        }
         let Some(limits) = registry.limits().await? else {
-            return Ok(Vec::new());
+            return Ok(faults);
         };
-        let mut faults = beyond_capacity(definitions, all, found, &limits);
+        faults.extend(beyond_capacity(definitions, all, found, &limits));
         for (entry, change) in self.entries.iter().zip(&self.changes) {
             let mut written = entry.settings.clone();
             written.retain(|key, _| change.action == Action::Create || change.settings.contains_key(key));
@@ -397,7 +407,11 @@ async fn write<R: Registry>(
     let changed = change
         .settings
         .iter()
-        .map(|(key, difference)| (key.clone(), difference.to.clone()));
+        .map(|(key, difference)| match entry.settings.get(key) {
+            // A difference is printed, so it lacks their values.
+            Some(lines) if key == PUSH_HEADERS => (key.clone(), lines.clone()),
+            _ => (key.clone(), difference.to.clone()),
+        });
     let changed = change.with(changed.collect());
     if !changed.settings.is_empty() {
         registry.update(&changed).await?;

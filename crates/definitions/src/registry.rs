@@ -188,7 +188,7 @@ pub(super) fn name(settings: &Settings) -> &str {
     settings.get("name").and_then(Value::as_str).unwrap_or_default()
 }
 
-fn texts<'a>(settings: &'a Settings, list: &str) -> Vec<&'a str> {
+pub(super) fn texts<'a>(settings: &'a Settings, list: &str) -> Vec<&'a str> {
     let texts = settings.get(list).and_then(Value::as_array);
     texts.into_iter().flatten().filter_map(Value::as_str).collect()
 }

@@ -15,6 +15,7 @@ use storybus_core::domain::job::Job;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, StoreError};
 use storybus_core::{Bus, Ports};
+use storybus_webhook::HttpEndpoints;
 
 use crate::http::Front;
 use crate::invocation::Invocation;
@@ -32,7 +33,10 @@ use crate::wiring;
 
 /// The API, with the routes of the console that the gateway sends to this function.
 fn front(deployment: &Deployment, ports: Ports, console: impl FnOnce(Api, Console) -> Api) -> Front {
-    let bus = Bus::new(ports, deployment.settings.bus());
+    front_of(deployment, Bus::new(ports, deployment.settings.bus()), console)
+}
+
+fn front_of(deployment: &Deployment, bus: Bus, console: impl FnOnce(Api, Console) -> Api) -> Front {
     let sso = deployment
         .settings
         .sso
@@ -66,7 +70,9 @@ pub fn token(deployment: &Deployment) -> Front {
 /// The operator API and the console.
 #[must_use]
 pub fn admin(deployment: &Deployment) -> Front {
-    front(deployment, wiring::all(deployment), |api, console| {
+    let endpoints = Arc::new(HttpEndpoints::new(deployment.settings.push_networks.clone()));
+    let bus = Bus::new(wiring::all(deployment), deployment.settings.bus());
+    front_of(deployment, bus.with_test_endpoints(endpoints), |api, console| {
         api.with(entrances()).with(console.pages())
     })
 }

@@ -19,6 +19,7 @@
 //! | `STORYBUS_IN_FLIGHT_SECONDS` | the window of the publish protocol, 3–60; for tests alone, the template does not set it | 30 |
 //! | `STORYBUS_SINGLE_SIGN_ON` | `true`: the console offers single sign-on | `false` |
 //! | `STORYBUS_PUSH_ALLOW` | networks that push endpoints may be in besides the public internet | none |
+//! | `STORYBUS_PUSH` | `false`: nothing is pushed, and the messages wait | `true` |
 //! | `STORYBUS_LOG` | `error`, `warn`, `info`, `debug` | `info` |
 //!
 //! An empty one counts as missing: a template cannot leave a variable out.
@@ -63,6 +64,8 @@ pub struct Settings {
     pub sso: bool,
     /// Where push endpoints may be, besides the public internet.
     pub push_networks: Networks,
+    /// Whether messages are pushed.
+    pub pushes: bool,
     /// What is logged.
     pub log: LevelFilter,
 }
@@ -165,6 +168,7 @@ impl Settings {
                     variable: "STORYBUS_PUSH_ALLOW",
                     must: "networks such as 10.20.0.0/16, separated by commas",
                 })?,
+            pushes: env.get("STORYBUS_PUSH").as_deref() != Some("false"),
             log: match env.get("STORYBUS_LOG").as_deref() {
                 None | Some("info") => LevelFilter::INFO,
                 Some("error") => LevelFilter::ERROR,
@@ -189,6 +193,7 @@ impl Settings {
             audience: self.audience.clone(),
             log_ins: LogInLimits::FUNCTIONS,
             push_networks: self.push_networks.clone(),
+            pushes: self.pushes,
             ..BusSettings::with_window(self.window)
         }
     }

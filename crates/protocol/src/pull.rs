@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::id::ConnectionId;
 use crate::time::{Millis, rfc3339};
 
+/// The header of the answer to a receive that has the consumer's `max_receives`.
+pub const MAX_RECEIVES: &str = "storybus-max-receives";
+
 /// The answer to a receive. `E` is the type that envelopes are read as, such as `Box<serde_json::value::RawValue>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received<E> {

@@ -1,4 +1,4 @@
-//! Push delivery: the secrets that sign webhooks, and how a consumer's endpoint answers.
+//! Push delivery: the secrets that sign webhooks, how a consumer's endpoint answers, and the attempts.
 
 use std::fmt;
 
@@ -36,6 +36,23 @@ pub struct PushStatus {
     /// When the bus tries again after a failure.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
     pub next_attempt_at: Option<Millis>,
+    /// Whether the bus was started without pushes. Its state is then `paused`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub switched_off: bool,
+}
+
+impl PushStatus {
+    /// Why the consumer's messages wait, given that they do.
+    #[must_use]
+    pub fn why_stalled(&self) -> &'static str {
+        match self.state {
+            _ if self.switched_off => "the bus was started without pushes",
+            PushState::Paused => "its endpoint takes no message at all",
+            PushState::Throttled => "its endpoint has asked the bus to wait",
+            _ if self.last_failure.is_some() => "its endpoint fails for some messages, or is slow",
+            _ => "its endpoint is slow",
+        }
+    }
 }
 
 /// What the bus does with an endpoint.
@@ -48,7 +65,7 @@ pub enum PushState {
     Retrying,
     /// The endpoint has asked it to wait.
     Throttled,
-    /// Many requests failed, so it waits before it tries again.
+    /// The endpoint takes no message. Each new story is tried once, and the others wait.
     Paused,
     /// The endpoint answered 410. Nothing is sent until an operator resumes the consumer.
     Gone,
@@ -66,7 +83,7 @@ impl fmt::Display for PushState {
     }
 }
 
-/// The result of a request to an endpoint. The answer's body is never kept.
+/// The result of a request to an endpoint, without the answer's body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastAnswer {
     /// When the request ended.
@@ -87,6 +104,93 @@ impl fmt::Display for LastAnswer {
         match self.status {
             Some(status) => write!(f, "HTTP {status}"),
             None => f.write_str(self.error.as_deref().unwrap_or("no answer")),
+        }
+    }
+}
+
+/// One request to a consumer's endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PushAttempt {
+    /// When the request began.
+    #[serde(with = "rfc3339")]
+    pub at: Millis,
+    /// How long it took.
+    pub duration_ms: u64,
+    /// The message that was sent.
+    pub message_id: MessageId,
+    /// What the bus made of it.
+    pub result: PushResult,
+    /// The HTTP status, if there was an answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
+    /// Why there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The first kilobyte of the answer's body. It is a stranger's text: escape it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answer: Option<String>,
+    /// `replay:<job>` or `redrive:<job>`, if a job delivered the message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redelivery: Option<String>,
+    /// Whether it was a test request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub test: bool,
+    /// Whether this is the newest attempt at a message that still holds up its story.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waiting: bool,
+}
+
+impl PushAttempt {
+    /// An attempt without an answer.
+    #[must_use]
+    pub fn new(at: Millis, duration_ms: u64, message_id: MessageId, result: PushResult) -> Self {
+        Self {
+            at,
+            duration_ms,
+            message_id,
+            result,
+            status: None,
+            error: None,
+            answer: None,
+            redelivery: None,
+            test: false,
+            waiting: false,
+        }
+    }
+
+    /// The status, or why there was none.
+    #[must_use]
+    pub fn status_or_error(&self) -> String {
+        match self.status {
+            Some(status) => format!("HTTP {status}"),
+            None => self.error.clone().unwrap_or_else(|| "no answer".to_owned()),
+        }
+    }
+}
+
+/// What the bus made of an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PushResult {
+    /// The endpoint has the message.
+    Delivered,
+    /// The endpoint does not take this message.
+    Rejected,
+    /// Anything else, also a result that only a newer bus knows.
+    #[serde(other)]
+    Failed,
+}
+
+impl PushResult {
+    /// Its name on the wire.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Rejected => "rejected",
+            Self::Failed => "failed",
         }
     }
 }

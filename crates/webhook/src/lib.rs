@@ -1,66 +1,34 @@
 //! The port [`Endpoints`] over HTTP.
-//!
-//! A name can lead to another address each time it is resolved. So the check of addresses is part of
-//! the resolver that the connection uses, and no proxy comes between.
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+mod pool;
+mod resolver;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_client::http::dns::{Addrs, Name, Resolve, Resolving};
-use storybus_client::http::{Http, Options, seconds, within};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use storybus_client::http::{Authorities, Http, NoReply, NoReplyKind, Options};
 use storybus_client::ports::SystemClock;
 use storybus_core::domain::networks::{NOT_HTTPS, NOT_PUBLIC, Networks};
-use storybus_core::domain::webhook::{Reply, Request};
+use storybus_core::domain::push_header::{LONGEST_VALUE, PushHeader};
+use storybus_core::domain::webhook::{ANSWER_KEPT, Reply, Request};
 use storybus_core::ports::Endpoints;
 
-/// Finds the addresses of a host name.
-#[async_trait]
-pub trait Resolver: Send + Sync {
-    /// The addresses, the preferred one first.
-    async fn addresses(&self, name: &str) -> io::Result<Vec<IpAddr>>;
-}
+use self::pool::{Peer, Pool};
+pub use self::resolver::Resolver;
+use self::resolver::{Filtered, SystemResolver};
 
-struct SystemResolver;
-
-#[async_trait]
-impl Resolver for SystemResolver {
-    async fn addresses(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        let found = tokio::net::lookup_host((name, 0)).await?;
-        Ok(found.map(|address| address.ip()).collect())
-    }
-}
-
-/// A resolver without the addresses that the bus must not connect to.
-#[derive(Clone)]
-struct Filtered {
-    resolver: Arc<dyn Resolver>,
-    networks: Arc<Networks>,
-    tls: bool,
-}
-
-impl Resolve for Filtered {
-    fn resolve(&self, name: Name) -> Resolving {
-        let this = self.clone();
-        Box::pin(async move {
-            let mut found = this.resolver.addresses(name.as_str()).await?;
-            found.retain(|address| this.networks.permit(*address, this.tls));
-            if found.is_empty() {
-                return Err(if this.tls { NOT_PUBLIC } else { NOT_HTTPS }.into());
-            }
-            Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
-        })
-    }
-}
+/// How many connections are kept unless the host says otherwise.
+const CONNECTIONS: usize = 64;
+/// A shorter value is no secret, and hiding it would garble an answer.
+const SHORTEST_SECRET: usize = 6;
 
 /// Posts webhooks. It needs a Tokio runtime.
 pub struct HttpEndpoints {
     networks: Arc<Networks>,
     resolver: Arc<dyn Resolver>,
-    /// Without TLS and with it. They are created when needed, because reading certificates is slow.
-    clients: [OnceLock<Http>; 2],
+    pool: Pool,
 }
 
 impl HttpEndpoints {
@@ -76,58 +44,116 @@ impl HttpEndpoints {
         Self {
             networks: Arc::new(networks),
             resolver,
-            clients: Default::default(),
+            pool: Pool::new(CONNECTIONS),
         }
     }
 
-    fn client(&self, tls: bool) -> Result<&Http, String> {
-        let slot = &self.clients[usize::from(tls)];
-        if let Some(client) = slot.get() {
-            return Ok(client);
+    /// Closes idle connections so that it has no more than these, as long as no more requests run.
+    #[must_use]
+    pub fn with_connections(self, most: usize) -> Self {
+        Self {
+            pool: Pool::new(most),
+            ..self
         }
+    }
+
+    fn client(&self, tls: bool, trust: Option<&str>) -> Result<Http, String> {
         let filtered = Arc::new(Filtered {
             resolver: self.resolver.clone(),
             networks: self.networks.clone(),
             tls,
         });
-        let client = Http::with_resolver(tls, filtered, Options::default(), Arc::new(SystemClock))
-            .map_err(|error| format!("the bus cannot create an HTTP client: {error}"))?;
-        Ok(slot.get_or_init(|| client))
+        let options = Options {
+            idle_connections: 1,
+            ..Options::default()
+        };
+        let client = match trust.filter(|_| tls) {
+            Some(pem) => {
+                let certificates = Authorities::from_pem(pem.as_bytes());
+                let certificates =
+                    certificates.map_err(|why| format!("not sent: push_trust cannot be used: {why}"))?;
+                Http::trusting_only(&certificates, filtered, options, Arc::new(SystemClock))
+            }
+            None => Http::with_resolver(tls, filtered, options, Arc::new(SystemClock)),
+        };
+        client.map_err(|error| format!("the bus cannot create an HTTP client: {error}"))
     }
 
-    async fn exchange(&self, webhook: Request<'_>) -> Result<Reply, String> {
+    async fn exchange(&self, webhook: Request<'_>, timeout: Duration) -> Result<Reply, String> {
         // An address in the URL passes no resolver. The allowed networks may have changed, too.
         let url = self.networks.endpoint(webhook.url)?;
-        let client = self.client(url.scheme() == "https")?;
+        let peer = Peer {
+            origin: url.origin().ascii_serialization(),
+            trust: webhook.trust.map(str::to_owned),
+        };
+        let (lease, client) = self.pool.take(&peer);
+        let client = client.map_or_else(|| self.client(url.scheme() == "https", webhook.trust), Ok)?;
         let mut request = client.request(http::Method::POST, url).body(webhook.body);
         for (name, value) in webhook.headers {
             request = request.header(name, value);
         }
-        let request = request.build().map_err(|error| error.without_url().to_string())?;
-        // Only the status counts, so nothing of the body is read.
-        match client.exchange(request, 0).await {
-            Ok(reply) => Ok(Reply::Answered {
-                status: reply.status,
-                retry_after: reply.retry_after,
-            }),
-            Err(failed) => {
-                let own = [NOT_PUBLIC, NOT_HTTPS]
-                    .into_iter()
-                    .find(|why| failed.detail.ends_with(why));
-                Err(own.map_or(failed.detail, str::to_owned))
-            }
+        let request = request.headers(sensitive(webhook.secret_headers)).build();
+        let request = request.map_err(|error| error.without_url().to_string())?;
+        // A secret that begins within the part that is kept must be found whole.
+        let reply = client.exchange_for_status(request, ANSWER_KEPT + LONGEST_VALUE, timeout);
+        let reply = reply.await.map_err(in_words)?;
+        lease.keep(peer, client);
+        Ok(Reply::Answered {
+            status: reply.status,
+            retry_after: reply.retry_after,
+            body: excerpt(&reply.body, webhook.secret_headers),
+        })
+    }
+}
+
+fn sensitive(headers: &[PushHeader]) -> HeaderMap {
+    let header = |header: &PushHeader| {
+        let mut value = HeaderValue::try_from(&header.value.0).ok()?;
+        value.set_sensitive(true);
+        Some((HeaderName::try_from(&header.name).ok()?, value))
+    };
+    headers.iter().filter_map(header).collect()
+}
+
+fn in_words(failed: NoReply) -> String {
+    let own = [NOT_PUBLIC, NOT_HTTPS]
+        .into_iter()
+        .find(|why| failed.detail.ends_with(why));
+    match (own, failed.kind) {
+        (Some(why), _) => why.to_owned(),
+        (None, NoReplyKind::Untrusted) => {
+            let advice = "give its certificate or its authority in the consumer's push_trust, or let the server send its intermediate certificates";
+            format!("{}; {advice}", failed.detail)
+        }
+        (None, _) => failed.detail,
+    }
+}
+
+/// The start of a body as text. A server may repeat what it was sent, also a token without its scheme.
+fn excerpt(body: &[u8], headers: &[PushHeader]) -> String {
+    let mut text = String::from_utf8_lossy(body).into_owned();
+    for value in headers.iter().map(|header| header.value.0.as_str()) {
+        let token = value.rsplit(' ').next().unwrap_or(value);
+        for secret in [value, token]
+            .into_iter()
+            .filter(|secret| secret.len() >= SHORTEST_SECRET)
+        {
+            text = text
+                .replace(secret, "[hidden]")
+                .replace(&secret.replace('/', "\\/"), "[hidden]");
         }
     }
+    text.truncate(text.floor_char_boundary(ANSWER_KEPT));
+    text.shrink_to_fit();
+    text
 }
 
 #[async_trait]
 impl Endpoints for HttpEndpoints {
     async fn post(&self, request: Request<'_>, timeout: Duration) -> Reply {
-        let rounded = Duration::from_secs_f64(timeout.as_secs_f64().round());
-        match within(&SystemClock, timeout, self.exchange(request)).await {
-            Some(exchanged) => exchanged.unwrap_or_else(Reply::Silent),
-            None => Reply::Silent(format!("no answer within {}", seconds(rounded))),
-        }
+        self.exchange(request, timeout)
+            .await
+            .unwrap_or_else(Reply::Silent)
     }
 }
 

@@ -64,7 +64,8 @@ fn near_json() -> impl Strategy<Value = serde_json::Value> {
     let name = prop_oneof![
         3 => prop::sample::select(vec![
             "name", "strict_message_types", "system_ids", "message_types", "role_arn", "rate", "per_second", "burst",
-            "topic_prefixes", "sources", "max_receives", "visibility_seconds", "reader_role_arn", "push_url", "paused",
+            "topic_prefixes", "sources", "max_receives", "visibility_seconds", "reader_role_arn", "push_url", "push_headers",
+            "push_concurrency", "push_trust", "paused",
             "receipt_handles", "delay_seconds", "reason", "som_version", "message_id", "correlation_id", "message_type",
             "timestamp", "originating_system", "system_id", "system_type", "topic", "payload",
         ]).prop_map(str::to_owned),

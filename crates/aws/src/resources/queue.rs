@@ -20,7 +20,7 @@ pub(super) const CONSUMER: &str = "c";
 /// The most names of one list.
 const MOST_LISTED: i32 = 1_000;
 
-/// The shortest visibility timeout of a push consumer's queue, in seconds. The function `push` has 60.
+/// The visibility timeout of a push consumer's queue, in seconds. Lambda wants at least the function's 60.
 const PUSH_VISIBILITY: u32 = 90;
 
 /// What is set on a queue when it is made, and stays.
@@ -53,7 +53,7 @@ fn variable(
     // SQS would also count the receives while an endpoint is away, so the pusher counts instead.
     // An empty policy removes the one that the queue has.
     let (visibility, redrive) = match consumer.push {
-        Some(_) => (consumer.visibility_seconds.max(PUSH_VISIBILITY), String::new()),
+        Some(_) => (PUSH_VISIBILITY, String::new()),
         None => (consumer.visibility_seconds, redrive.to_string()),
     };
     HashMap::from([

@@ -45,7 +45,7 @@ pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
         || storybus_server::data::restore(&args.backup, &args.data),
         "restored to",
         |_| {
-            "Not in it: everything that was accepted or acknowledged since the backup was taken. Start the bus with: storybus serve --data"
+            "Not in it: everything that was accepted or acknowledged since the backup was taken. If the original still runs, add --no-push, or both post to the push endpoints. Start the bus with: storybus serve --data"
                 .to_owned()
         },
     )

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use clap::{Args, Subcommand};
 use storybus_client::Named as _;
+use storybus_core::ops::admin::push_settings::trust_in_words;
 use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
 use storybus_protocol::skills::Registration;
 
@@ -123,6 +124,15 @@ pub struct Settings {
     /// JSON file with the list of its skill registrations; in an update an empty value ('') removes them
     #[arg(long, value_name = "FILE")]
     registrations: Option<String>,
+    /// Send these headers with each push: a file with `Name: value` on each line, or - for the standard input; an empty value ('') removes them
+    #[arg(long, value_name = "FILE")]
+    push_headers_file: Option<String>,
+    /// Most requests at a time to the push endpoint, 1 to 50; initially 16, on AWS 50; 0 restores that
+    #[arg(long, value_name = "N")]
+    push_concurrency: Option<u32>,
+    /// Trust only this for the push endpoint: a PEM file with its own certificate or its authority; an empty value ('') removes it
+    #[arg(long, value_name = "FILE")]
+    push_trust_file: Option<String>,
 }
 
 impl Settings {
@@ -132,7 +142,20 @@ impl Settings {
         paused: Option<bool>,
         disabled: Option<bool>,
     ) -> Result<ConsumerMembers, Failure> {
+        let headers = push::read_setting("--push-headers-file", self.push_headers_file.as_deref())?;
+        let lines = |text: String| {
+            text.lines()
+                .map(str::trim)
+                .filter(|line| !line.is_empty())
+                .map(str::to_owned)
+                .collect()
+        };
         Ok(ConsumerMembers {
+            push_headers: headers.map(|text| text.map(lines).unwrap_or_default()),
+            push_concurrency: self
+                .push_concurrency
+                .map(|most| (most > 0).then_some(most.into())),
+            push_trust: push::read_setting("--push-trust-file", self.push_trust_file.as_deref())?,
             name,
             message_types: self.message_types.as_deref().map(entries),
             topic_prefixes: self.topic_prefixes.as_deref().map(entries),
@@ -328,6 +351,10 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
         push_url,
         self_service,
         registrations,
+        push_headers,
+        push_header_digests: _,
+        push_concurrency,
+        push_trust,
         paused,
         disabled,
         created_at,
@@ -360,6 +387,18 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
         )
     }));
     fields.extend(push_url.as_ref().map(|url| ("push to", Cell::value(url))));
+    fields.extend((!push_headers.is_empty()).then(|| ("headers", Cell::list(push_headers, ""))));
+    fields.extend(push_concurrency.map(|most| {
+        (
+            "at a time",
+            Cell::new(output::count(most.into(), "request", "requests")),
+        )
+    }));
+    fields.extend(
+        push_trust
+            .as_deref()
+            .map(|pem| ("trusts", Cell::new(trust_in_words(pem)))),
+    );
     fields.extend(settled_by.map(|at| ("settled by", Cell::time(at))));
     fields
 }

@@ -8,6 +8,7 @@ use clap::Args;
 use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use storybus_core::ops::admin::push_settings;
 use storybus_core::ops::admin::without_key;
 use storybus_definitions::{self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
 use storybus_protocol::rule;
@@ -202,6 +203,7 @@ fn finished<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
 fn shown(setting: &str, value: &Value) -> String {
     match (setting, value) {
         ("push_url", Value::String(url)) => Value::from(without_key(url)).to_string(),
+        ("push_trust", Value::String(pem)) => push_settings::trust_in_words(pem),
         ("tenants", Value::Array(ids)) if ids.is_empty() => "[] (all)".to_owned(),
         _ => value.to_string(),
     }

@@ -25,6 +25,7 @@ mod operators;
 mod producers;
 mod profiles;
 mod push;
+mod pushes;
 mod queue;
 mod queue_access;
 mod redeliver;
@@ -57,6 +58,8 @@ pub enum Verb {
     Queue(queue::QueueArgs),
     /// List or show the messages that a consumer could not process
     DeadLetters(Noun<dead_letters::DeadLettersVerb>),
+    /// Show the attempts at a push endpoint, test it, or free a story that waits for it
+    Push(Noun<pushes::PushVerb>),
     /// Move dead letters back to the consumer's queue
     #[command(after_help = redeliver::REDRIVE_HELP)]
     Redrive(redeliver::RedriveArgs),
@@ -112,6 +115,7 @@ impl Verb {
             Self::Console(args) => args.common.json,
             Self::Queue(args) => args.common.json,
             Self::DeadLetters(noun) => noun.common.json,
+            Self::Push(noun) => noun.common.json,
             Self::Redrive(args) => args.common.json,
             Self::Replay(args) => args.common.json,
             Self::Jobs(noun) => noun.common.json,
@@ -149,6 +153,7 @@ fn ran(verb: &Verb, command: impl FnOnce() -> Command) -> Result<u8, Failure> {
         Verb::Console(args) => console::run(args)?,
         Verb::Queue(args) => queue::run(args)?,
         Verb::DeadLetters(noun) => dead_letters::run(noun)?,
+        Verb::Push(noun) => return pushes::run(noun),
         Verb::Redrive(args) => return redeliver::redrive(args),
         Verb::Replay(args) => return redeliver::replay(args),
         Verb::Jobs(noun) => return jobs::run(noun),

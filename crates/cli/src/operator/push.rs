@@ -13,7 +13,7 @@ use super::resources::deleted;
 use crate::exit::Failure;
 use crate::output::json::plain;
 use crate::output::{self, Cell, Fields, Table, Tone, secret};
-use crate::private_file;
+use crate::{private_file, text_file};
 
 /// The fields about the endpoint of a consumer that has one.
 pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> {
@@ -32,8 +32,12 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
     let last = status
         .last_answer
         .map(|last| format!("{last}, at {}", last.at.to_rfc3339()));
+    let state = match status.switched_off {
+        true => "not used: this bus was started without pushes".to_owned(),
+        false => status.state.to_string(),
+    };
     let mut fields = vec![
-        ("endpoint", Cell::new(status.state.to_string()).toned(tone)),
+        ("endpoint", Cell::new(state).toned(tone)),
         (
             "last answer",
             Cell::new(plain(last.as_deref().unwrap_or("none yet"))),
@@ -49,6 +53,20 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
             .map(|at| ("next attempt", Cell::new(at.to_rfc3339()))),
     );
     Ok(fields)
+}
+
+/// The text of the file that a flag names. `Some(None)` if its value is empty, which removes the setting.
+pub(super) fn read_setting(flag: &str, file: Option<&str>) -> Result<Option<Option<String>>, Failure> {
+    const LONGEST: usize = 64 * 1024;
+    let read = match file {
+        None => return Ok(None),
+        Some("") => return Ok(Some(None)),
+        Some("-") => text_file::read_from(std::io::stdin().lock(), LONGEST),
+        Some(file) => text_file::read(Path::new(file), LONGEST),
+    };
+    let read =
+        read.map_err(|error| Failure::unusable(format!("{flag}: {}", error.of(file.unwrap_or_default()))))?;
+    Ok(Some(Some(read.text.replace("\r\n", "\n"))))
 }
 
 /// Says where the signing secret is, after an endpoint was set.

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Consumer, Queue};
 use storybus_protocol::health::Problem;
+use storybus_protocol::push::PushStatus;
 use storybus_protocol::rule;
 
 use super::api::Api;
@@ -82,7 +83,8 @@ pub(super) fn hints(
         let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
         return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
     };
-    let known = (health.problems.iter()).map(|problem| hint(*problem, queue, consumer.id(), carried));
+    let known = (health.problems.iter())
+        .map(|problem| hint(*problem, queue, health.push.as_ref(), consumer.id(), carried));
     let newer = health.unknown_problems().into_iter().map(|name| {
         let why = format!("{name}: the bus is newer than this program, which does not know this problem");
         unknown(why, "Upgrade this program, or open the console")
@@ -90,7 +92,7 @@ pub(super) fn hints(
     Ok(known.chain(newer).collect())
 }
 
-fn hint(problem: Problem, queue: &Queue, id: &str, carried: &str) -> Hint {
+fn hint(problem: Problem, queue: &Queue, push: Option<&PushStatus>, id: &str, carried: &str) -> Hint {
     let oldest = (queue.oldest_age_seconds)
         .map(|age| format!("oldest {}: ", output::span(age)))
         .unwrap_or_default();
@@ -133,9 +135,12 @@ fn hint(problem: Problem, queue: &Queue, id: &str, carried: &str) -> Hint {
         ),
         Problem::PushStalled => (
             "push_stalled",
-            format!("{oldest}its endpoint fails or is slow"),
-            Some(format!("consumers show {id}")),
-            "show the last answer and the next attempt",
+            format!(
+                "{oldest}{}",
+                push.map_or("its endpoint is slow", PushStatus::why_stalled)
+            ),
+            Some(format!("push attempts {id}")),
+            "show what the endpoint has answered",
         ),
         Problem::DeadLetters => (
             "dead_letters",

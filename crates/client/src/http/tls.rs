@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_name};
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -47,6 +47,20 @@ impl Authorities {
         }
     }
 
+    /// The settings for rustls that trust these and no others: a server whose own certificate is among
+    /// them as if it were pinned, and otherwise one whose certificate they have issued.
+    pub(super) fn alone(&self) -> Result<ClientConfig, Error> {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates(self.0.clone());
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let issuers = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
+        let issuers = issuers.map_err(|error| Error::General(error.to_string()))?;
+        let mut config = super::tls_without_certificates()?;
+        let verifier = Verifier::new(Trust::PinnedOrIssued(self.0.clone(), issuers));
+        config.dangerous().set_certificate_verifier(verifier);
+        Ok(config)
+    }
+
     /// Reads them from a file.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, String> {
         let (path, mut pem) = (path.as_ref(), Vec::new());
@@ -59,20 +73,45 @@ impl Authorities {
     }
 }
 
-/// Why the server's certificate was refused, if that is the cause of this error.
-pub(super) fn refused_certificate(
-    mut error: &(dyn std::error::Error + 'static),
-) -> Option<(NoReplyKind, String)> {
-    use CertificateError as Why;
-    let why = loop {
-        if let Some(Error::InvalidCertificate(why)) = error.downcast_ref() {
-            break why;
+/// The error of TLS that is the cause of this one.
+fn cause<'a>(mut error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Error> {
+    loop {
+        if let Some(cause) = error.downcast_ref() {
+            return Some(cause);
         }
         // The `source` of an I/O error skips the error that it wraps.
         error = match error.downcast_ref::<io::Error>() {
             Some(io) => io.get_ref()?,
             None => error.source()?,
         };
+    }
+}
+
+/// Why the server ended the handshake, if that is the cause of this error.
+pub(super) fn failed_handshake(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    use rustls::AlertDescription as Alert;
+    Some(match cause(error)? {
+        Error::PeerIncompatible(_)
+        | Error::AlertReceived(Alert::ProtocolVersion | Alert::InsufficientSecurity) => {
+            "the server offers neither TLS 1.3 nor TLS 1.2 with a modern cipher"
+        }
+        Error::AlertReceived(Alert::HandshakeFailure) => {
+            "the server refused the TLS handshake: it wants a client certificate, or has no modern cipher"
+        }
+        Error::AlertReceived(Alert::UnrecognisedName) => {
+            "the server has no certificate for the URL's host name"
+        }
+        _ => return None,
+    })
+}
+
+/// Why the server's certificate was refused, if that is the cause of this error.
+pub(super) fn refused_certificate(
+    error: &(dyn std::error::Error + 'static),
+) -> Option<(NoReplyKind, String)> {
+    use CertificateError as Why;
+    let Error::InvalidCertificate(why) = cause(error)? else {
+        return None;
     };
     let (kind, why) = match why {
         // A renewed self-signed certificate has the name of the trusted one, and another key.
@@ -92,7 +131,20 @@ pub(super) fn refused_certificate(
                 expected.to_str()
             ),
         ),
-        _ => return None,
+        Why::Other(other) if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => (
+            NoReplyKind::Untrusted,
+            "is self-signed, and is not among the trusted ones".to_owned(),
+        ),
+        Why::ApplicationVerificationFailure => (NoReplyKind::Other, "is not the pinned one".to_owned()),
+        Why::Revoked => (NoReplyKind::Other, "is revoked".to_owned()),
+        Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => (
+            NoReplyKind::Other,
+            "is not meant for a server: it lacks the extended key usage serverAuth".to_owned(),
+        ),
+        _ => (
+            NoReplyKind::Other,
+            "cannot be verified: it must be X.509 version 3, signed with SHA-256 or better, with an RSA key of at least 2048 bits or an ECDSA or Ed25519 key".to_owned(),
+        ),
     };
     Some((kind, format!("the server's certificate {why}")))
 }
@@ -171,6 +223,7 @@ pub(super) fn with_self_signed(
 #[derive(Debug)]
 enum Trust {
     Pinned(Vec<CertificateDer<'static>>),
+    PinnedOrIssued(Vec<CertificateDer<'static>>, Arc<dyn ServerCertVerifier>),
     Authorities(Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>),
 }
 
@@ -200,7 +253,12 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let is_own = |known: &CertificateDer<'_>| known.as_ref() == own.as_ref();
         let (authorities, further) = match &self.trust {
-            Trust::Pinned(pinned) if pinned.iter().any(is_own) => return Ok(ServerCertVerified::assertion()),
+            Trust::Pinned(pinned) | Trust::PinnedOrIssued(pinned, _) if pinned.iter().any(is_own) => {
+                return Ok(ServerCertVerified::assertion());
+            }
+            Trust::PinnedOrIssued(_, issuers) => {
+                return issuers.verify_server_cert(own, intermediates, name, ocsp, now);
+            }
             Trust::Pinned(_) => return Err(CertificateError::ApplicationVerificationFailure.into()),
             Trust::Authorities(authorities, further) => (authorities, further),
         };

@@ -5,7 +5,6 @@ use storybus_protocol::admin::{
     self, Consumer, ConsumerMembers, Issued, IssuedSecret, Limits, OperatorMembers, Producer,
     ProducerMembers, Secret, Tenant, TenantMembers, Ticket,
 };
-use storybus_protocol::push::PushSecret;
 
 use super::pager::Paging;
 use super::{Document, GATEWAY, Operator, Pager, in_consumer, in_workspace, path};
@@ -34,7 +33,7 @@ impl ClientRef<'_> {
     }
 }
 
-const SECRETS: Paging = Paging::after("secrets").without_size();
+pub(super) const SECRETS: Paging = Paging::after("secrets").without_size();
 
 /// Workspaces and clients.
 impl Operator {
@@ -218,32 +217,6 @@ impl Operator {
     /// Deletes a client's secret, by its id.
     pub async fn delete_secret(&self, client: ClientRef<'_>, secret_id: &str) -> Result<(), Error> {
         self.delete(&client.path(&["secrets", secret_id])).await
-    }
-
-    /// Lists the secrets that sign a consumer's webhooks.
-    pub fn push_secrets(&self, workspace: &str, consumer: &str) -> Pager<PushSecret> {
-        self.pager(in_consumer(workspace, consumer, &["push-secrets"]), SECRETS)
-    }
-
-    /// Creates another secret that signs a consumer's webhooks.
-    pub async fn create_push_secret(
-        &self,
-        workspace: &str,
-        consumer: &str,
-    ) -> Result<Document<PushSecret>, Error> {
-        self.post_empty(&in_consumer(workspace, consumer, &["push-secrets"]), GATEWAY)
-            .await
-    }
-
-    /// Stops signing a consumer's webhooks with the secret that has this id.
-    pub async fn delete_push_secret(
-        &self,
-        workspace: &str,
-        consumer: &str,
-        secret_id: &str,
-    ) -> Result<(), Error> {
-        self.delete(&in_consumer(workspace, consumer, &["push-secrets", secret_id]))
-            .await
     }
 
     /// Creates a ticket that signs this operator in to the console once.

@@ -6,6 +6,7 @@ mod history;
 mod lookup;
 mod own_queue;
 mod pager;
+mod push;
 mod queues;
 mod sealed;
 mod stories;

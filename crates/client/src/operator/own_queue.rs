@@ -3,9 +3,10 @@
 use http::Method;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{DeadLetter, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers};
+use storybus_protocol::push::PushAttempt;
 
 use super::queues::DEAD_LETTERS;
-use super::{Document, Operator, Pager, read, write};
+use super::{Document, GATEWAY, Operator, Pager, read, write};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::text::percent_encoded;
@@ -65,6 +66,30 @@ impl OwnQueue {
     /// Starts a job that delivers the last snapshots, or a range of time since the consumer's creation.
     pub async fn replay(&self, selection: &ReplayMembers) -> Result<Document<Job>, Error> {
         self.0.post("replays", selection).await
+    }
+
+    /// Lists the latest attempts to push to the consumer, or those at one message. The newest is first.
+    pub fn push_attempts(&self, message_id: Option<&str>) -> Pager<PushAttempt> {
+        self.0.attempts_at("push-attempts".to_owned(), message_id)
+    }
+
+    /// Has a message whose push has failed sent again, whatever its back-off is.
+    pub async fn retry_push(&self, message_id: &str) -> Result<(), Error> {
+        self.0
+            .order(&format!("pushes/{}/retry", percent_encoded(message_id)))
+            .await
+    }
+
+    /// Has a message whose push has failed moved to the dead letters, which frees its story.
+    pub async fn dead_letter_push(&self, message_id: &str) -> Result<(), Error> {
+        self.0
+            .order(&format!("pushes/{}/dead-letter", percent_encoded(message_id)))
+            .await
+    }
+
+    /// Sends a signed test request to the consumer's endpoint. A failure of the endpoint is in the answer.
+    pub async fn test_push(&self) -> Result<Document<PushAttempt>, Error> {
+        self.0.post_empty("push-tests", GATEWAY).await
     }
 
     /// Reads a job's state and progress.

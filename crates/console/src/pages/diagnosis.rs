@@ -163,12 +163,22 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
         Problem::PushStalled => (
             "Stalled",
             "bad",
-            match health.push.as_ref().and_then(|push| push.last_failure.as_ref()) {
-                Some(last) => format!("has an endpoint that fails or is slow (last failure: {last})"),
+            match &health.push {
+                Some(push) => {
+                    let last = push
+                        .last_failure
+                        .iter()
+                        .map(|last| format!(" (last failure: {last})"));
+                    format!(
+                        "has messages that wait, because {}{}",
+                        push.why_stalled(),
+                        last.collect::<String>()
+                    )
+                }
                 None => "has an endpoint that is slow".to_owned(),
             },
-            "The bus keeps trying. Check the endpoint and its log. Messages wait for 14 days.",
-            open_oldest,
+            "Messages wait for 14 days. The attempts show what the endpoint answers, and let you free a story.",
+            step(true, "Show the attempts", "push-attempts"),
         ),
         Problem::DeadLetters => {
             return Finding {

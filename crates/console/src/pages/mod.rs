@@ -14,6 +14,7 @@ pub(crate) mod message;
 mod names;
 pub(crate) mod overview;
 pub(crate) mod push_secrets;
+pub(crate) mod pushes;
 pub(crate) mod replay;
 pub(crate) mod search;
 pub(crate) mod secrets;

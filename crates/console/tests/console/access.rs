@@ -9,9 +9,9 @@ use crate::world::{Page, World};
 const ROLES: [&str; 4] = ["viewer", "reader", "operator", "admin"];
 /// The pages that each role adds, in a workspace.
 const PAGES: [&str; 4] = [
-    "stories story activity rule message search consumers consumer dead-letters producers producer jobs job",
+    "stories story activity rule message search consumers consumer dead-letters push-attempts producers producer jobs job",
     "compare message-download dead-letters-download try snapshot-download",
-    "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover",
+    "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
      push-secrets push-secret-new push-secret-delete story-erase",
@@ -20,7 +20,7 @@ const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator oper
                           operator-secret-new operator-secret-delete sign-out-everyone";
 /// A consumer's pages, and those that it has only with its own id.
 const OF_CONSUMERS: &str = "overview zone sign-out jobs job job-cancel";
-const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay";
+const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay push-attempts push-retry push-dead-letter push-test";
 const OF_PRODUCERS: &str = "overview zone sign-out activity rule message message-download search try";
 
 fn has(list: &str, page: &str) -> bool {
@@ -237,6 +237,8 @@ fn every_link_works_and_hostile_values_stay_text() {
     });
     let secrets = format!("tenants/{}/consumers/{}/push-secrets", room.id, pushed.id);
     world.manage("POST", &secrets, json!({}));
+    world.publish(&room, world.snapshot(&room, NAME));
+    world.push(&room, &pushed.id);
     let mut clients = ROLES
         .map(|role| {
             (

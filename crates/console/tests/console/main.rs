@@ -7,6 +7,7 @@ mod access;
 mod forms;
 mod pages;
 mod provider;
+mod pushes;
 mod sessions;
 mod sso;
 mod stories;

@@ -156,7 +156,7 @@ pub(crate) struct World {
     pub(crate) clock: FakeClock,
     pub(crate) admin: Client,
     pub(crate) provider: Arc<Provider>,
-    api: Api,
+    pub(crate) api: Api,
     messages: Cell<u64>,
 }
 
@@ -176,7 +176,7 @@ impl World {
             Arc::new(SeededRandom::new(7)),
         );
         ports.rates = Arc::new(MemoryRates::default());
-        let bus = Bus::new(ports, Settings::default());
+        let bus = Bus::new(ports, Settings::default()).with_test_endpoints(Arc::new(crate::pushes::Quoting));
         let first = run(bus.operator_bootstrap("Ada", Default::default()))
             .unwrap()
             .unwrap();

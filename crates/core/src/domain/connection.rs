@@ -11,6 +11,7 @@ use storybus_protocol::skills::Registration;
 
 use super::filter::{Filter, TypePattern};
 use super::message::Attributes;
+use super::push_header::PushHeader;
 use super::time::Millis;
 
 /// How many secrets of a connection may be live at a time: two, so that one can be rotated without
@@ -300,9 +301,18 @@ pub struct Push {
     pub url: String,
     /// The secrets that sign each request, oldest first: one, or two during a rotation.
     pub secrets: Vec<PushSecret>,
-    /// The version of the connection that last set the URL or resumed it. What the endpoint
-    /// answered before that is forgotten.
+    /// The version of the connection that last changed the URL, the headers or the trust, or resumed
+    /// it. What the endpoint answered before that is forgotten.
     pub revision: u64,
+    /// Further headers of each request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<PushHeader>,
+    /// The most requests at a time, if that is not the deployment's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency: Option<u32>,
+    /// Certificates in PEM that replace the public authorities.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trust: Option<String>,
 }
 
 /// A filter that a consumer had.

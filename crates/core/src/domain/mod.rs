@@ -11,6 +11,7 @@ pub mod grants;
 pub mod job;
 pub mod message;
 pub mod networks;
+pub mod push_header;
 pub mod record;
 pub mod refusal;
 pub mod trace;

@@ -10,12 +10,17 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use storybus_protocol::admin::ClientSecret;
 use storybus_protocol::id::MessageId;
+use storybus_protocol::push::PushResult;
 
+use super::push_header::PushHeader;
 use super::time::Millis;
 use super::trace_context::{TRACEPARENT, TRACESTATE, TraceContext};
 
 /// The longest time that an endpoint has for its answer.
 pub const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many bytes of an answer's body are kept.
+pub const ANSWER_KEPT: usize = 1024;
+
 const SECRET_PREFIX: &str = "whsec_";
 
 /// A key that signs webhooks.
@@ -71,6 +76,10 @@ pub struct Request<'a> {
     pub url: &'a str,
     /// Its headers.
     pub headers: Vec<(&'static str, String)>,
+    /// Those that an operator has added.
+    pub secret_headers: &'a [PushHeader],
+    /// Certificates in PEM that replace the authorities of this machine.
+    pub trust: Option<&'a str>,
     /// Its body.
     pub body: Bytes,
 }
@@ -100,6 +109,8 @@ impl Webhook {
         Request {
             url,
             headers: given.collect(),
+            secret_headers: &[],
+            trust: None,
             body: self.body.clone(),
         }
     }
@@ -114,6 +125,8 @@ pub enum Reply {
         status: u16,
         /// How long it asks to wait.
         retry_after: Option<Duration>,
+        /// The beginning of its body, as text, without the values of the secret headers.
+        body: String,
     },
     /// There was no answer, for this reason. It names neither the path nor the query of the URL.
     Silent(String),
@@ -134,22 +147,67 @@ pub enum Outcome {
     Failed,
 }
 
+impl From<Outcome> for PushResult {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Delivered => Self::Delivered,
+            Outcome::Rejected => Self::Rejected,
+            Outcome::Gone | Outcome::Throttled | Outcome::Failed => Self::Failed,
+        }
+    }
+}
+
 impl Reply {
+    /// The HTTP status, if there was an answer.
+    #[must_use]
+    pub fn status(&self) -> Option<u16> {
+        match self {
+            Self::Answered { status, .. } => Some(*status),
+            Self::Silent(_) => None,
+        }
+    }
+
+    /// How long the endpoint asks to wait.
+    #[must_use]
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Answered { retry_after, .. } => *retry_after,
+            Self::Silent(_) => None,
+        }
+    }
+
+    /// Why there was no answer.
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Answered { .. } => None,
+            Self::Silent(why) => Some(why),
+        }
+    }
+
     /// What it means.
     #[must_use]
     pub fn outcome(&self) -> Outcome {
-        let Self::Answered { status, retry_after } = self else {
+        let Self::Answered {
+            status, retry_after, ..
+        } = self
+        else {
             return Outcome::Failed;
         };
         match status {
             200..=299 => Outcome::Delivered,
             410 => Outcome::Gone,
             429 => Outcome::Throttled,
+            // A wrong secret, a missing route or a slow network says nothing about the message.
+            400..=499 if !matches!(status, 401 | 404 | 405 | 407 | 408) => Outcome::Rejected,
             _ if retry_after.is_some() => Outcome::Throttled,
-            // A wrong secret, a missing route or a slow network would hit every message.
-            401 | 404 | 405 | 407 | 408 => Outcome::Failed,
-            400..=499 => Outcome::Rejected,
             _ => Outcome::Failed,
         }
     }
+}
+
+/// The reason of a dead letter that an endpoint has rejected with this status.
+#[must_use]
+pub fn rejection_reason(status: u16) -> String {
+    format!("the endpoint rejected it with HTTP {status}")
 }

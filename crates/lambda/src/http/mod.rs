@@ -107,15 +107,9 @@ impl Front {
 
     fn tell(&self, invocation: &Invocation, method: &str, status: u16, outcome: &Outcome, watch: Stopwatch) {
         let meter = &self.meter;
-        meter.count("Requests", 1);
+        self.count(1, status, outcome.rule.as_deref());
         if outcome.delivered > 0 {
             meter.count("Deliveries", outcome.delivered);
-        }
-        if outcome.rule.as_deref() == Some(rule::COMMIT_CONTENTION) {
-            meter.count("Contention", 1);
-        }
-        if status >= 500 {
-            meter.count("Failures", 1);
         }
         meter.time("Duration", watch.millis());
         let mut properties: Vec<Property<'_>> = vec![
@@ -138,6 +132,39 @@ impl Front {
         ];
         properties.extend(ids.into_iter().filter_map(|(name, id)| Some((name, id?.into()))));
         meter.finish(self.api.bus().ports().clock.now(), &directives, &properties);
+        self.tell_lines(outcome);
+    }
+
+    fn count(&self, requests: usize, status: u16, rule: Option<&str>) {
+        self.meter.count("Requests", requests);
+        if rule == Some(rule::COMMIT_CONTENTION) {
+            self.meter.count("Contention", requests);
+        }
+        if status >= 500 {
+            self.meter.count("Failures", requests);
+        }
+    }
+
+    /// Counts the lines of a batch as single publishes: one line of metrics for each result.
+    fn tell_lines(&self, outcome: &Outcome) {
+        let mut results = std::collections::BTreeMap::new();
+        for (status, rule) in &outcome.lines {
+            *results.entry((status.as_u16(), rule.as_deref())).or_insert(0) += 1;
+        }
+        for ((status, rule), lines) in results {
+            self.count(lines, status, rule);
+            let mut directives: Vec<Directive> = vec![&["Route", "Status"]];
+            let mut properties: Vec<Property<'_>> = vec![
+                ("Route", outcome.route_of_lines().unwrap_or("-").into()),
+                ("Status", status.to_string().into()),
+            ];
+            if let Some(rule) = rule {
+                directives.push(&["Rule"]);
+                properties.push(("Rule", group(rule)));
+            }
+            self.meter
+                .finish(self.api.bus().ports().clock.now(), &directives, &properties);
+        }
     }
 }
 

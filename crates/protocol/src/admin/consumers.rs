@@ -37,6 +37,18 @@ pub struct Consumer {
     /// What it reads at `…/skills`.
     #[serde(default)]
     pub registrations: Vec<Registration>,
+    /// The names of the headers that each push has besides the bus's own. Values are never shown.
+    #[serde(default)]
+    pub push_headers: Vec<String>,
+    /// For admins, a digest of each of these headers, which tells definitions whether its value differs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub push_header_digests: Vec<String>,
+    /// The most requests at a time to its endpoint, if that is not the deployment's default.
+    #[serde(default)]
+    pub push_concurrency: Option<u32>,
+    /// The certificates in PEM that its endpoint is trusted by, instead of the public authorities.
+    #[serde(default)]
+    pub push_trust: Option<String>,
     /// Whether receives find nothing for now.
     pub paused: bool,
     /// Whether its access is blocked.
@@ -75,6 +87,12 @@ members! {
         self_service: Option<bool> = "nullable",
         /// What it reads at `…/skills`: at most 100, and 32 KiB as JSON.
         registrations: Vec<Registration>,
+        /// Headers of each push, as `Name: value`. A name alone keeps the value that is stored.
+        push_headers: Vec<String>,
+        /// The most requests at a time to the endpoint: 1 to 50. The default is 16, on AWS 50.
+        push_concurrency: Option<i64> = "nullable",
+        /// Certificates in PEM: the endpoint's own, or its authority. No other is trusted then.
+        push_trust: Option<String> = "nullable",
         /// Whether receives find nothing while messages wait. Only in a change.
         paused: bool,
         /// Whether its access is blocked. Only in a change.

@@ -139,6 +139,9 @@ async fn record<F: Future<Output = Response>>(
     // Without the time that the client took to send the request.
     let (status, took) = (response.status(), client.asked_at().elapsed());
     metrics.answered(outcome.route, &method, status, outcome.rule.as_deref(), took);
+    for (status, rule) in &outcome.lines {
+        metrics.answered(outcome.route_of_lines(), &method, *status, rule.as_deref(), took);
+    }
     shared.log.request(&method, status, &outcome, took, &source);
     response
 }

@@ -15,7 +15,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
-use storybus_core::domain::webhook::Outcome;
+use storybus_core::domain::delivery::QueueKey;
+use storybus_protocol::push::PushResult;
 
 use storybus_host::process::ProcessMetrics;
 
@@ -38,6 +39,25 @@ struct PushLabels {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct EndpointLabels {
+    tenant: String,
+    consumer: String,
+    result: &'static str,
+}
+
+const PUSH_RESULTS: [PushResult; 3] = [PushResult::Delivered, PushResult::Rejected, PushResult::Failed];
+
+impl EndpointLabels {
+    fn of(queue: &QueueKey, result: PushResult) -> Self {
+        Self {
+            tenant: queue.workspace.to_string(),
+            consumer: queue.consumer.to_string(),
+            result: result.as_str(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BuildLabels {
     version: &'static str,
 }
@@ -46,6 +66,10 @@ struct BuildLabels {
 pub struct Metrics {
     requests: Family<RequestLabels, Counter>,
     pushes: Family<PushLabels, Counter>,
+    endpoint_requests: Family<EndpointLabels, Counter>,
+    endpoint_seconds: Family<EndpointLabels, Counter<f64, AtomicU64>>,
+    /// Requests to push endpoints that are under way.
+    pub pushes_in_flight: Gauge,
     publish_seconds: Histogram,
     /// Requests that are being worked on.
     pub in_flight: Gauge,
@@ -127,6 +151,15 @@ impl Default for Metrics {
             "receives_under_way",
             "Receives that wait for a message, or for their answer to be taken",
         );
+        let pushes_in_flight = gauge(
+            "pushes_in_flight",
+            "Requests to push endpoints that are under way",
+        );
+        let (endpoint_requests, endpoint_seconds) = (Family::default(), Family::default());
+        let help = "Requests to a consumer's push endpoint, by result";
+        registry.register("push_requests", help, endpoint_requests.clone());
+        let help = "Time spent in requests to a consumer's push endpoint, by result";
+        registry.register("push_request_seconds", help, endpoint_seconds.clone());
         let requests = Family::default();
         registry.register(
             "requests",
@@ -136,7 +169,7 @@ impl Default for Metrics {
         let pushes = Family::<PushLabels, Counter>::default();
         registry.register("pushes", "Requests to push endpoints, by result", pushes.clone());
         // A rate needs the series from the start.
-        for result in ["delivered", "rejected", "failed"] {
+        for result in PUSH_RESULTS.map(PushResult::as_str) {
             pushes.get_or_create(&PushLabels { result }).inc_by(0);
         }
         let publish_seconds = Histogram::new(PUBLISH_BUCKETS);
@@ -155,6 +188,9 @@ impl Default for Metrics {
         Self {
             requests,
             pushes,
+            endpoint_requests,
+            endpoint_seconds,
+            pushes_in_flight,
             publish_seconds,
             in_flight,
             connections,
@@ -206,13 +242,32 @@ impl Metrics {
     }
 
     /// Counts a request to a push endpoint.
-    pub fn pushed(&self, outcome: Outcome) {
-        let result = match outcome {
-            Outcome::Delivered => "delivered",
-            Outcome::Rejected => "rejected",
-            Outcome::Gone | Outcome::Throttled | Outcome::Failed => "failed",
-        };
-        self.pushes.get_or_create(&PushLabels { result }).inc();
+    pub fn pushed(&self, queue: &QueueKey, result: PushResult, took: Duration) {
+        let labels = EndpointLabels::of(queue, result);
+        self.pushes
+            .get_or_create(&PushLabels {
+                result: labels.result,
+            })
+            .inc();
+        if let Some(requests) = self.endpoint_requests.get(&labels) {
+            requests.inc();
+        }
+        if let Some(seconds) = self.endpoint_seconds.get(&labels) {
+            seconds.inc_by(took.as_secs_f64());
+        }
+    }
+
+    /// Adds the series of a consumer that has got an endpoint, or removes them when it has none.
+    pub fn show_endpoint(&self, queue: &QueueKey, has_endpoint: bool) {
+        for labels in PUSH_RESULTS.map(|result| EndpointLabels::of(queue, result)) {
+            if has_endpoint {
+                self.endpoint_requests.get_or_create(&labels).inc_by(0);
+                self.endpoint_seconds.get_or_create(&labels).inc_by(0.0);
+            } else {
+                self.endpoint_requests.remove(&labels);
+                self.endpoint_seconds.remove(&labels);
+            }
+        }
     }
 
     /// All of it in the text format, with the metrics that were read from the store.

@@ -35,6 +35,7 @@ use storybus_core::domain::connection::Credential;
 use storybus_core::domain::networks::Networks;
 use storybus_core::{Bus, Ports, Settings};
 use storybus_sqlite::{OpenError, Store, StoreOptions};
+use storybus_webhook::HttpEndpoints;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -85,6 +86,8 @@ pub struct Options {
     pub proxies: Vec<IpAddr>,
     /// Where push endpoints may be, besides the public internet.
     pub push_networks: Networks,
+    /// Whether messages are pushed to the consumers' endpoints.
+    pub pushes: bool,
     /// The base URL under which clients reach the bus, if it is not that of `address`.
     pub public_url: Option<String>,
     /// Workspaces and clients to create or update before the first request.
@@ -224,8 +227,14 @@ pub async fn prepare_on(
     disk: impl FnOnce(&Store) -> Arc<dyn Disk>,
 ) -> Result<impl Future<Output = Result<Running, StartError>>, StartError> {
     let wanted = options.connections;
+    // If open files are short, pushes get a quarter of them.
+    let allowed = process::allow_connections(wanted.saturating_add(push::CONNECTIONS));
+    let for_pushes = allowed
+        .saturating_sub(wanted)
+        .max(allowed / 4)
+        .clamp(1, push::CONNECTIONS);
     let limits = Limits {
-        connections: process::allow_connections(wanted),
+        connections: allowed.saturating_sub(for_pushes).max(1),
         ..Limits::default()
     };
     if limits.connections < wanted {
@@ -272,9 +281,11 @@ pub async fn prepare_on(
     let settings = Settings {
         issuer: options.public_url.clone(),
         push_networks: options.push_networks.clone(),
+        pushes: options.pushes,
         ..Settings::with_window(options.in_flight)
     };
-    let bus = Bus::new(ports, settings);
+    let http = Arc::new(HttpEndpoints::new(options.push_networks.clone()).with_connections(for_pushes));
+    let bus = Bus::new(ports, settings).with_test_endpoints(http.clone());
 
     let durable = store.clone();
     let on_disk = async move || durable.barrier().await.map_err(anyhow::Error::from);
@@ -304,7 +315,16 @@ pub async fn prepare_on(
             refused: metrics.connections_refused.clone(),
         };
         let (disk, stop) = (disk(&store), stopping.subscribe());
-        let pushers = push::start(bus.clone(), disk.clone(), metrics.clone(), changed_clients, stop);
+        let for_pushers = push::Shared {
+            http,
+            disk: disk.clone(),
+            metrics: metrics.clone(),
+            connections: for_pushes,
+        };
+        let pushers = push::start(bus.clone(), for_pushers, changed_clients, stop);
+        if !options.pushes {
+            tracing::warn!("started without pushes: messages for push endpoints wait in their queues");
+        }
         let router = router(bus.clone(), &store, disk, metrics, sso, options);
         let listener = Listener::start(socket, router, limits, counts, stopping);
         tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");

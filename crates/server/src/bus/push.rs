@@ -9,7 +9,7 @@ use storybus_core::Bus;
 use storybus_core::domain::connection::Connection;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::webhook::{Reply, Request};
-use storybus_core::ops::push::Pusher;
+use storybus_core::ops::push::{Budget, Pusher};
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Connections, Endpoints, StoreError};
@@ -25,6 +25,10 @@ use super::metrics::Metrics;
 
 /// How long running requests may take when the bus stops. What is cut off is pushed again.
 const LAST_REQUESTS: Duration = Duration::from_secs(5);
+/// The most connections to endpoints, if the limit of open files allows them.
+pub(super) const CONNECTIONS: usize = 512;
+/// The most bytes of the messages that are being pushed.
+const BYTES: usize = 48 * 1024 * 1024;
 /// The pause after the consumers could not be listed.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -73,9 +77,18 @@ impl<C: Connections> Connections for ReportingConnections<C> {
 
 /// Posts only what is on disk, and counts the results.
 struct DurableEndpoints {
-    inner: HttpEndpoints,
-    disk: Arc<dyn Disk>,
-    metrics: Arc<Metrics>,
+    shared: Shared,
+    queue: QueueKey,
+}
+
+/// What all pushers use.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) http: Arc<HttpEndpoints>,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) metrics: Arc<Metrics>,
+    /// How many requests may run at a time.
+    pub(super) connections: usize,
 }
 
 #[async_trait]
@@ -83,16 +96,19 @@ impl Endpoints for DurableEndpoints {
     async fn post(&self, request: Request<'_>, limit: Duration) -> Reply {
         // After a power cut, neither this message nor the acknowledgement of the one before it may
         // be missing.
-        let began = Instant::now();
-        let reply = match timeout(limit, self.disk.sync()).await {
-            Ok(Ok(())) => {
-                self.inner
-                    .post(request, limit.saturating_sub(began.elapsed()))
-                    .await
-            }
+        let (
+            Shared {
+                http, disk, metrics, ..
+            },
+            began,
+        ) = (&self.shared, Instant::now());
+        metrics.pushes_in_flight.inc();
+        let reply = match timeout(limit, disk.sync()).await {
+            Ok(Ok(())) => http.post(request, limit.saturating_sub(began.elapsed())).await,
             Ok(Err(_)) | Err(_) => Reply::Silent("not sent: the bus cannot write to its disk".to_owned()),
         };
-        self.metrics.pushed(reply.outcome());
+        metrics.pushes_in_flight.dec();
+        metrics.pushed(&self.queue, reply.outcome().into(), began.elapsed());
         reply
     }
 }
@@ -100,14 +116,13 @@ impl Endpoints for DurableEndpoints {
 /// Starts the pushers. `written` tells which consumers may have got or lost an endpoint since.
 pub(super) fn start(
     bus: Bus,
-    disk: Arc<dyn Disk>,
-    metrics: Arc<Metrics>,
+    shared: Shared,
     mut written: mpsc::UnboundedReceiver<ConnectionId>,
     mut stopping: watch::Receiver<bool>,
 ) -> JoinHandle<()> {
-    let inner = HttpEndpoints::new(bus.settings().push_networks.clone());
     let mut pushers = Pushers {
-        endpoints: Arc::new(DurableEndpoints { inner, disk, metrics }),
+        budget: Budget::new(shared.connections, BYTES),
+        shared,
         bus,
         running: HashMap::new(),
         tasks: JoinSet::new(),
@@ -125,9 +140,10 @@ pub(super) fn start(
 
 struct Pushers {
     bus: Bus,
-    endpoints: Arc<dyn Endpoints>,
+    shared: Shared,
+    budget: Budget,
     /// A pusher stops when its entry is dropped.
-    running: HashMap<ConnectionId, oneshot::Sender<()>>,
+    running: HashMap<ConnectionId, (QueueKey, oneshot::Sender<()>)>,
     tasks: JoinSet<()>,
 }
 
@@ -160,7 +176,9 @@ impl Pushers {
     fn adjust(&mut self, id: &ConnectionId, connection: Option<&Connection>) {
         let pushed = connection.filter(|connection| connection.push().is_some());
         let Some(workspace) = pushed.and_then(|connection| connection.workspace.clone()) else {
-            self.running.remove(id);
+            if let Some((queue, _stop)) = self.running.remove(id) {
+                self.shared.metrics.show_endpoint(&queue, false);
+            }
             return;
         };
         self.running.entry(id.clone()).or_insert_with(|| {
@@ -168,11 +186,16 @@ impl Pushers {
                 workspace,
                 consumer: id.clone(),
             };
-            let pusher = Pusher::new(self.bus.clone(), self.endpoints.clone(), queue);
-            let (stop, stopped) = oneshot::channel();
+            self.shared.metrics.show_endpoint(&queue, true);
+            let endpoints = Arc::new(DurableEndpoints {
+                shared: self.shared.clone(),
+                queue: queue.clone(),
+            });
+            let pusher = Pusher::new(self.bus.clone(), endpoints, queue.clone());
+            let (budget, (stop, stopped)) = (self.budget.clone(), oneshot::channel());
             self.tasks
-                .spawn(async move { pusher.run(async { drop(stopped.await) }).await });
-            stop
+                .spawn(async move { pusher.run(&budget, async { drop(stopped.await) }).await });
+            (queue, stop)
         });
     }
 }

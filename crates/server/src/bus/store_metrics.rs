@@ -11,6 +11,7 @@ use storybus_core::domain::connection::Role;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
+use storybus_protocol::push::{PushState, PushStatus};
 use tokio::time::timeout;
 
 use super::consumers;
@@ -20,6 +21,17 @@ const QUEUES_SHOWN: usize = 1000;
 const QUEUES_TIME: Duration = Duration::from_secs(2);
 
 type Gauges = Family<Vec<(&'static str, String)>, Gauge>;
+
+/// A consumer, its queue, and its push endpoint if it has one.
+type Counted = (Caller, QueueStatus, Option<PushStatus>);
+
+const PUSH_STATES: [(PushState, &str); 5] = [
+    (PushState::Active, "active"),
+    (PushState::Retrying, "retrying"),
+    (PushState::Throttled, "throttled"),
+    (PushState::Paused, "paused"),
+    (PushState::Gone, "gone"),
+];
 
 /// Reads them. `data` is the data directory.
 pub(super) async fn read(bus: &Bus, data: &Path) -> Registry {
@@ -53,7 +65,7 @@ pub(super) async fn read(bus: &Bus, data: &Path) -> Registry {
 }
 
 /// Adds to `queues`, so that a timeout keeps what was counted. Returns whether these are all.
-async fn count(bus: &Bus, queues: &mut Vec<(Caller, QueueStatus)>) -> Result<bool, Refusal> {
+async fn count(bus: &Bus, queues: &mut Vec<Counted>) -> Result<bool, Refusal> {
     let consumers = consumers::list(bus, QUEUES_SHOWN + 1).await?;
     let complete = consumers.len() <= QUEUES_SHOWN;
     for consumer in consumers.into_iter().take(QUEUES_SHOWN) {
@@ -63,13 +75,16 @@ async fn count(bus: &Bus, queues: &mut Vec<(Caller, QueueStatus)>) -> Result<boo
         {
             // The consumer was deleted meanwhile.
             Err(refusal) if refusal.kind == RefusalKind::NotFound => {}
-            status => queues.push((consumer, status?)),
+            status => {
+                let endpoint = bus.push_status(&consumer.connection).await?;
+                queues.push((consumer, status?, endpoint));
+            }
         }
     }
     Ok(complete)
 }
 
-fn register_queues(registry: &mut Registry, queues: &[(Caller, QueueStatus)]) {
+fn register_queues(registry: &mut Registry, queues: &[Counted]) {
     let mut family = |name: &str, help: &str| {
         let family = Gauges::default();
         registry.register(name, help, family.clone());
@@ -83,12 +98,17 @@ fn register_queues(registry: &mut Registry, queues: &[(Caller, QueueStatus)]) {
     let info = family("consumer_info", "Names of a consumer and its workspace");
     let paused = family("consumer_paused", "1 if the consumer is paused");
     let disabled = family("consumer_disabled", "1 if the consumer is disabled");
+    let push_state = family(
+        "push_endpoint_state",
+        "1 for the present state of a consumer's push endpoint",
+    );
     for (
         Caller {
             workspace,
             connection,
         },
         status,
+        endpoint,
     ) in queues
     {
         let set = |family: &Gauges, more: &[(&'static str, &str)], value: u64| {
@@ -114,6 +134,11 @@ fn register_queues(registry: &mut Registry, queues: &[(Caller, QueueStatus)]) {
         let is_paused = matches!(&connection.role, Role::Consumer(consumer) if consumer.paused);
         set(&paused, &[], is_paused.into());
         set(&disabled, &[], connection.disabled.into());
+        if let Some(endpoint) = endpoint {
+            for (state, name) in PUSH_STATES {
+                set(&push_state, &[("state", name)], (endpoint.state == state).into());
+            }
+        }
     }
 }
 

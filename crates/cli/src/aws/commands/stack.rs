@@ -32,7 +32,7 @@ impl Stack {
         };
         match requests::concurrent_functions(&caller).await {
             Ok(quota) if quota < FEW_FUNCTIONS => say(&format!(
-                "warning: this account runs at most {quota} functions at the same time, and each waiting consumer takes one. \
+                "warning: this account runs at most {quota} functions at the same time, and each waiting consumer takes one, each slow push endpoint five. \
                  Ask for more \"Concurrent executions\" of AWS Lambda in the console, under Service Quotas."
             )),
             Ok(_) => Ok(()),

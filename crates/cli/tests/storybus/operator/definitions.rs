@@ -375,3 +375,40 @@ fn consequences_that_a_file_does_not_show_get_a_warning() {
         "{notes}{changes}"
     );
 }
+
+#[test]
+fn push_headers_are_compared_without_being_shown() {
+    let (home, _bus) = with_bus(&[]);
+    let file = |host: &str, header: &str| {
+        let consumer = format!("name = 'c'\npush_url = 'https://{host}/'\npush_headers = ['{header}']");
+        save(
+            &home,
+            format!("[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\n{consumer}"),
+        )
+    };
+    let action = |host, header| {
+        let report = json(&home, &["apply", &file(host, header)]);
+        assert!(!report.to_string().contains("SECRET"));
+        report["changes"][1]["action"].clone()
+    };
+    fails(
+        &home,
+        &["apply", &file("a.example", "X-Key")],
+        2,
+        &["has no value of X-Key"],
+    );
+    assert_eq!(action("a.example", "X-Key: SECRET1"), "create");
+    assert_eq!(action("a.example", "X-Key: SECRET1"), "unchanged");
+    assert_eq!(action("a.example", "X-Key"), "unchanged");
+    assert_eq!(action("a.example", "X-Key: SECRET2"), "update");
+    assert_eq!(action("b.example", "X-Key: SECRET2"), "update");
+    assert_eq!(action("b.example", "X-Key: SECRET2"), "unchanged");
+    fails(
+        &home,
+        &["apply", &file("a.example", "X-Key")],
+        2,
+        &["has no value of X-Key"],
+    );
+    let (_, exported, notes) = run(&home, &["export"]);
+    assert!(exported.contains("X-Key") && !exported.contains("SECRET") && notes.contains("names only"));
+}

@@ -20,6 +20,8 @@ const RESET: &[&str] = &[
     "--role-arn",
     "--reader-role-arn",
     "--push",
+    "--push-headers-file",
+    "--push-trust-file",
 ];
 
 /// Every command with the words that call it.

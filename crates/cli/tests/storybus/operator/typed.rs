@@ -68,7 +68,7 @@ fn every_operation_of_the_operator_api_has_a_typed_method() {
             .unwrap(),
         operations: BTreeSet::new(),
     };
-    workspaces_and_clients(&mut calls, &operator);
+    workspaces_and_clients(&mut calls, &operator, &bus);
     operators_and_the_console(&mut calls, &operator);
     messages_and_jobs(&mut calls, &operator, &bus);
 
@@ -81,7 +81,7 @@ fn every_operation_of_the_operator_api_has_a_typed_method() {
     assert_eq!(calls.operations, documented);
 }
 
-fn workspaces_and_clients(calls: &mut Calls, operator: &Operator) {
+fn workspaces_and_clients(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     let new: TenantMembers = members(r#"{"name": "wires"}"#);
     let workspace = calls.run("tenant_create", operator.create_workspace(&new));
     let w = workspace.id();
@@ -132,8 +132,9 @@ fn workspaces_and_clients(calls: &mut Calls, operator: &Operator) {
             .only()
             .is_none()
     );
-    // Nothing is published in this workspace, so nothing is sent to the endpoint.
-    let push = members(r#"{"push_url": "https://127.0.0.1:9/hook", "paused": true}"#);
+    // The bus itself is the endpoint, and does not speak TLS.
+    let endpoint = bus.text("/base_url").replace("http://", "https://");
+    let push = members(&format!(r#"{{"push_url": "{endpoint}", "paused": true}}"#));
     calls.run("consumer_update", operator.update_consumer(w, c, &push));
     assert!(calls.run("consumer_get", operator.consumer(w, c)).paused);
     assert!(
@@ -157,6 +158,20 @@ fn workspaces_and_clients(calls: &mut Calls, operator: &Operator) {
         "push_secret_delete",
         operator.delete_push_secret(w, c, signing.secret_id.as_str()),
     );
+    let tested = calls.run("push_test", operator.test_push(w, c));
+    let id = tested.message_id.to_string();
+    let attempts = calls.run("push_attempt_list", operator.push_attempts(w, c, Some(&id)).all());
+    assert!(tested.error.is_some() && attempts.entries.len() == 1);
+    let not_waiting = |ordered: Result<(), Error>| match ordered {
+        Err(error) if error.to_string().contains("no failed push") => Ok(()),
+        other => Err(other.expect_err("a test request does not wait")),
+    };
+    calls.run("push_retry", async {
+        not_waiting(operator.retry_push(w, c, &id).await)
+    });
+    calls.run("push_dead_letter", async {
+        not_waiting(operator.dead_letter_push(w, c, &id).await)
+    });
     for id in [c, twin.client.id()] {
         calls.run("consumer_delete", operator.delete_consumer(w, id));
     }

@@ -1,7 +1,8 @@
 //! The settings of a consumer.
 
-use storybus_core::domain::connection::Consumer;
+use storybus_core::domain::connection::{Consumer, Push};
 use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::push_settings::trust_in_words;
 use storybus_core::ops::admin::{ConsumerMembers, without_key};
 use storybus_protocol::skills::Registration;
 
@@ -42,15 +43,34 @@ pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
         true => ("Push endpoint", push.url.clone()),
         false => ("Push endpoint", without_key(&push.url)),
     }));
+    if let Some(push) = push {
+        facts.extend(
+            (!push.headers.is_empty()).then(|| ("Push headers", header_names(Some(push)).join(", "))),
+        );
+        facts.extend(
+            push.concurrency
+                .map(|most| ("Pushes at a time", most.to_string())),
+        );
+        facts.extend(
+            push.trust
+                .as_deref()
+                .map(|pem| ("Trusted certificates", trust_in_words(pem))),
+        );
+    }
     facts.extend(aws_role_fact(reader_role_arn.as_ref()));
     facts
 }
 
+fn header_names(push: Option<&Push>) -> Vec<&str> {
+    let headers = push.into_iter().flat_map(|push| &push.headers);
+    headers.map(|header| header.name.as_str()).collect()
+}
+
 pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     let filter = old.map(|old| old.filter.clone()).unwrap_or_default();
-    let endpoint = old
-        .and_then(|old| old.push.as_ref())
-        .map(|push| push.url.as_str());
+    let push = old.and_then(|old| old.push.as_ref());
+    let endpoint = push.map(|push| push.url.as_str());
+    let trust: Vec<_> = push.and_then(|push| push.trust.as_ref()).into_iter().collect();
     let registrations = old.iter().flat_map(|old| &old.registrations);
     let registrations: Vec<_> = registrations
         .filter_map(|it| serde_json::to_string(it).ok())
@@ -84,6 +104,13 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         ),
         Field::lines("registrations", "Skill registrations", &registrations)
             .help(r#"One on each line, as JSON: {"skill_id": "…", "instance_label": "…", "values": {}}"#),
+        Field::lines("push_headers", "Push headers", &header_names(push)).help(
+            "One on each line, such as Authorization: Bearer abc. Values are never shown again; a name alone keeps its value.",
+        ),
+        Field::number("push_concurrency", "Pushes at a time", push.and_then(|push| push.concurrency))
+            .help("1 to 50. Empty: 16, on AWS 50."),
+        Field::lines("push_trust", "Trusted certificates of the endpoint", &trust)
+            .help("In PEM: the endpoint's own certificate, or its authority. Empty: the public authorities."),
     ];
     let reader = old.and_then(|old| old.reader_role_arn.as_deref());
     fields.extend(aws_role_field(
@@ -111,6 +138,10 @@ pub(crate) fn members(edits: &Edits) -> Result<ConsumerMembers, Refusal> {
             .as_deref()
             .map(registrations)
             .transpose()?,
+        push_headers: edits.list("push_headers"),
+        push_concurrency: edits.number("push_concurrency")?,
+        push_trust: (edits.list("push_trust"))
+            .map(|lines| (!lines.is_empty()).then(|| lines.join("\n") + "\n")),
         paused: None,
         disabled: edits.ticked("disabled"),
         _non_exhaustive: (),

@@ -7,13 +7,14 @@ use storybus_protocol::{Violation, admin};
 
 use super::connections::{ConnectionPath, Issued, Write};
 use super::{
-    Actor, ConsumerMembers, Fixed, Limits, Members, Page, Purpose, Warning, details, limits, refuse_faults,
-    warnings,
+    Actor, ConsumerMembers, Fixed, Limits, Members, Page, Purpose, Warning, details, limits, push_settings,
+    refuse_faults, warnings,
 };
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, Role};
 use crate::domain::filter::Filter;
 use crate::domain::networks::Networks;
+use crate::domain::push_header::PushHeader;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ports::queues::MAX_VISIBILITY;
@@ -44,6 +45,9 @@ impl Members for ConsumerMembers {
             push_url: Some(None),
             self_service: Some(Some(default.self_service)),
             registrations: Some(Vec::new()),
+            push_headers: Some(Vec::new()),
+            push_concurrency: Some(None),
+            push_trust: Some(None),
             // A restart must not undo what an operator did during an incident.
             paused: None,
             disabled: None,
@@ -82,6 +86,7 @@ impl Members for ConsumerMembers {
         if let Some(registrations) = &self.registrations {
             super::registrations::check(&mut faults, registrations);
         }
+        push_settings::check(&mut faults, self, is_new);
         limits::only_in_change(&mut faults, "/paused", self.paused, is_new);
         limits::only_in_change(&mut faults, "/disabled", self.disabled, is_new);
         if is_new {
@@ -133,6 +138,9 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         push_url: _,
         self_service,
         registrations,
+        push_headers: _,
+        push_concurrency: _,
+        push_trust: _,
         paused,
         disabled: _,
         _non_exhaustive: (),
@@ -189,7 +197,14 @@ impl TryFrom<Connection> for admin::Consumer {
             self_service,
             registrations,
         } = consumer;
+        let headers = push.iter().flat_map(|push| &push.headers);
         Ok(Self {
+            push_headers: headers.clone().map(|header| header.name.clone()).collect(),
+            push_header_digests: headers
+                .map(|header| PushHeader::digest(client.id.as_str(), &header.value.0))
+                .collect(),
+            push_concurrency: push.as_ref().and_then(|push| push.concurrency),
+            push_trust: push.as_ref().and_then(|push| push.trust.clone()),
             client_id: client.id,
             tenant: workspace,
             name: client.name,

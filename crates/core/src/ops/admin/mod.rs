@@ -26,6 +26,7 @@ pub mod operators;
 mod page_builder;
 pub mod producers;
 mod push;
+pub mod push_settings;
 pub mod queue;
 mod registrations;
 pub mod secrets;
@@ -39,6 +40,7 @@ use storybus_protocol::{Violation, rule};
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::connection::{AwsAccount, Connection};
+use crate::domain::push_header::PushHeader;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ports::StoreError;
 use crate::ports::audit::AuditEntry;
@@ -279,12 +281,20 @@ pub(crate) fn details(members: &impl serde::Serialize) -> Value {
     if let Some(Value::String(url)) = details.get_mut("push_url") {
         *url = without_key(url);
     }
+    if let Some(Value::Array(lines)) = details.get_mut("push_headers") {
+        for line in lines {
+            *line = PushHeader::name_in(line.as_str().unwrap_or_default()).into();
+        }
+    }
+    if let Some(Value::String(pem)) = details.get_mut("push_trust") {
+        *pem = push_settings::trust_in_words(pem);
+    }
     details
 }
 
 /// The members of `before` that differ in `after`, for the audit. A deletion has no `after`.
 fn previous(mut before: Map<String, Value>, after: &Map<String, Value>) -> Option<Value> {
-    const NO_SETTINGS: [&str; 3] = ["client_id", "tenant", "created_at"];
+    const NO_SETTINGS: [&str; 4] = ["client_id", "tenant", "created_at", "push_header_digests"];
     before.retain(|name, value| {
         !NO_SETTINGS.contains(&name.as_str()) && value != after.get(name).unwrap_or(&Value::Null)
     });

@@ -1,18 +1,18 @@
-//! A consumer's push endpoint, and the secrets that sign its webhooks.
+//! The secrets that sign a consumer's webhooks.
 //!
 //! The bus needs these secrets itself to sign, so it keeps them, and admins can read them again.
 
 use storybus_protocol::id::SecretId;
 use storybus_protocol::push::PushSecret;
 
+use super::Actor;
 use super::connections::Write;
 use super::consumers::path;
+use super::push_settings::no_endpoint;
 use super::secrets::{secret_limit, secret_not_found};
-use super::{Actor, ConsumerMembers};
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Consumer, MAX_SECRETS, Push, Role};
 use crate::domain::refusal::Refusal;
-use crate::domain::webhook::SigningKey;
 
 /// An endpoint's URL without its path and query. Receivers such as Azure Functions, Zapier and Slack
 /// put their key there, so only admins see them.
@@ -32,50 +32,11 @@ pub fn without_key(endpoint: &str) -> String {
 fn push_of(connection: &mut Connection) -> Result<&mut Push, Refusal> {
     match &mut connection.role {
         Role::Consumer(Consumer { push: Some(push), .. }) => Ok(push),
-        _ => Err(Refusal::request_invalid(
-            "",
-            "this consumer has no push endpoint; give it one first",
-        )),
+        _ => Err(no_endpoint()),
     }
 }
 
 impl Bus {
-    fn push_secret_make(&self) -> Result<PushSecret, Refusal> {
-        let mut key = [0; 32];
-        self.ports.random.fill(&mut key);
-        Ok(PushSecret {
-            secret_id: self.fresh_id('s')?,
-            secret: SigningKey::secret_of(&key),
-            created_at: self.ports.clock.now(),
-        })
-    }
-
-    /// Applies the members to the endpoint of a consumer that is written as this version. A new URL
-    /// keeps the secrets. It ends a pause of the endpoint, as `paused: false` does.
-    pub(super) fn set_push(
-        &self,
-        consumer: &mut Consumer,
-        members: &ConsumerMembers,
-        version: u64,
-    ) -> Result<(), Refusal> {
-        match (&members.push_url, &mut consumer.push) {
-            (Some(None), push) => *push = None,
-            (Some(Some(url)), None) => {
-                consumer.push = Some(Push {
-                    url: url.clone(),
-                    secrets: vec![self.push_secret_make()?],
-                    revision: version,
-                });
-            }
-            (Some(Some(url)), Some(push)) if *url != push.url => {
-                (push.url, push.revision) = (url.clone(), version);
-            }
-            (_, Some(push)) if members.paused == Some(false) => push.revision = version,
-            _ => {}
-        }
-        Ok(())
-    }
-
     /// The secrets that sign a consumer's webhooks, oldest first. None without an endpoint.
     ///
     /// # Errors

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use storybus_protocol::health::{Depth, Problem};
-use storybus_protocol::push::PushState;
+use storybus_protocol::push::{PushState, PushStatus};
 
 use super::evidence::{Evidence, RESOLUTION};
 use crate::domain::connection::{Connection, Consumer};
 use crate::domain::time::Millis;
 use crate::ops::admin::QueueStatus;
-use crate::ops::push::Pace;
+use crate::ops::push::EndpointState;
 
 /// A consumer that runs takes a waiting message within this time.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ pub(super) fn problems(
     consumer: &Consumer,
     queue: &QueueStatus,
     evidence: &Evidence,
-    push: Option<&Pace>,
+    push: Option<(&EndpointState, &PushStatus)>,
     now: Millis,
 ) -> Vec<Problem> {
     let reads_sqs = consumer.reader_role_arn.is_some() && queue.url.is_some() && queue.oldest_age.is_none();
@@ -39,7 +39,7 @@ pub(super) fn problems(
         .collect();
     if problems.is_empty() {
         problems.extend(match push {
-            Some(pace) => push_problem(pace, queue, evidence, now),
+            Some((endpoint, status)) => push_problem(endpoint, status, queue, evidence, now),
             None => pull_problem(connection, consumer, queue, evidence, reads_sqs, now),
         });
     }
@@ -49,7 +49,13 @@ pub(super) fn problems(
     problems
 }
 
-fn push_problem(pace: &Pace, queue: &QueueStatus, evidence: &Evidence, now: Millis) -> Option<Problem> {
+fn push_problem(
+    endpoint: &EndpointState,
+    status: &PushStatus,
+    queue: &QueueStatus,
+    evidence: &Evidence,
+    now: Millis,
+) -> Option<Problem> {
     let longer = |since: Option<Millis>, span| since.is_some_and(|at| at.until(now) >= span);
     let depth = queue.visible + queue.in_flight;
     let is_behind = match queue.oldest_age {
@@ -57,15 +63,13 @@ fn push_problem(pace: &Pace, queue: &QueueStatus, evidence: &Evidence, now: Mill
         // SQS does not say how old its oldest message is.
         None => {
             longer(not_shrinking_since(&evidence.depth, depth), PATIENCE_BY_SAMPLES)
-                && (pace.last.as_ref()).is_none_or(|last| longer(Some(last.at), PATIENCE_BY_SAMPLES))
+                && (endpoint.last.as_ref()).is_none_or(|last| longer(Some(last.at), PATIENCE_BY_SAMPLES))
         }
     };
-    match pace.status(now).state {
+    let is_stalled = is_behind || longer(endpoint.failing_since, PATIENCE);
+    match status.state {
         PushState::Gone => Some(Problem::PushGone),
-        PushState::Paused => Some(Problem::PushStalled),
-        _ => {
-            (depth > 0 && (is_behind || longer(pace.failing_since, PATIENCE))).then_some(Problem::PushStalled)
-        }
+        state => (depth > 0 && (is_stalled || state == PushState::Paused)).then_some(Problem::PushStalled),
     }
 }
 

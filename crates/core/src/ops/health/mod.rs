@@ -62,18 +62,12 @@ impl Bus {
             Some(_) => self.ports.queue_control.oldest(&key).await.map_err(refused)?,
             None => None,
         };
-        let pace = match &consumer.push {
-            Some(push) => Some(
-                self.pace_of(&connection.id, push.revision)
-                    .await
-                    .map_err(refused)?,
-            ),
-            None => None,
-        };
-        let now = self.ports.clock.now();
+        let endpoint = self.endpoint_of(connection).await.map_err(refused)?;
+        let push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
+        let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports.clock.now());
         Ok(Health {
-            problems: diagnose::problems(connection, consumer, &queue, &evidence, pace.as_ref(), now),
-            push: pace.map(|pace| pace.status(now)),
+            problems: diagnose::problems(connection, consumer, &queue, &evidence, pushed, now),
+            push,
             client_id: key.consumer,
             tenant: key.workspace,
             name: connection.name.clone(),

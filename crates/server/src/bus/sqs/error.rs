@@ -60,12 +60,20 @@ impl From<Refusal> for Error {
             .map(|first| first.message.clone())
             .unwrap_or_default();
         match refusal.kind {
-            RefusalKind::Invalid => Self::invalid(message),
+            RefusalKind::Invalid | RefusalKind::TooLarge => Self::invalid(message),
+            RefusalKind::MethodNotAllowed | RefusalKind::Unsupported => Self::unsupported(&message),
+            // The only conflict is a receive of a push consumer. On AWS its role has lost the queue.
+            RefusalKind::Unauthenticated | RefusalKind::Forbidden | RefusalKind::Conflict => {
+                Self::new("AccessDenied", message).with_status(StatusCode::FORBIDDEN)
+            }
+            RefusalKind::RateExceeded => Self::throttled(),
             RefusalKind::NotFound => Self::new("QueueDoesNotExist", message),
             RefusalKind::Unavailable => {
                 Self::new("ServiceUnavailable", message).with_status(StatusCode::SERVICE_UNAVAILABLE)
             }
-            _ => Self::new("InternalFailure", message).with_status(StatusCode::INTERNAL_SERVER_ERROR),
+            RefusalKind::Internal => {
+                Self::new("InternalFailure", message).with_status(StatusCode::INTERNAL_SERVER_ERROR)
+            }
         }
     }
 }

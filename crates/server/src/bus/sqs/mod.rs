@@ -4,6 +4,7 @@
 //! secret itself, and the bus stores only hashes.
 
 mod error;
+mod handle;
 mod queue;
 mod receive;
 mod settle;

@@ -7,14 +7,15 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_core::Bus;
 use storybus_core::domain::delivery::Delivery;
+use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::pull::{MAX_BATCH, MAX_WAIT, ReceiveRequest};
 use storybus_core::ports::queues::MAX_VISIBILITY;
 use storybus_protocol::id::MessageId;
 
 use super::error::{Error, within};
+use super::handle;
 use super::queue::ACCOUNT;
-use super::settle::handle_prefix;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -65,19 +66,23 @@ pub(super) async fn receive(
         let handles: Vec<_> = deliveries.iter().map(|d| d.receipt_handle.clone()).collect();
         bus.release(caller, &handles, None).await?;
     }
+    let received_at = match deliveries.first().filter(|_| attempt.is_some()) {
+        Some(first) => handle::first_received_at(bus, caller, first).await,
+        None => bus.ports().clock.now(),
+    };
     Ok(deliveries
         .iter()
-        .map(|delivery| message(caller, delivery, &input))
+        .map(|delivery| message(caller, delivery, received_at, &input))
         .collect())
 }
 
-fn message(caller: &Caller, delivery: &Delivery, input: &Input) -> Value {
+fn message(caller: &Caller, delivery: &Delivery, received_at: Millis, input: &Input) -> Value {
     let (workspace, redelivery) = (caller.workspace.id.as_str(), delivery.redelivery.as_deref());
     // As on AWS, a redelivery is a new message, and its id is not that of the envelope.
     let deduplication_id = format!("{}.{}", redelivery.unwrap_or(workspace), delivery.message_id);
     let mut message = json!({
         "MessageId": MessageId::from_bytes(Md5::digest(&deduplication_id).into()),
-        "ReceiptHandle": handle_prefix(caller) + &delivery.receipt_handle,
+        "ReceiptHandle": handle::write(caller, delivery, received_at),
         "Body": String::from_utf8_lossy(&delivery.body),
         "MD5OfBody": checksum(&delivery.body),
     });

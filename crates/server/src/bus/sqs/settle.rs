@@ -11,16 +11,11 @@ use storybus_core::ops::pull::MAX_BATCH;
 use storybus_core::ports::queues::MAX_VISIBILITY;
 
 use super::error::{Error, within};
+use super::handle;
 
 const INVALID_HANDLE: &str = "ReceiptHandleIsInvalid";
 /// Consumers look for these words of SQS.
 const EXPIRED: &str = "The receipt handle has expired.";
-
-/// What a queue's receipt handles start with. SQS has different errors for an expired handle and for
-/// one that it has never issued.
-pub(super) fn handle_prefix(caller: &Caller) -> String {
-    format!("{}.", caller.connection.id)
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -77,9 +72,8 @@ impl Settle {
 
     /// `false` if the handle has expired.
     async fn settle(self, bus: &Bus, caller: &Caller, entry: &Entry) -> Result<bool, Error> {
-        let handle = entry.receipt_handle.strip_prefix(&handle_prefix(caller));
-        let handle =
-            handle.ok_or_else(|| Error::new(INVALID_HANDLE, "this is not a receipt handle of this queue"))?;
+        let (handle, received_at) = handle::read(caller, &entry.receipt_handle)
+            .ok_or_else(|| Error::new(INVALID_HANDLE, "this is not a receipt handle of this queue"))?;
         let handles = [handle.to_owned()];
         let settled = match self {
             Self::Delete => bus.acknowledge(caller, &handles).await?,
@@ -91,6 +85,12 @@ impl Settle {
                 )?;
                 let delay =
                     delay.ok_or_else(|| Error::new("MissingParameter", "VisibilityTimeout is missing"))?;
+                let hidden_for = received_at.map(|at| at.until(bus.ports().clock.now()).as_secs());
+                if hidden_for.unwrap_or(0) + delay > MAX_VISIBILITY.as_secs() {
+                    return Err(Error::invalid(format!(
+                        "VisibilityTimeout {delay} is invalid: a message is hidden for at most 43200 seconds after its receive"
+                    )));
+                }
                 bus.release(caller, &handles, Some(delay)).await?
             }
         };

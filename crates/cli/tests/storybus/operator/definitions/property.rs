@@ -67,13 +67,20 @@ impl Generator {
             }))
         });
         let consumers = ["c0", "c1"].map(|id| {
-            self.entry::<ConsumerMembers>(id, &json!({
+            let mut consumer = self.entry::<ConsumerMembers>(id, &json!({
+                "push_headers": [null, ["A: 1"], ["A: 2", "B: 1"]], "push_concurrency": [null, 3],
+                "push_trust": [null, include_str!("../../sender/tls/ca.pem")],
                 "message_types": [null, ["story.*"]], "topic_prefixes": [null, ["som.story.", "som.link."]], "sources": [null, [], ["s0"]],
                 "max_receives": [null, 5, 9], "visibility_seconds": [null, 1], "reader_role_arn": [null, role(7)],
                 "self_service": [null, true, false],
                 "registrations": [null, [], [{"skill_id": "a", "instance_label": "b", "values": {"c": [1, {"d": "e"}]}}]],
                 "push_url": [null, "https://a.example/in?key=1", "https://b.example/"], "paused": [null, true, false], "disabled": [null, true, false],
-            }))
+            }));
+            if consumer["push_url"].is_null() {
+                let members = consumer.as_object_mut().unwrap();
+                members.retain(|name, _| !name.starts_with("push_"));
+            }
+            consumer
         });
         let mut workspaces = ["w0", "w1"]
             .map(|id| self.entry::<TenantMembers>(id, &json!({
@@ -193,8 +200,11 @@ fn holds(way: Way) {
             done(&subject.home, &["export"]),
             done(&subject.home, &["export", "--ids"]),
         );
+        // An export has the names of push headers, and not their values.
+        let with_values = |file: &str| file.replace(r#""A""#, r#""A: 1""#).replace(r#""B""#, r#""B: 1""#);
+        let with_ids = with_values(&with_ids);
         let copy = match (seed % 2, way) {
-            (0, _) => Subject::with(way, &plain),
+            (0, _) => Subject::with(way, &with_values(&plain)),
             (_, Way::Apply) => {
                 let copy = Subject::with(way, "{}");
                 done(

@@ -1,0 +1,255 @@
+//! Seeded mixes of good and bad messages, outages and restarts, held to the promises of `docs/push.md`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use serde_json::json;
+use storybus_core::domain::webhook::{Outcome, Reply};
+use storybus_testkit::SeededRandom;
+use storybus_testkit::simulation::by_length;
+
+use super::{HOSTS, Host, Pushed, Seen, message_id, retry_after, silence, status};
+
+/// Messages come, and things go wrong, during so many seconds.
+const BUSY: u64 = 300;
+const MAX_RECEIVES: usize = 3;
+
+#[derive(Debug, Clone)]
+struct Scenario {
+    /// The messages that are published in each second.
+    published: BTreeMap<u64, Vec<u64>>,
+    /// What the endpoint always answers to a bad message.
+    bad: HashMap<u64, Reply>,
+    /// What it answers to every message in these seconds.
+    outage: Option<(Range<u64>, Reply)>,
+    restarts: Vec<u64>,
+    concurrency: Option<u64>,
+}
+
+impl Scenario {
+    fn of(seed: u64) -> Self {
+        let random = SeededRandom::new(seed);
+        let below = |bound: u64| random.next_u64() % bound;
+        let pick = |replies: &[Reply]| replies[below(replies.len() as u64) as usize].clone();
+        let mut kinds = vec![
+            status(500),
+            status(404),
+            status(422),
+            retry_after(400, 20),
+            retry_after(503, 600),
+        ];
+        kinds.extend((below(3) == 0).then(silence));
+        kinds.retain(|_| below(3) > 0);
+        let (mut published, mut bad, mut story) = (BTreeMap::<_, Vec<_>>::new(), HashMap::new(), 0);
+        for _ in 0..=below(6) {
+            // Of ten stories in this burst, so many have a bad message.
+            let (at, bad_share) = (below(BUSY), [0, 1, 5, 10][below(4) as usize]);
+            for _ in 0..=below(25) {
+                story += 100;
+                let length = 1 + below(3);
+                (0..length).for_each(|n| published.entry(at + n * (story % 3)).or_default().push(story + n));
+                if below(10) < bad_share && !kinds.is_empty() {
+                    bad.insert(story + below(length), pick(&kinds));
+                }
+            }
+        }
+        // A last good story shows that the endpoint works.
+        published.entry(BUSY + 200).or_default().push(story + 100);
+        let away = [
+            status(502),
+            status(403),
+            status(401),
+            silence(),
+            retry_after(503, 10),
+            retry_after(429, 10),
+        ];
+        let from = below(BUSY);
+        Self {
+            published,
+            bad,
+            outage: (below(2) == 0).then(|| (from..from + 1 + below(150), pick(&away))),
+            restarts: (0..below(3)).map(|_| below(BUSY)).collect(),
+            concurrency: [None, None, None, Some(8)][below(4) as usize],
+        }
+    }
+
+    fn hanging(&self) -> u64 {
+        self.bad.values().filter(|reply| **reply == silence()).count() as u64
+    }
+
+    /// The longest wait of a good story, in seconds, as the guide states it.
+    fn bound(&self, host: Host) -> u64 {
+        let lanes = match host {
+            Host::Process => self.concurrency.unwrap_or(16),
+            Host::Functions => 5,
+        };
+        60 + (80 * self.hanging()).div_ceil(lanes)
+    }
+
+    /// Runs it until so many seconds after the last publish.
+    fn run(&self, host: Host, afterwards: u64) -> Pushed {
+        let script = self.clone();
+        let pushed = Pushed::new(move |number, at| match &script.outage {
+            Some((seconds, reply)) if seconds.contains(&at) => reply.clone(),
+            _ => script.bad.get(&number).cloned().unwrap_or_else(|| status(204)),
+        });
+        let settings = json!({"max_receives": MAX_RECEIVES, "push_concurrency": self.concurrency});
+        pushed.change(settings).is_ok();
+        let mut bus = pushed.start(host);
+        let last = self.published.keys().last().copied().unwrap_or_default();
+        for second in 0..=last {
+            if self.restarts.contains(&second) {
+                bus = pushed.start(host);
+            }
+            if let Some(numbers) = self.published.get(&second) {
+                pushed.publish(numbers.iter().copied());
+            }
+            bus.run(1);
+        }
+        bus.run(u32::try_from(afterwards).expect("seconds"));
+        drop(bus);
+        pushed
+    }
+
+    /// From when the endpoint is known to answer good messages again.
+    fn back_at(&self, seen: &[Seen]) -> Option<Range<u64>> {
+        let (seconds, reply) = self.outage.as_ref()?;
+        // A request that hangs must end first, and the bus waits as long as it is asked to.
+        let rest = if *reply == silence() {
+            30
+        } else {
+            reply.retry_after().unwrap_or_default().as_secs()
+        };
+        let first_delivery = seen.iter().find(|one| one.is_accepted() && one.at >= seconds.end);
+        // Among bad messages, the probes may find no good one.
+        let noticed = first_delivery
+            .filter(|_| !self.bad.is_empty())
+            .map_or(0, |one| one.at);
+        Some(seconds.start..noticed.max(seconds.end + rest))
+    }
+
+    fn check(&self, host: Host) -> Result<(), String> {
+        let pushed = self.run(host, self.bound(host) + 120);
+        let seen = pushed.seen();
+        let is_dead = |number| {
+            let path = format!("/dead-letters?message_id={}", message_id(number));
+            pushed.admin("GET", &path, None).is_ok().json["messages"] != json!([])
+        };
+        let outage = self.back_at(&seen).unwrap_or_default();
+        let (mut in_queue, mut wrongly_dead) = (0, 0);
+        // For each story, the place and the second of its last request, or nothing if it is stuck.
+        let mut stories: HashMap<u64, Option<(usize, u64)>> = HashMap::new();
+        for (&published_at, &number) in self
+            .published
+            .iter()
+            .flat_map(|(at, all)| all.iter().map(move |n| (at, n)))
+        {
+            let own: Vec<_> = seen
+                .iter()
+                .enumerate()
+                .filter(|(_, one)| one.number == number)
+                .collect();
+            let story = stories.entry(number / 100).or_insert(Some((0, 0)));
+            let (Some((after, free_at)), Some((first, _)), Some((place, last))) =
+                (*story, own.first(), own.last())
+            else {
+                if story.is_some() || !own.is_empty() {
+                    return Err(format!(
+                        "{number} was never tried, or has overtaken a message that waits"
+                    ));
+                }
+                in_queue += 1;
+                continue;
+            };
+            if *first < after || own.iter().filter(|(_, one)| one.is_accepted()).count() > 1 {
+                return Err(format!("{number} came out of order, or twice"));
+            }
+            *story = Some((*place, last.at));
+            let is_rejection = |reply: &Reply| reply.outcome() == Outcome::Rejected;
+            let (is_dead, bad) = (!last.is_accepted() && is_dead(number), self.bad.get(&number));
+            let rejections = own.iter().filter(|(_, one)| is_rejection(&one.reply)).count();
+            match bad {
+                _ if is_dead && rejections < MAX_RECEIVES => {
+                    return Err(format!("{number} is dead too early"));
+                }
+                Some(reply) if is_rejection(reply) && !is_dead => {
+                    return Err(format!("{number} is no dead letter"));
+                }
+                _ if is_dead => wrongly_dead += u32::from(!bad.is_some_and(is_rejection)),
+                Some(_) => (*story, in_queue) = (None, in_queue + 1),
+                None if !last.is_accepted() => return Err(format!("{number} has not arrived")),
+                None => {
+                    let restart = self.restarts.iter().copied().filter(|at| *at <= last.at).max();
+                    let back = (outage.start <= last.at).then_some(outage.end);
+                    let since = published_at.max(free_at).max(restart.max(back).unwrap_or(0));
+                    let waited = last.at.saturating_sub(since);
+                    let is_good_story = !self.bad.keys().any(|bad| bad / 100 == number / 100);
+                    if is_good_story && waited > self.bound(host) {
+                        let tried: Vec<_> = own.iter().map(|(_, one)| one.at).collect();
+                        return Err(format!(
+                            "{number} waited for {waited} s, from {since}, and was tried at {tried:?}"
+                        ));
+                    }
+                }
+            }
+        }
+        let queue = &pushed.health()["queue"];
+        let left = ["visible", "in_flight"].map(|state| queue[state].as_u64().expect("a number"));
+        if wrongly_dead > 4 || left[0] + left[1] != in_queue {
+            return Err(format!(
+                "{wrongly_dead} are wrongly dead; {in_queue} must wait in {queue}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn mixes(host: Host) {
+    let failed = (0..by_length(30, 100, 5000)).filter_map(|seed| {
+        let scenario = Scenario::of(seed);
+        let Scenario { outage, restarts, concurrency, .. } = &scenario;
+        let (bad, hanging, why) = (scenario.bad.len(), scenario.hanging(), scenario.check(host).err()?);
+        Some(format!("seed {seed}, {bad} bad, {hanging} hang, {outage:?}, restarts {restarts:?}, {concurrency:?} at a time: {why}"))
+    });
+    let failed: Vec<_> = failed.take(10).collect();
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[test]
+fn a_process_keeps_its_promises() {
+    mixes(Host::Process);
+}
+
+#[test]
+fn functions_keep_their_promises() {
+    mixes(Host::Functions);
+}
+
+#[test]
+fn good_stories_wait_within_the_bound_while_hundreds_hang() {
+    let hanging = (1..=200).map(|story| story * 100);
+    let mut published = BTreeMap::from([(0, hanging.clone().collect())]);
+    published.extend((1..40).map(|count| (count * 50, vec![100_000 + count * 100])));
+    let scenario = Scenario {
+        published,
+        bad: hanging.map(|number| (number, silence())).collect(),
+        outage: None,
+        restarts: Vec::new(),
+        concurrency: None,
+    };
+    for host in HOSTS {
+        let seen = scenario.run(host, 10).seen();
+        let waited = |count: u64| {
+            let mut seen = seen.iter();
+            let arrival = seen.find(|one| one.number == 100_000 + count * 100 && one.is_accepted());
+            arrival.expect("an arrival").at - count * 50
+        };
+        let waits: Vec<_> = (1..40).map(waited).collect();
+        assert!(
+            waits.iter().all(|wait| *wait <= scenario.bound(host)),
+            "{host:?} {waits:?}"
+        );
+        // When each has had its two attempts, they hold up nothing.
+        assert!(waits[25..].iter().all(|wait| *wait <= 1), "{host:?} {waits:?}");
+    }
+}

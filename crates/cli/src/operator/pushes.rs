@@ -1,0 +1,208 @@
+//! `storybus push`: the attempts at a consumer's endpoint, and the messages that wait for it.
+
+use clap::Subcommand;
+use storybus_client::Named as _;
+use storybus_protocol::push::{PushAttempt, PushResult};
+
+use super::api::Api;
+use super::flags::{Noun, Paging};
+use super::queue_access::QueueAccess::{self, Operator, Own};
+use crate::exit::{self, Failure};
+use crate::output::json::plain;
+use crate::output::{self, Cell, Table, Tone};
+
+/// How many characters of an answer fit into a row.
+const ANSWER_IN_ROW: usize = 60;
+
+#[derive(Debug, Subcommand)]
+pub enum PushVerb {
+    /// List the latest requests to a consumer's endpoint with their answers, newest first
+    #[command(
+        after_help = "The bus keeps the latest 50 failures, the latest 50 deliveries (not on AWS) and up to 10 attempts at each message that has failed, for
+3 days. With a message id, each answer's first kilobyte is printed whole.
+
+Examples:
+  storybus push attempts web
+  storybus push attempts web 0199b3d0-1111-7000-8000-00000000abcd"
+    )]
+    Attempts {
+        /// Consumer ID or name
+        consumer: String,
+        /// Only the attempts at this message
+        message_id: Option<String>,
+    },
+    /// Send a waiting message again now, whatever its back-off is
+    #[command(after_help = "Example:\n  storybus push retry web 0199b3d0-1111-7000-8000-00000000abcd")]
+    Retry {
+        /// Consumer ID or name
+        consumer: String,
+        /// Message ID
+        message_id: String,
+    },
+    /// Move a waiting message to the dead letters, so that its story goes on
+    #[command(
+        after_help = "A redrive returns the message, but behind the later ones of its story.
+
+Example:
+  storybus push dead-letter web 0199b3d0-1111-7000-8000-00000000abcd"
+    )]
+    DeadLetter {
+        /// Consumer ID or name
+        consumer: String,
+        /// Message ID
+        message_id: String,
+    },
+    /// Send a signed test request to a consumer's endpoint, and print the answer
+    #[command(
+        after_help = "The request is an envelope of the type storybus.test with an empty payload.
+Exit codes: 0 the endpoint answered with a 2xx; 1 it did not.
+
+Example:
+  storybus push test web"
+    )]
+    Test {
+        /// Consumer ID or name
+        consumer: String,
+    },
+}
+
+pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
+    let (api, json) = (Api::new(&noun.common)?, noun.common.json);
+    let (PushVerb::Attempts { consumer, .. }
+    | PushVerb::Retry { consumer, .. }
+    | PushVerb::DeadLetter { consumer, .. }
+    | PushVerb::Test { consumer }) = &noun.verb;
+    let queue = api.queue_of(Some(consumer))?;
+    match &noun.verb {
+        PushVerb::Attempts { message_id, .. } => attempts(&api, &queue, message_id.as_deref(), json)?,
+        PushVerb::Retry { message_id, .. } => {
+            match &queue {
+                Operator(operator, it) => {
+                    api.call(operator.retry_push(it.tenant.as_str(), it.id(), message_id))?
+                }
+                Own(own, _) => api.call(own.retry_push(message_id))?,
+            }
+            ordered(&queue, "is sent again", json)?;
+        }
+        PushVerb::DeadLetter { message_id, .. } => {
+            match &queue {
+                Operator(operator, it) => {
+                    api.call(operator.dead_letter_push(it.tenant.as_str(), it.id(), message_id))?
+                }
+                Own(own, _) => api.call(own.dead_letter_push(message_id))?,
+            }
+            ordered(&queue, "moves to the dead letters", json)?;
+        }
+        PushVerb::Test { .. } => {
+            let attempt = match &queue {
+                Operator(operator, it) => api.call(operator.test_push(it.tenant.as_str(), it.id()))?,
+                Own(own, _) => api.call(own.test_push())?,
+            };
+            match json {
+                true => output::answer(attempt.json())?,
+                false => whole(&attempt)?,
+            }
+            if attempt.result != PushResult::Delivered {
+                return Ok(exit::FAILED);
+            }
+        }
+    }
+    Ok(exit::DONE)
+}
+
+fn ordered(queue: &QueueAccess<'_>, what: &str, json: bool) -> Result<(), Failure> {
+    let when = match matches!(queue, Operator(_, it) if it.paused || it.disabled) {
+        true => "when the consumer is resumed",
+        false => "within seconds, on AWS within a minute",
+    };
+    match json {
+        true => output::answer("{}"),
+        false => output::text(&format!("the message {what} {when}\n")),
+    }
+}
+
+fn result(attempt: &PushAttempt) -> Cell {
+    let (note, tone) = match attempt.result {
+        PushResult::Delivered => ("", Tone::Good),
+        _ if attempt.waiting => (", waits", Tone::Bad),
+        _ => ("", Tone::Warn),
+    };
+    let test = if attempt.test { " (test)" } else { "" };
+    Cell::new(format!("{}{note}{test}", attempt.result.as_str())).toned(tone)
+}
+
+/// One attempt with all of its answer.
+fn whole(attempt: &PushAttempt) -> Result<(), Failure> {
+    output::fields(&[
+        ("time", Cell::time(attempt.at)),
+        ("result", result(attempt)),
+        ("status", Cell::new(plain(&attempt.status_or_error()))),
+        ("took", Cell::new(format!("{} ms", attempt.duration_ms))),
+    ])?;
+    let lines = attempt.answer.iter().flat_map(|answer| answer.lines());
+    output::text(
+        &lines
+            .map(|line| format!("  | {}\n", plain(line)))
+            .collect::<String>(),
+    )
+}
+
+fn attempts(
+    api: &Api,
+    consumer: &QueueAccess<'_>,
+    message_id: Option<&str>,
+    json: bool,
+) -> Result<(), Failure> {
+    let pager = match consumer {
+        Operator(operator, it) => operator.push_attempts(it.tenant.as_str(), it.id(), message_id),
+        Own(own, _) => own.push_attempts(message_id),
+    };
+    let all = api.list(pager, &Paging::ALL)?;
+    if json {
+        return output::answer(&all.json());
+    }
+    if message_id.is_some() && !all.entries.is_empty() {
+        for attempt in &all.entries {
+            whole(attempt)?;
+            output::text("\n")?;
+        }
+    } else {
+        let mut table = Table::new(&["TIME", "MESSAGE", "RESULT", "MS", "ANSWER"]);
+        for attempt in &all.entries {
+            let words: Vec<_> = attempt
+                .answer
+                .iter()
+                .flat_map(|answer| answer.split_whitespace())
+                .collect();
+            let start: String = words.join(" ").chars().take(ANSWER_IN_ROW).collect();
+            table.row(vec![
+                Cell::time(attempt.at),
+                Cell::value(&attempt.message_id),
+                result(attempt),
+                Cell::value(&attempt.duration_ms),
+                Cell::new(plain(format!("{} {start}", attempt.status_or_error()).trim_end())),
+            ]);
+        }
+        table.print(&format!(
+            "the bus has kept no such attempt for {}",
+            consumer.label()
+        ))?;
+    }
+    let Some(waiting) = all.entries.iter().find(|attempt| attempt.waiting) else {
+        return Ok(());
+    };
+    let command = |verb| {
+        format!(
+            "storybus push {verb} {} {}{}",
+            consumer.id(),
+            waiting.message_id,
+            api.carried
+        )
+    };
+    let steps = [
+        (command("attempts"), "show the whole answers to this message"),
+        (command("retry"), "send it again now"),
+        (command("dead-letter"), "give it up, so that its story goes on"),
+    ];
+    output::next(&steps[usize::from(message_id.is_some())..])
+}

@@ -1,0 +1,137 @@
+//! The pages of a push endpoint.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::webhook::{Reply, Request};
+use storybus_core::ops::push::Pusher;
+use storybus_core::ports::Endpoints;
+use storybus_core::ports::queues::Receive;
+use storybus_testkit::executor::run;
+
+use crate::world::{Room, World};
+
+/// Answers 500 with the request's body, unless that has the word `fine`.
+pub(crate) struct Quoting;
+
+#[async_trait]
+impl Endpoints for Quoting {
+    async fn post(&self, request: Request<'_>, _: Duration) -> Reply {
+        let envelope: Value = serde_json::from_slice(&request.body).unwrap();
+        let headline = envelope["payload"]["headline"].as_str().unwrap_or("a test");
+        Reply::Answered {
+            status: if headline == "fine" { 204 } else { 500 },
+            retry_after: None,
+            body: format!("cannot store {headline}"),
+        }
+    }
+}
+
+impl World {
+    /// Pushes what a consumer's queue hands out a minute later.
+    pub(crate) fn push(&self, room: &Room, consumer: &str) {
+        self.wait(60);
+        let (bus, minute) = (self.api.bus(), Duration::from_secs(60));
+        let queue = QueueKey {
+            workspace: room.id.parse().unwrap(),
+            consumer: consumer.parse().unwrap(),
+        };
+        let receive = Receive {
+            max: 10,
+            wait: Duration::ZERO,
+            visibility: minute,
+            max_receives: u32::MAX,
+            attempt: None,
+        };
+        let messages = run(bus.ports().queues.receive(&queue, &receive)).unwrap();
+        run(Pusher::new(bus.clone(), Arc::new(Quoting), queue)
+            .push_batch(&messages, self.clock.now().plus(minute)));
+    }
+}
+
+fn pushed_room(world: &World) -> Room {
+    let room = world.room("news");
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    world.manage("PATCH", &path, json!({"push_url": "https://cms.example/hook"}));
+    room
+}
+
+#[test]
+fn an_operator_finds_why_a_story_waits_and_frees_it() {
+    let world = World::new();
+    let room = pushed_room(&world);
+    for headline in ["<Harbour> fire", "fine"] {
+        world.publish(&room, world.snapshot(&room, headline));
+    }
+    (0..2).for_each(|_| world.push(&room, &room.consumer.id));
+    let cookie = world.sign_in(&world.create("operators", json!({"name": "o", "role": "operator"})));
+    let consumer = world.get(&cookie, &room.page("consumer"));
+    let attempts = world.get(&cookie, &consumer.says("Stalled").link("Show the attempts"));
+    attempts
+        .says("Holding up a story")
+        .says("cannot store <Harbour> fire");
+
+    let confirmation = world.get(&cookie, &attempts.link("Move to the dead letters"));
+    let ordered = world.submit(&cookie, &confirmation, &[]);
+    world
+        .get(&cookie, ordered.header("location"))
+        .says("moves to the dead letters");
+    world.push(&room, &room.consumer.id);
+    let consumer = world.get(&cookie, &room.page("consumer"));
+    assert!(!consumer.says("HTTP 204").text().contains("Stalled"));
+    world.get(&cookie, &room.page("dead-letters")).says("by hand");
+}
+
+#[test]
+fn a_viewer_sees_attempts_without_their_answers() {
+    let world = World::new();
+    let room = pushed_room(&world);
+    world.publish(&room, world.snapshot(&room, "embargoed"));
+    world.push(&room, &room.consumer.id);
+    let cookie = world.sign_in(&world.create("operators", json!({"name": "v", "role": "viewer"})));
+    let all = world.get(&cookie, &room.page("push-attempts"));
+    for page in [
+        &world.get(&cookie, &all.link("Its attempts and whole answers")),
+        &all,
+    ] {
+        assert!(!page.says("HTTP 500").html.contains("embargoed"));
+    }
+}
+
+#[test]
+fn a_test_request_shows_its_answer() {
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    let sent = world.submit(&cookie, &world.get(&cookie, &room.page("push-test")), &[]);
+    let shown = world.get(&cookie, sent.header("location"));
+    shown
+        .says("Test request")
+        .says("HTTP 500")
+        .says("cannot store a test");
+}
+
+#[test]
+fn the_form_keeps_a_header_whose_value_it_does_not_show() {
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    let form = || world.get(&cookie, &room.page("consumer-form"));
+    let pem = include_str!("../../../cli/tests/storybus/sender/tls/ca.pem").replace('\n', "\r\n");
+    world.submit(
+        &cookie,
+        &form(),
+        &[("push_headers", "Authorization: SECRET"), ("push_trust", &pem)],
+    );
+    assert!(!form().html.contains("SECRET"));
+    world.submit(
+        &cookie,
+        &form(),
+        &[("push_headers", "Authorization\r\nX-Desk: 7")],
+    );
+    let consumer = world.get(&cookie, &room.page("consumer"));
+    consumer.says("Authorization, X-Desk").says("SHA-256");
+    let moved = world.submit(&cookie, &form(), &[("push_url", "https://other.example/")]);
+    moved.says("give them again with their values");
+}

@@ -1,0 +1,173 @@
+//! What operators, and the consumer itself, do with an endpoint: free a story, and send a test request.
+
+use std::time::Duration;
+
+use serde_json::json;
+use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_protocol::push::PushAttempt;
+use storybus_protocol::rule;
+
+use super::attempts::{RingPlaces, logged};
+use super::endpoint::FinishedAttempt;
+use super::memos::{Order, PlacedOrder, last_order_key, order_key};
+use super::target::Target;
+use crate::bus::Bus;
+use crate::domain::connection::Role;
+use crate::domain::delivery::QueueKey;
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::webhook::Webhook;
+use crate::ops::admin::Actor;
+use crate::ops::admin::push_settings::no_endpoint;
+use crate::ops::refused_by_store;
+use crate::ports::StoreError;
+use crate::ports::queues::RETENTION;
+
+/// How long an endpoint has for a test request. A person waits, and so does a gateway.
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Bus {
+    async fn push_target(
+        &self,
+        actor: &Actor,
+        workspace: &str,
+        id: &str,
+    ) -> Result<(QueueKey, Target), Refusal> {
+        let consumer = self.consumer_get(workspace, id).await?;
+        if actor.is(&consumer.id) && matches!(&consumer.role, Role::Consumer(own) if !own.self_service) {
+            let why = "an operator has turned off this consumer's self-service; ask an operator";
+            return Err(Refusal::policy(
+                RefusalKind::Forbidden,
+                rule::CONSUMER_SELF_SERVICE_DISABLED,
+                why,
+            ));
+        }
+        let queue = QueueKey {
+            workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
+            consumer: consumer.id.clone(),
+        };
+        Ok((queue, Target::of(consumer).ok_or_else(no_endpoint)?))
+    }
+
+    async fn audit_push(
+        &self,
+        actor: &Actor,
+        action: &str,
+        queue: &QueueKey,
+        message: MessageId,
+    ) -> Result<(), StoreError> {
+        let subject = vec![
+            queue.workspace.to_string(),
+            queue.consumer.to_string(),
+            message.to_string(),
+        ];
+        self.ports
+            .audit
+            .append(&self.audit_entry(actor, action, subject, json!({})))
+            .await
+    }
+
+    /// Orders what becomes of a message whose push has failed. The pusher carries it out when it next
+    /// gets the message: within seconds on one machine, and within a minute on AWS. While the consumer is
+    /// paused, the order waits.
+    ///
+    /// # Errors
+    ///
+    /// `404`, with `message.not_found` unless the message waits; `400 request.invalid` without an endpoint.
+    pub async fn push_order(
+        &self,
+        actor: &Actor,
+        workspace: &str,
+        id: &str,
+        message: &str,
+        order: Order,
+    ) -> Result<(), Refusal> {
+        let (queue, _) = self.push_target(actor, workspace, id).await?;
+        let refused = |e| refused_by_store("push_order", &e);
+        let not_waiting = || {
+            let why = "no failed push of this message waits in the consumer's queue; see its attempts";
+            Refusal::policy(RefusalKind::NotFound, rule::MESSAGE_NOT_FOUND, why)
+        };
+        let message: MessageId = message.parse().map_err(|_| not_waiting())?;
+        let waiting = self.waiting_messages(&queue, &[message]).await.map_err(refused)?;
+        let placed = PlacedOrder {
+            order,
+            at: self.ports.clock.now(),
+            redelivery: waiting
+                .into_iter()
+                .flatten()
+                .next()
+                .ok_or_else(not_waiting)?
+                .redelivery,
+        };
+        let action = match order {
+            Order::Retry => "push.retry",
+            Order::DeadLetter => "push.dead_letter",
+        };
+        self.audit_push(actor, action, &queue, message)
+            .await
+            .map_err(refused)?;
+        let (key, text) = ([order_key(&queue.consumer, message)], json!(placed).to_string());
+        let written = self.ports.memos.put(&key, &text, placed.at.plus(RETENTION)).await;
+        written.map_err(refused)?;
+        let news = format!("{message} {}", placed.at.0);
+        self.put_push_memo(last_order_key(&queue.consumer), &news, RETENTION)
+            .await;
+        Ok(())
+    }
+
+    /// Sends a signed request of the type `storybus.test` to a consumer's endpoint, also while the
+    /// consumer is paused. Its answer changes nothing for the messages.
+    ///
+    /// # Errors
+    ///
+    /// `404`; `400 request.invalid` without an endpoint, and on a bus that was started without pushes.
+    pub async fn push_test(&self, actor: &Actor, workspace: &str, id: &str) -> Result<PushAttempt, Refusal> {
+        let (queue, target) = self.push_target(actor, workspace, id).await?;
+        let Some(endpoints) = self.test_endpoints.as_ref().filter(|_| self.settings.pushes) else {
+            let why = "this bus was started without pushes, so it sends no test request either";
+            return Err(Refusal::request_invalid("", why));
+        };
+        let message_id = MessageId::from_bytes(self.random_uuid());
+        let audited = self.audit_push(actor, "push.test", &queue, message_id).await;
+        audited.map_err(|e| refused_by_store("push_test", &e))?;
+        let began = self.ports.clock.now();
+        let envelope = json!({
+            "som_version": "1.0.0",
+            "message_id": message_id,
+            "correlation_id": CorrelationId::from_bytes(self.random_uuid()),
+            "message_type": "storybus.test",
+            "timestamp": began.to_rfc3339(),
+            "originating_system": {"system_id": "storybus", "system_type": "custom"},
+            "topic": "som.storybus.test",
+            "payload": {},
+        });
+        let webhook = Webhook {
+            message_id,
+            body: envelope.to_string().into(),
+            redelivery: None,
+            trace: None,
+        };
+        let reply = endpoints
+            .post(target.request(&webhook, began), target.timeout.min(TEST_TIMEOUT))
+            .await;
+        let mut entry = logged(&FinishedAttempt {
+            message_id,
+            began,
+            ended: self.ports.clock.now(),
+            reply,
+        });
+        entry.test = true;
+        RingPlaces::new(self)
+            .log(self, &queue.consumer, &entry, false)
+            .await;
+        Ok(entry)
+    }
+
+    /// Version 4 of RFC 9562.
+    fn random_uuid(&self) -> [u8; 16] {
+        let mut bytes = self.fresh_token().0;
+        bytes[6] = bytes[6] & 0x0f | 0x40;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
+        bytes
+    }
+}

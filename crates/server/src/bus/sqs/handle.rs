@@ -1,0 +1,42 @@
+//! Receipt handles: `<consumer>.<the bus's handle>@<time of the receive>`.
+//!
+//! SQS has different errors for an expired handle and for one that it has never issued, and counts the
+//! longest visibility from the receive.
+
+use storybus_core::Bus;
+use storybus_core::domain::delivery::Delivery;
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::Caller;
+use storybus_core::ports::queues::RECEIVE_ATTEMPT_LIFETIME;
+
+pub(super) fn write(caller: &Caller, delivery: &Delivery, received_at: Millis) -> String {
+    format!(
+        "{}.{}@{}",
+        caller.connection.id, delivery.receipt_handle, received_at.0
+    )
+}
+
+/// The bus's handle and the time of its receive. A handle of 0.2.0 has no time.
+pub(super) fn read<'a>(caller: &Caller, text: &'a str) -> Option<(&'a str, Option<Millis>)> {
+    let own = text
+        .strip_prefix(caller.connection.id.as_str())?
+        .strip_prefix('.')?;
+    Some(match own.rsplit_once('@') {
+        Some((handle, at)) => (handle, Some(Millis(at.parse().ok()?))),
+        None => (own, None),
+    })
+}
+
+/// When a receive that can be repeated first returned this message, so that its handles stay the same.
+pub(super) async fn first_received_at(bus: &Bus, caller: &Caller, first: &Delivery) -> Millis {
+    let (memos, now) = (&bus.ports().memos, bus.ports().clock.now());
+    let key = format!("sqs-received/{}/{}", caller.connection.id, first.receipt_handle);
+    if let Ok(true) = memos
+        .add(&key, &now.0.to_string(), now.plus(RECEIVE_ATTEMPT_LIFETIME))
+        .await
+    {
+        return now;
+    }
+    let stored = memos.get(&[key]).await.unwrap_or_default().pop().flatten();
+    stored.and_then(|at| at.parse().ok()).map_or(now, Millis)
+}
