@@ -241,7 +241,7 @@ def recording(answer=lambda body: 204, certificate=None):
             requests.append((self.headers, body))
             self.send_response(answer(body))
             self.end_headers()
-            self.wfile.write(b"no such desk\x1b[2J")
+            self.wfile.write(b"<p>no such\n desk</p>\x1b[2J")
 
         def log_message(self, *_):
             pass
@@ -293,7 +293,8 @@ def test_an_operator_finds_why_a_story_waits_and_frees_it(desk):
         with desk.bus():
             wait_for(lambda: f"{first}  failed, waits" in desk.run("push", "attempts", NAME))
             shown = desk.run("push", "attempts", NAME, first)
-            assert "no such desk" in shown
+            assert "<p>no such" in shown
+            assert "HTTP 500 no such desk" in desk.run("push", "attempts", NAME)
             assert "\x1b" not in shown
             desk.run("push", "dead-letter", NAME, first)
             wait_for(lambda: requests[-1][0]["webhook-id"] == second)

@@ -160,6 +160,8 @@ const RESETTABLE: &[&str] = &[
     "sources",
     "role_arn",
     "reader_role_arn",
+    "push_headers_file",
+    "push_trust_file",
     "push_url",
 ];
 

@@ -159,6 +159,21 @@ impl PushAttempt {
         }
     }
 
+    /// The start of the answer on one line. Of an error page in HTML, only its words.
+    #[must_use]
+    pub fn answer_in_short(&self, characters: usize) -> String {
+        let answer = self.answer.as_deref().unwrap_or_default().trim_start();
+        let texts: Vec<_> = match answer.starts_with('<') {
+            true => answer
+                .split('<')
+                .filter_map(|part| Some(part.split_once('>')?.1))
+                .collect(),
+            false => vec![answer],
+        };
+        let words: Vec<_> = texts.into_iter().flat_map(str::split_whitespace).collect();
+        words.join(" ").chars().take(characters).collect()
+    }
+
     /// The status, or why there was none.
     #[must_use]
     pub fn status_or_error(&self) -> String {

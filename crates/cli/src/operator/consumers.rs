@@ -115,10 +115,10 @@ pub struct Settings {
     /// Post its messages to this HTTPS endpoint as signed webhooks; in an update an empty value ('') lets it pull again
     #[arg(long = "push", value_name = "URL")]
     push_url: Option<String>,
-    /// Let it start replays and redrives of its own queue, as initially
+    /// Let it start replays and redrives of its own queue, and steer its pushes, as initially
     #[arg(long, conflicts_with = "no_self_service")]
     self_service: bool,
-    /// Let only operators start its replays and redrives
+    /// Let only operators start its replays and redrives, and steer its pushes
     #[arg(long)]
     no_self_service: bool,
     /// JSON file with the list of its skill registrations; in an update an empty value ('') removes them

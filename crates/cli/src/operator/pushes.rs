@@ -169,12 +169,7 @@ fn attempts(
     } else {
         let mut table = Table::new(&["TIME", "MESSAGE", "RESULT", "MS", "ANSWER"]);
         for attempt in &all.entries {
-            let words: Vec<_> = attempt
-                .answer
-                .iter()
-                .flat_map(|answer| answer.split_whitespace())
-                .collect();
-            let start: String = words.join(" ").chars().take(ANSWER_IN_ROW).collect();
+            let start = attempt.answer_in_short(ANSWER_IN_ROW);
             table.row(vec![
                 Cell::time(attempt.at),
                 Cell::value(&attempt.message_id),
