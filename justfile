@@ -1,17 +1,22 @@
-# Recipes are the steps of continuous integration. `just --list` shows them.
+# Short names for the steps of .ci/run, and what is too long for it. `just --list` shows them.
 
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # What a change must pass before it is proposed
-check: fmt clippy scripts deny machete boundaries doc test explore
+check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "doc_tests")
+
+# Steps of continuous integration, on the builds in target/; `just ci --list` names them
+ci +STEPS:
+    STORYBUS_CI_CACHE= .ci/run {{ STEPS }}
 
 # The tests of the bus on one machine and of the sender: the README's own command
-test:
-    cargo test --no-default-features --tests -- --test-threads 8
+test: (ci "tests")
 
 # The tests of the bus on AWS, on an emulator
-test-aws:
-    cargo test -p storybus-aws -p storybus-lambda -p storybus-tests -- --test-threads 4
+test-aws: (ci "aws_tests")
+
+# Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
+explore: (ci "explorations")
 
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:
@@ -32,53 +37,16 @@ bench-console:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     LOAD=$PWD/target/dist/bench-load tests/console/run target/dist/storybus speed.mjs
 
-# The tests of the build with the fault switch
-test-faults:
-    cargo test --no-default-features --features storybus-cli/faults --test storybus
-
-# Linters and type checkers of Python and JavaScript
-scripts:
-    .ci/lint-scripts
-
-fmt:
-    cargo fmt --all --check
-
-clippy:
-    cargo clippy --workspace --all-targets --all-features -- -D warnings
-
-doc:
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
-    cargo test --no-default-features --doc
-    .ci/links
-
-# Licences, bans and sources; needs no network
-deny:
-    cargo deny --offline --all-features check licenses bans sources
-
 # The RustSec advisories; needs the network
 audit:
     cargo deny --all-features check advisories
-
-# Dependencies that nothing uses
-machete:
-    cargo machete
-
-# The core pulls in no engine, no runtime, no SDK
-boundaries:
-    .ci/boundaries
 
 # Our own schema checks against an independent validator over the published schemas, in SOM_DIR
 conformance SOM_DIR:
     .ci/som-conformance {{ SOM_DIR }}
 
-# A bus by its own OpenAPI document: thousands of requests, right and wrong
-schemathesis:
-    cargo build --profile quick -p storybus-cli --no-default-features
-    tests/openapi/run target/quick/storybus
-
 # Packages, AWS SDKs, Prometheus, shells and the site, with the real tools; as root in a container
-ecosystem *ARGS:
-    cargo build --profile quick -p storybus-cli --no-default-features
+ecosystem *ARGS: (ci "program")
     .ci/ecosystem target/quick/storybus {{ ARGS }}
 
 # The manual as a web site, in target/site
@@ -90,13 +58,8 @@ rules CONTRACT:
     .ci/rules {{ CONTRACT }}
 
 # The wire contract from outside: ACCEPT is the path of accept.py
-accept ACCEPT *ARGS:
-    cargo build --profile quick -p storybus-cli --no-default-features
+accept ACCEPT *ARGS: (ci "program")
     python3 {{ ACCEPT }} --serve target/quick/storybus {{ ARGS }}
-
-# Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
-explore:
-    STORYBUS_EXPLORE=whole cargo test --no-default-features --test testkit --test store --test routes -- explore model:: robustness::
 
 # The property tests with a new seed and more cases, and the explorations for hours
 explore-deep:
@@ -112,8 +75,7 @@ chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
 
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
-edi-interop INVOICES="1000":
-    cargo build --profile quick -p storybus-cli --no-default-features
+edi-interop INVOICES="1000": (ci "program")
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus
 
 # AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
@@ -131,24 +93,24 @@ edi-gateways OPENAS2="" INVOICES="300":
 fuzz-edi SECONDS="3600":
     crates/edi/fuzz/run {{ SECONDS }}
 
-# What docs/benchmarks.md reports of AS2
+# The rate of AS2 from a relay to the receiver
 bench-edi MESSAGES="5000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/edi.py target/dist/storybus {{ MESSAGES }}
 
 # What docs/benchmarks.md reports: JSON and schema, the engine beside SQLite itself, then the whole bus over HTTP
 bench MESSAGES="1000000":
-    cargo build --profile dist -p storybus-cli
-    cargo run --profile dist -p storybus-bench --bin bench-json
-    cargo run --profile dist -p storybus-bench --bin bench-som
+    cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
+    target/dist/bench-json
+    target/dist/bench-som
     mkdir -p target/bench
-    cargo run --profile dist -p storybus-bench --bin bench-engine -- --dir target/bench/engine --messages {{ MESSAGES }} --stories --body 4000
-    cargo run --profile dist -p storybus-bench --bin bench-archive -- size
-    cargo run --profile dist -p storybus-bench --bin bench-archive -- cost
-    cargo run --profile dist -p storybus-bench --bin bench-archive -- history
-    cargo run --profile dist -p storybus-bench --bin bench-archive -- retention
-    cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/dist/storybus --connections 16
-    cargo run --profile dist -p storybus-bench --bin bench-load -- --serve target/dist/storybus --connections 16 --messages 50000 --replay --no-pull
+    target/dist/bench-engine --dir target/bench/engine --messages {{ MESSAGES }} --stories --body 4000
+    target/dist/bench-archive size
+    target/dist/bench-archive cost
+    target/dist/bench-archive history
+    target/dist/bench-archive retention
+    target/dist/bench-load --serve target/dist/storybus --connections 16
+    target/dist/bench-load --serve target/dist/storybus --connections 16 --messages 50000 --replay --no-pull
 
 # storybus next to PostgreSQL, RabbitMQ, NATS and Redis, in four minutes; bench/peers/run.py names the servers to install
 bench-peers *ARGS:
@@ -157,17 +119,13 @@ bench-peers *ARGS:
 
 # What docs/benchmarks.md reports of the sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
 bench-sender *ARGS:
-    cargo build --profile dist -p storybus-cli
-    cargo run --profile dist -p storybus-bench --bin bench-sender -- --storybus target/dist/storybus {{ ARGS }}
+    cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
+    target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
 # What docs/benchmarks.md reports of batches, in three minutes
 bench-batches *ARGS:
     cargo build --profile dist --no-default-features
     bench/batches.py target/dist/storybus {{ ARGS }}
-
-# What docs/benchmarks.md reports of the functions on AWS, in ten minutes: PERF is the folder of the harness and of what to compare with
-bench-lambda PERF *ARGS:
-    bench/lambda/run.sh {{ PERF }} {{ ARGS }}
 
 # The bus of template.yaml on this machine, on an emulator of AWS; the last line is its credentials file
 local-aws *ARGS:
@@ -180,10 +138,6 @@ local-aws-down:
 # The local stack against AWS's limits, in 100 minutes: a long replay, an endpoint that is away for an hour, a teardown, a first deployment that fails
 local-aws-drill:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill --long
-
-# The template: linters, and rules of our own about access, encryption and names
-template:
-    tests/template/run
 
 # The bus on this machine, with something to try it with
 demo:

@@ -18,6 +18,8 @@ import reference
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 FOR_CONTRIBUTORS = [
+    "CONTRIBUTING.md",
+    "SECURITY.md",
     "ARCHITECTURE.md",
     "docs/state-machine.md",
     "docs/adr/README.md",

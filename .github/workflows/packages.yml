@@ -9,6 +9,9 @@ on:
 permissions:
   contents: read
 
+env:
+  RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
+
 jobs:
   build:
     strategy:
@@ -34,7 +37,7 @@ jobs:
         with: {python-version: "3.11"}
       - if: endsWith(matrix.target, 'musl')
         run: sudo apt-get update && sudo apt-get install --yes musl-tools buildah
-      - run: rustup toolchain install && rustup target add "$TARGET"
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && rustup target add "$TARGET"
       - run: cargo build --locked --profile dist --package storybus-cli --target "$TARGET"
       - if: github.ref_type == 'tag'
         run: test "$("target/$TARGET/dist/storybus" --version)" = "storybus ${GITHUB_REF_NAME#v}"
@@ -65,7 +68,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - run: rustup toolchain install && cargo install --locked mdbook@0.5.2
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && cargo install --locked mdbook@0.5.2
       - run: site/build.py && tar -czf storybus-site.tar.gz -C target site
       - uses: actions/upload-artifact@v6
         with: {name: site, path: storybus-site.tar.gz}

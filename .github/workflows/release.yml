@@ -20,6 +20,7 @@ concurrency:
   cancel-in-progress: false
 
 env:
+  RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
   SAM_CLI_TELEMETRY: "0"
 
 jobs:
@@ -33,7 +34,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - run: pip install -r local-aws/requirements-sam.txt -r deploy/requirements-build.txt
-      - run: rustup toolchain install && rustup target add aarch64-unknown-linux-gnu
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && rustup target add aarch64-unknown-linux-gnu
       - run: deploy/build
       - run: cargo build --locked --package storybus-cli
       # An artifact loses the permission to execute; a tar file keeps it.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""costs.py   Prints the tables of docs/costs.md: the requests that units.py counted, times prices. Put your region's prices and your sizes here."""
+"""costs.py   Prints the tables of docs/costs.md: the requests of the functions, times prices. Put your region's prices and your sizes here."""
 
 # --- Prices, US dollars, us-east-1, without free tiers. docs/costs.md has them in a table.
 M = 1e6
@@ -19,7 +19,7 @@ SNS_DELIVERED = 0.001 / GB
 SQS = 0.50 / M  # FIFO, a request of up to 64 KB
 RESTORABLE = 0.20 / GB  # point-in-time recovery, a month
 
-# --- Sizes and counts, by units.py: a message of 3.8 kB.
+# --- Sizes and counts for a message of 3.8 kB.
 WIRE = 4_047  # body and attributes
 LINE = 900  # the function's line of log and metrics
 PUBLISH = {"event": {"writes": 2, "reads": 0, "ms": 40}, "snapshot": {"writes": 7, "reads": 5, "ms": 60}}

@@ -26,7 +26,7 @@ MIX = {"event": 0.75, "snapshot": 0.25}
 WAIT_SECONDS, WORK_SECONDS, BATCH = 20, 0.1, 10
 ARCHIVE_SECONDS = 0.1  # for a batch, including Lambda's receive and delete
 CACHE_SECONDS = 60  # GrantsSeconds
-ARCHIVE_SHARDS, ARCHIVE_ITEM_UNITS = 8, 2  # crates/aws/src/archive/place.rs; units.py
+ARCHIVE_SHARDS, ARCHIVE_ITEM_UNITS = 8, 2  # crates/aws/src/archive/place.rs; costs.py
 SWEEP_SECONDS = 0.11  # for a workspace: one query, and the pause between two topics
 
 # Sources of the quotas, below https://docs.aws.amazon.com/:

@@ -1,0 +1,98 @@
+"""Records what a release stores and offers, with that release's own program.
+
+    python3 tests/compatibility/record.py PROGRAM VERSION
+
+It writes releases/VERSION. The secrets in there were made for it, and protect nothing.
+"""
+
+import json
+import sys
+import tarfile
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+from program import RELEASES, Bus, Program, flags, variables
+
+EVENTS = Path(__file__).resolve().parents[2] / "events" / "story"
+# The first is acknowledged, the second a dead letter, the third in flight; the fourth waits.
+PUBLISHED = ["1-planned", "2-breaking", "telling-started", "3-developing"]
+IN_THE_OUTBOX = ["4-corrected", "5-resolved"]
+
+
+def event(name: str) -> str:
+    """A message of events/story."""
+    return (EVENTS / f"{name}.json").read_text("utf-8")
+
+
+def fill(bus: Bus) -> dict[str, Any]:
+    """Stores something of each kind. Returns the operator's view of it, by path."""
+    operator, producer, consumer = (
+        bus.log_in(bus.credentials[kind]) for kind in ("operator", "producer", "consumer")
+    )
+    workspace = f"tenants/{bus.credentials['tenant']}"
+    queue = f"{workspace}/consumers/{bus.credentials['consumer']['client_id']}"
+    filtered = {"name": "Grafik Süd", "message_types": ["telling.*"], "max_receives": 3}
+    bus.call(operator, f"admin/{workspace}/consumers", filtered)
+    bus.call(operator, "admin/tenants", {"name": "Harbour News"})
+    for name in PUBLISHED:
+        status, answer = bus.send("POST", "jwt/messages", producer, event(name).encode())
+        assert status == 202, answer
+
+    def receive() -> dict[str, Any]:
+        (message,) = bus.call(consumer, f"{queue}/messages?max=1")["messages"]
+        return {"receipt_handles": [message["receipt_handle"]]}
+
+    bus.call(consumer, f"{queue}/ack", receive())
+    bus.call(consumer, f"{queue}/reject", receive() | {"reason": "no map field"})
+    receive()
+    lists = ["tenants", "operators", "audit", f"{queue}/dead-letters"]
+    lists += [f"{workspace}/{noun}" for noun in ("producers", "consumers", "stories")]
+    return {f"admin/{path}": bus.call(operator, f"admin/{path}") for path in lists}
+
+
+def main() -> None:
+    """Writes the folder of one release."""
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    out = RELEASES / sys.argv[2]
+    if out.exists():
+        sys.exit(f"{out} exists: what a release stored never changes")
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        program = Program(Path(sys.argv[1]).resolve(), folder)
+        with program.serve("bus", "--demo") as bus:
+            answers, routes = fill(bus), bus.routes()
+            program.run("backup", "bus", "backup")
+        # The bus is gone, so the first message is parked, and the second waits behind it.
+        send = ["send", "--outbox", "outbox.db", "--max-attempts", "1"]
+        files = [str(EVENTS / f"{name}.json") for name in IN_THE_OUTBOX]
+        sent = program.attempt(*send, *files, STORYBUS_CREDENTIALS="handover.json")
+        assert sent.returncode == 4, sent.stdout + sent.stderr
+        pages = dict(program.help_pages())
+        shared = program.attempt("help", "connection").stdout
+        surface = {
+            "commands": {command: " ".join(flags(page)) for command, page in pages.items()},
+            "connection flags": " ".join(flags(shared)),
+            "variables": variables("".join(pages.values()) + shared),
+            "routes": routes,
+        }
+        stored = {
+            "recorded at": int(time.time()),
+            "credentials": bus.credentials,
+            "published": [event(name) for name in PUBLISHED],
+            "in the outbox": [event(name) for name in IN_THE_OUTBOX],
+            "stale": event("stale-snapshot"),
+            "answers": answers,
+        }
+        out.mkdir(parents=True)
+        with tarfile.open(out / "data.tar.xz", "w:xz") as archive:
+            for path in [folder / "bus", folder / "backup", *folder.glob("outbox.db*")]:
+                archive.add(path, path.name)
+    for file, content in [("surface.json", surface), ("stored.json", stored)]:
+        (out / file).write_text(json.dumps(content, indent=1, ensure_ascii=False) + "\n", "utf-8")
+
+
+if __name__ == "__main__":
+    main()
