@@ -1,18 +1,19 @@
 //! A bus that the tool starts itself.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal};
-use storybus_host::credentials::{self, Credentials};
+use anyhow::{Context, Result};
+use rustix::process::Signal;
+use storybus_host::credentials::Credentials;
+use storybus_testkit::process::Process;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 /// A bus of our own.
 pub struct Served {
-    process: Child,
+    process: Process,
     folder: TempDir,
 }
 
@@ -35,16 +36,16 @@ impl Served {
             .stdout(Stdio::null())
             .spawn()
             .with_context(|| format!("cannot start {}", program.display()))?;
-        Ok(Self { process, folder })
+        Ok(Self {
+            process: process.into(),
+            folder,
+        })
     }
 
     pub async fn credentials(&mut self) -> Result<Credentials> {
         loop {
-            if let Some(credentials) = credentials::read(&self.folder.path().join("demo.json"))? {
-                return Ok(credentials);
-            }
-            if let Some(status) = self.process.try_wait()? {
-                bail!("the bus ended with {status}");
+            if let Some(credentials) = self.process.credentials(&self.folder.path().join("demo.json"))? {
+                return Ok(serde_json::from_value(credentials)?);
             }
             tokio::time::sleep_until(Instant::now() + Duration::from_millis(20)).await;
         }
@@ -64,19 +65,12 @@ impl Served {
             .unwrap_or(" unknown")
             .trim()
             .to_owned();
-        rustix::process::kill_process(Pid::from_child(&self.process), Signal::TERM)?;
+        self.process.signal(Signal::TERM)?;
         let status = self.process.wait()?;
         let disk =
             std::fs::metadata(self.folder.path().join("data/bus.db")).map_or(0, |m| m.len() / 1_000_000);
         Ok(format!(
             "the bus ended with {status}; its memory was at most {peak}, its database is {disk} MB"
         ))
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

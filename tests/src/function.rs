@@ -11,10 +11,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use crate::fault::Plan;
-use crate::proxy::{Journal, Proxy, locked};
 use crate::runtime::{Invocation, Runtime};
-use crate::stack::now;
+use storybus_testaws::Plan;
+use storybus_testaws::now;
+use storybus_testaws::{Journal, Proxy, locked};
 
 /// How an invocation ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Function {
     ) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let runtime = Runtime::start().await;
-        let proxy = Proxy::start(upstream, plan, journal).await;
+        let proxy = Proxy::with(upstream, plan, journal);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let log = logs.join(format!("{number}.log"));
         let output = File::create(&log).unwrap();
@@ -73,7 +73,7 @@ impl Function {
             .env("AWS_LAMBDA_LOG_STREAM_NAME", "proof")
             .env("AWS_ACCESS_KEY_ID", "unlimited")
             .env("AWS_SECRET_ACCESS_KEY", "test")
-            .env("AWS_ENDPOINT_URL", &proxy.address)
+            .env("AWS_ENDPOINT_URL", proxy.address())
             .envs(environment.iter().cloned())
             .stdin(Stdio::null())
             .stderr(output.try_clone().unwrap())

@@ -12,19 +12,14 @@
     reason = "the functions are real processes: their time is real"
 )]
 
-mod fault;
 mod function;
-mod proxy;
 pub mod queue;
 mod runtime;
 mod stack;
-mod tables;
-mod wire;
 
-pub use fault::{Fault, Freeze, Plan, Where};
 pub use function::{Ended, Function};
-pub use proxy::{Journal, Passed};
-pub use stack::{Answer, Stack, now};
+pub use stack::{Answer, Stack};
+pub use storybus_testaws::{Fault, Freeze, Journal, Passed, Plan, Where, now};
 
 /// How much of a proof is run: `STORYBUS_PROOF`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex as Waiting, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::proxy::locked;
-use crate::wire::Message;
+use storybus_testaws::locked;
+use storybus_testaws::wire::Message;
 
 /// What a function said at the end of an invocation: its answer, or that it failed.
 pub(crate) type Said = Result<String, String>;

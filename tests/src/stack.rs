@@ -1,10 +1,8 @@
 //! A deployment of the bus on an emulator of its own.
 
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_dynamodb::config::{Credentials, SharedCredentialsProvider};
@@ -20,23 +18,14 @@ use storybus_lambda::ports::{OsRandom, WallClock};
 use storybus_lambda::{Deployment, Settings, wiring};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
-use crate::fault::Plan;
 use crate::function::{Ended, Function};
-use crate::proxy::Journal;
-use crate::tables;
+use storybus_testaws::{Emulator, Journal, Plan, tables};
 
 /// The emulator's one account, and its region.
 const ACCOUNT: &str = "000000000000";
 const REGION: &str = "us-east-1";
 /// The system that the producer speaks for.
 const SYSTEM: &str = "ncs";
-
-/// The time, in ms.
-#[must_use]
-pub fn now() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
-    i64::try_from(since.as_millis()).unwrap()
-}
 
 /// A deployment with a workspace, a producer of everything and a consumer of everything.
 pub struct Stack {
@@ -59,14 +48,14 @@ pub struct Stack {
     token: String,
     environment: Vec<(String, String)>,
     logs: tempfile::TempDir,
-    /// The emulator stops when this ends, and so never outlives the process.
-    _until: ChildStdin,
+    _emulator: Emulator,
 }
 
 impl Stack {
     /// Starts one.
     pub async fn start(window: Duration) -> Self {
-        let (address, until) = emulator();
+        let emulator = Emulator::start();
+        let address = emulator.address.clone();
         let shared = shared(&address);
         let environment = environment(&address, window);
         let variable = |name: &str| {
@@ -129,7 +118,7 @@ impl Stack {
             token,
             environment,
             logs: tempfile::tempdir().unwrap(),
-            _until: until,
+            _emulator: emulator,
         };
         stack.consumer = stack.another_consumer().await;
         stack
@@ -304,9 +293,8 @@ async fn make(shared: &SdkConfig, config: &Config) {
     let secrets = aws_sdk_secretsmanager::Client::new(shared);
     let secret = secrets.create_secret().name(&config.signing_keys);
     secret.secret_string("{}").send().await.unwrap();
-    let dynamodb = aws_sdk_dynamodb::Client::new(shared);
-    tables::create(&dynamodb, &config.table, tables::OF_BUS).await;
-    tables::create(&dynamodb, &config.archive_table, tables::OF_ARCHIVE).await;
+    tables::bus(shared, &config.table).await;
+    tables::archive(shared, &config.archive_table).await;
     let sqs = aws_sdk_sqs::Client::new(shared);
     for name in [
         config.archive_queue_name(),
@@ -322,27 +310,4 @@ async fn make(shared: &SdkConfig, config: &Config) {
             .attributes(QueueAttributeName::FifoThroughputLimit, "perMessageGroupId");
         create.send().await.unwrap();
     }
-}
-
-#[expect(clippy::zombie_processes, reason = "it ends with this process, not before")]
-fn emulator() -> (String, ChildStdin) {
-    let script: PathBuf = [env!("CARGO_MANIFEST_DIR"), "..", "local-aws", "ministack"]
-        .iter()
-        .collect();
-    let mut child = Command::new(script)
-        .arg("--until-eof")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let until = child.stdin.take().unwrap();
-    let mut address = String::new();
-    let mut output = BufReader::new(child.stdout.take().unwrap());
-    output.read_line(&mut address).unwrap();
-    let address = address.trim().to_owned();
-    assert!(
-        address.starts_with("http://127.0.0.1:"),
-        "the emulator did not start"
-    );
-    (address, until)
 }

@@ -4,6 +4,7 @@
 //! - [`memory`]: an engine in memory, the reference.
 //! - [`simulation`]: every small schedule of the publish protocol.
 //! - [`faulty`]: ports that fail on purpose.
+//! - [`process`]: a bus as a child process.
 //! - [`FakeClock`], [`SeededRandom`] and the other small ports, so that a test is the same in every run and never waits.
 
 pub mod clock;
@@ -12,6 +13,7 @@ pub mod faulty;
 mod hasher;
 mod keys;
 pub mod memory;
+pub mod process;
 mod random;
 mod rates;
 pub mod simulation;

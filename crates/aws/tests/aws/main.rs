@@ -5,7 +5,6 @@ mod archive;
 mod conformance;
 mod engine;
 mod lossy;
-mod proxy;
 mod registry;
 mod snapshot_upkeep;
 mod wire;

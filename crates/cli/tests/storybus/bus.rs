@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
+use storybus_testkit::process::Process;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
@@ -94,32 +95,44 @@ impl Home {
     }
 
     pub(crate) fn started(&self, mut command: Command) -> Bus {
-        let mut bus = Bus {
-            child: command.spawn().unwrap(),
-            credentials: Value::Null,
-        };
+        let mut child = Process::spawn(&mut command).unwrap();
         let credentials = wait_for("credentials file", || {
-            if let Some(status) = bus.child.try_wait().unwrap() {
-                panic!("the bus ended with {status}: {}", self.read("err"));
-            }
-            serde_json::from_str(&self.read("given.json")).ok()
+            let credentials = child.credentials(&self.path("given.json"));
+            credentials.unwrap_or_else(|ended| panic!("{ended}: {}", self.read("err")))
         });
-        bus.credentials = credentials;
-        bus
+        Bus { child, credentials }
+    }
+}
+
+/// Shows the end of each `*.log` when the test fails.
+#[expect(clippy::print_stderr, reason = "the test runner shows it with the failure")]
+impl Drop for Home {
+    fn drop(&mut self) {
+        const SHOWN: usize = 4_000;
+        if std::thread::panicking() {
+            for entry in std::fs::read_dir(self.folder.path())
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
+                let name = entry.file_name().to_string_lossy().into_owned();
+                if name.ends_with(".log") {
+                    let text = std::fs::read(entry.path()).unwrap_or_default();
+                    let from = text.len().saturating_sub(SHOWN);
+                    eprintln!(
+                        "--- the end of {name}\n{}",
+                        String::from_utf8_lossy(&text[from..])
+                    );
+                }
+            }
+        }
     }
 }
 
 /// A bus that runs.
 pub(crate) struct Bus {
-    pub(crate) child: Child,
+    pub(crate) child: Process,
     pub(crate) credentials: Value,
-}
-
-impl Drop for Bus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Bus {
@@ -170,7 +183,7 @@ impl Bus {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.child.signal(signal).unwrap();
     }
 
     pub(crate) fn kill(mut self) {

@@ -203,7 +203,7 @@ fn partner_endpoints_serve_https_and_every_listener_warns_of_plain_http() {
         ]);
         logs.logged(&mut command);
         let _running = Bus {
-            child: command.spawn().unwrap(),
+            child: command.spawn().unwrap().into(),
             credentials: serde_json::Value::Null,
         };
         let port = wait_for("address", || {

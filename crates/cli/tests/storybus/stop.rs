@@ -64,7 +64,7 @@ fn a_bus_that_has_handed_out_its_credentials_stops_in_good_order() {
     for (stops, signal) in (1..).zip([Signal::TERM, Signal::INT].repeat(3)) {
         let mut command = home.serve_command(&["--demo", "--credentials-file"]);
         let mut bus = Bus {
-            child: command.arg(&file).spawn().unwrap(),
+            child: command.arg(&file).spawn().unwrap().into(),
             credentials: serde_json::Value::Null,
         };
         // Without a pause: the start ends a few milliseconds after the file appears.

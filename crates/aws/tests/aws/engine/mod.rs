@@ -1,15 +1,13 @@
 //! The engine as the suites want it: a deployment of its own on an emulator that this test process starts.
 
 mod activity;
-mod emulator;
 mod filed;
 mod moved;
 mod queues;
-mod tables;
 mod wall;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +16,7 @@ use aws_sdk_dynamodb::config::Credentials;
 use storybus_aws::{Aws, Config};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Random};
+use storybus_testaws::{Emulator, tables};
 use storybus_testkit::suite::{Ability, Engine, Factory, Stores};
 use storybus_testkit::{FakeClock, SeededRandom};
 
@@ -30,9 +29,10 @@ use wall::Wall;
 const ACCOUNT: &str = "000000000000";
 const REGION: &str = "us-east-1";
 
-/// Where the emulator listens.
+/// Where the one emulator of this process listens.
 pub(crate) fn address() -> &'static str {
-    emulator::address()
+    static EMULATOR: LazyLock<Emulator> = LazyLock::new(Emulator::start);
+    &EMULATOR.address
 }
 
 /// Settings that reach the emulator.
@@ -61,7 +61,7 @@ pub(crate) fn shared_as(key: &str, endpoint: &str) -> SdkConfig {
 /// A fresh deployment: names that no other has, its tables and queues.
 pub(crate) async fn deployment() -> Aws {
     let aws = ledger().await;
-    tables::archive(&shared(), aws.config()).await;
+    tables::archive(&shared(), &aws.config().archive_table).await;
     queues::create(&shared(), aws.config()).await;
     aws
 }
@@ -78,13 +78,13 @@ pub(crate) async fn ledger() -> Aws {
         partition: "aws".to_owned(),
         region: REGION.to_owned(),
         account: ACCOUNT.to_owned(),
-        queue_endpoint: emulator::address().to_owned(),
+        queue_endpoint: address().to_owned(),
         archive_retention: Duration::from_secs(30 * 24 * 3600),
         archive_settle: Duration::ZERO,
         alarm_topic: None,
     };
     let aws = Aws::new(&shared(), config);
-    tables::bus(&shared(), aws.config()).await;
+    tables::bus(&shared(), &aws.config().table).await;
     aws
 }
 

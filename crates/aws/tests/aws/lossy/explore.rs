@@ -7,7 +7,7 @@ use storybus_testkit::faulty::Call;
 use storybus_testkit::simulation::{Explored, Limits, Message, Prologue, sequence_over, wander_over};
 
 use crate::lossy::Lossy;
-use crate::proxy::Fault;
+use storybus_testaws::Fault;
 
 fn prologue(attempts: &[(Message, Option<Call>)], age: u64) -> Prologue {
     Prologue {

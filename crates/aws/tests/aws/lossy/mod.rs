@@ -11,7 +11,7 @@ use storybus_testkit::FakeClock;
 use storybus_testkit::memory::{Claims, Memory};
 use storybus_testkit::suite::{Ability, Engine, Factory, Report, Stores, exercise};
 
-use crate::proxy::{Fault, Proxy};
+use storybus_testaws::{Fault, Proxy};
 
 /// More requests than any behaviour or schedule makes.
 const REQUESTS: usize = 20_000;
@@ -45,10 +45,10 @@ pub(crate) struct Lossy(pub(crate) &'static [Fault]);
 impl Factory for Lossy {
     async fn engine(&self, clock: FakeClock) -> Box<dyn Engine> {
         let direct = engine::ledger().await;
-        let proxy = Proxy::start(engine::address()).await;
+        let proxy = Proxy::start(engine::address());
         let aws = Aws::new(&engine::shared_at(proxy.address()), direct.config().clone());
         let faults = self.0.iter().copied();
-        proxy.plan(faults.cycle().take(REQUESTS * self.0.len().min(1)));
+        proxy.script(faults.cycle().take(REQUESTS * self.0.len().min(1)));
         let memory = Arc::new(Memory::with_claims(Arc::new(clock), Claims::Trusted));
         Box::new(Half {
             aws,

@@ -16,8 +16,8 @@ use storybus_core::ports::{Ledger, StoreError};
 use storybus_testkit::suite::sample;
 
 use crate::engine;
-use crate::proxy::{Fault, Proxy};
 use crate::wire::Wire;
+use storybus_testaws::{Fault, Proxy};
 
 const NOW: Millis = Millis(1_789_144_860_000);
 const WINDOW: Duration = Duration::from_secs(30);
@@ -288,13 +288,13 @@ async fn each_of(calls: &[Call], set_up: impl AsyncFn(&Proxy), expected: Told, i
 #[tokio::test]
 async fn a_write_whose_answer_was_lost_finds_itself() {
     each(
-        async |proxy| proxy.plan([Fault::AnswerLost]),
+        async |proxy| proxy.script([Fault::AnswerLost]),
         Told::Done,
         Is::Written,
     )
     .await;
     each(
-        async |proxy| proxy.plan([Fault::AnswerLost, Fault::AnswerLost]),
+        async |proxy| proxy.script([Fault::AnswerLost, Fault::AnswerLost]),
         Told::Done,
         Is::Written,
     )
@@ -304,7 +304,7 @@ async fn a_write_whose_answer_was_lost_finds_itself() {
 #[tokio::test]
 async fn a_write_whose_answer_came_too_late_finds_itself() {
     each(
-        async |proxy| proxy.plan([Fault::Late(TOO_LATE)]),
+        async |proxy| proxy.script([Fault::LateAnswer(TOO_LATE)]),
         Told::Done,
         Is::Written,
     )
@@ -315,7 +315,7 @@ async fn a_write_whose_answer_came_too_late_finds_itself() {
 async fn a_write_that_was_done_and_answered_as_failed_finds_itself() {
     for (status, code) in [(500, "InternalServerError"), (503, "ServiceUnavailable")] {
         each(
-            async |proxy| proxy.plan([Fault::DeliveredBut(status, code)]),
+            async |proxy| proxy.script([Fault::DeliveredBut(status, code)]),
             Told::Done,
             Is::Written,
         )
@@ -333,7 +333,7 @@ async fn a_write_that_never_arrived_is_made_again() {
         Fault::Answered(400, "TransactionConflictException"),
         Fault::Answered(400, "TransactionInProgressException"),
     ] {
-        each(async |proxy| proxy.plan([fault]), Told::Done, Is::Written).await;
+        each(async |proxy| proxy.script([fault]), Told::Done, Is::Written).await;
     }
 }
 
@@ -438,12 +438,12 @@ async fn a_read_is_made_again() {
         for fault in [
             Fault::AnswerLost,
             Fault::RequestLost,
-            Fault::Late(TOO_LATE),
+            Fault::LateAnswer(TOO_LATE),
             Fault::Answered(500, "InternalServerError"),
             Fault::Answered(400, "ThrottlingException"),
         ] {
             wire.proxy
-                .plan(std::iter::repeat_n(Fault::None, at).chain([fault]));
+                .script(std::iter::repeat_n(Fault::None, at).chain([fault]));
             assert_eq!(read().await.unwrap(), expected, "{fault:?} at {at}");
             assert_eq!(wire.proxy.seen().len(), 3);
         }
@@ -471,7 +471,7 @@ async fn a_repetition_does_not_hide_a_rival() {
     };
     assert_eq!(wire.direct.ledger().claim(&rival).await.unwrap(), Written::Done);
     for call in [ClaimEvent, Mark, Call::GiveBack, RemoveEvent, RecordEvent] {
-        wire.proxy.plan([Fault::AnswerLost]);
+        wire.proxy.script([Fault::AnswerLost]);
         assert_eq!(
             call.make(&wire.aws.ledger()).await.unwrap(),
             Made::Lost,

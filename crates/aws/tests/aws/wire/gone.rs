@@ -15,8 +15,8 @@ use storybus_testkit::FakeClock;
 use storybus_testkit::suite::sample::{self, Letter};
 
 use crate::engine;
-use crate::proxy::Fault;
 use crate::wire::Wire;
+use storybus_testaws::Fault;
 
 /// It is answered as by an empty queue. What an operator or a job asks of it is not available, for it will be made anew: a job
 /// goes on then. A queue that is nobody's is none.
@@ -106,8 +106,9 @@ async fn a_queue_that_has_just_gone_is_told_as_that() {
         .iter()
         .rposition(|name| name == "CreateQueue")
         .unwrap();
-    wire.proxy
-        .plan(std::iter::repeat_n(Fault::None, before).chain([Fault::Answered(400, "QueueDeletedRecently")]));
+    wire.proxy.script(
+        std::iter::repeat_n(Fault::None, before).chain([Fault::Answered(400, "QueueDeletedRecently")]),
+    );
     let changed = change().await;
     assert!(
         matches!(

@@ -12,7 +12,7 @@ mod topic;
 use crate::engine;
 use storybus_aws::Aws;
 
-use crate::proxy::Proxy;
+use storybus_testaws::Proxy;
 
 /// A fresh deployment, reached through a proxy of its own and past it.
 pub(crate) struct Wire {
@@ -26,7 +26,7 @@ pub(crate) struct Wire {
 impl Wire {
     pub(crate) async fn new() -> Self {
         let direct = engine::deployment().await;
-        let proxy = Proxy::start(engine::address()).await;
+        let proxy = Proxy::start(engine::address());
         let aws = Aws::new(&engine::shared_at(proxy.address()), direct.config().clone());
         Self { aws, direct, proxy }
     }

@@ -8,8 +8,8 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Random as _, Rates, StoreError};
 use storybus_testkit::{MemoryRates, SeededRandom};
 
-use crate::proxy::Fault;
 use crate::wire::Wire;
+use storybus_testaws::Fault;
 
 const NOW: Millis = Millis(1_789_144_860_000);
 const SECOND: Duration = Duration::from_secs(1);
@@ -97,13 +97,13 @@ async fn a_take_whose_answer_was_lost_takes_one_at_least() {
     let mut taken = 0;
     for n in 0..6 {
         if n % 2 == 0 {
-            wire.proxy.plan([Fault::AnswerLost]);
+            wire.proxy.script([Fault::AnswerLost]);
         }
         taken += u32::from(rates.take("a", rate(1, 4), NOW).await.unwrap().is_none());
     }
     assert!((1..=4).contains(&taken), "{taken}");
     for code in ["TransactionConflictException", "ThrottlingException"] {
-        wire.proxy.plan([Fault::Answered(400, code)]);
+        wire.proxy.script([Fault::Answered(400, code)]);
         assert_eq!(rates.take(code, rate(1, 1), NOW).await.unwrap(), None);
         assert!(rates.take(code, rate(1, 1), NOW).await.unwrap().is_some());
     }

@@ -6,8 +6,8 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::{SigningKeys, StoreError};
 
 use crate::engine;
-use crate::proxy::Fault;
 use crate::wire::Wire;
+use storybus_testaws::Fault;
 
 const NOW: Millis = Millis(1_789_144_860_000);
 
@@ -92,7 +92,7 @@ async fn whatever_is_lost_of_a_rotation_every_key_that_signs_is_known() {
     for at in 0..requests.len() {
         for fault in [Fault::AnswerLost, Fault::Answered(400, "AccessDeniedException")] {
             let plan = std::iter::repeat_n(Fault::None, at).chain([fault]);
-            wire.proxy.plan(plan);
+            wire.proxy.script(plan);
             let rotated = keys.rotate(NOW).await;
             assert_eq!(
                 rotated.is_ok(),
@@ -128,7 +128,7 @@ async fn a_new_key_settles() {
     assert_eq!(signs.settles_in(made.plus(seconds(90))), Duration::ZERO);
     assert_eq!(signs.settles_in(made.minus(seconds(3600))), seconds(90));
     // one that is interrupted makes no key that signs
-    wire.proxy.plan([
+    wire.proxy.script([
         Fault::None,
         Fault::None,
         Fault::None,
@@ -169,7 +169,7 @@ async fn old_keys_are_dropped_at_once() {
     assert_eq!(keys.drop_old(&last).await.unwrap(), 0);
     // what a rotation that was interrupted has left goes, too
     wire.proxy.seen();
-    wire.proxy.plan([
+    wire.proxy.script([
         Fault::None,
         Fault::None,
         Fault::None,
@@ -195,7 +195,7 @@ async fn whatever_is_lost_of_dropping_keys_the_one_that_signs_stays() {
             let signs = keys.rotate(NOW).await.unwrap();
             wire.proxy.seen();
             wire.proxy
-                .plan(std::iter::repeat_n(Fault::None, at).chain([fault]));
+                .script(std::iter::repeat_n(Fault::None, at).chain([fault]));
             let dropped = keys.drop_old(&signs).await;
             let seen = wire.proxy.seen();
             assert_eq!(
@@ -204,7 +204,7 @@ async fn whatever_is_lost_of_dropping_keys_the_one_that_signs_stays() {
                 "{fault:?} at {at}: {dropped:?}"
             );
             assert_eq!(seen[at], requests[at], "{seen:?}");
-            wire.proxy.plan([]);
+            wire.proxy.script([]);
             let secret = keys.load().await.unwrap();
             assert_eq!(
                 (secret[0].kid.as_str(), secret[0].private.is_some()),

@@ -10,8 +10,8 @@ use storybus_core::ports::topic::PublishError;
 use storybus_testkit::suite::sample::Letter;
 
 use crate::engine;
-use crate::proxy::Fault;
 use crate::wire::Wire;
+use storybus_testaws::Fault;
 
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -67,12 +67,12 @@ async fn what_is_sure_of_a_publication_is_told_after_one_try() {
         (Fault::Answered(403, "AuthorizationError"), Told::Never),
         (Fault::Answered(400, "InvalidParameter"), Told::Never),
     ] {
-        wire.proxy.plan([fault]);
+        wire.proxy.script([fault]);
         assert_eq!(tell(&wire, "w1").await, expected, "{fault:?}");
         assert_eq!(wire.proxy.seen(), ["Publish"], "{fault:?}");
     }
     assert_eq!(tell(&wire, "w2").await, Told::Never, "there is no such topic");
-    wire.proxy.plan([Fault::Late(TIMEOUT * 2)]);
+    wire.proxy.script([Fault::LateAnswer(TIMEOUT * 2)]);
     #[expect(clippy::disallowed_methods, reason = "how long a real request takes")]
     let begun = Instant::now();
     assert_eq!(tell(&wire, "w1").await, Told::Unknown);

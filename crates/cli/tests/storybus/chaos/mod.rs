@@ -20,8 +20,9 @@ mod storm;
 
 use std::time::Duration;
 
-use processes::Home;
 use storm::Storm;
+
+use crate::bus::Home;
 
 /// So long something may take that takes a moment.
 const SOON: Duration = Duration::from_secs(120);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use crate::bus::Home;
 use crate::chaos::consumer;
 use crate::chaos::desk::Desk;
 use crate::chaos::dice::Dice;
-use crate::chaos::processes::{Bus, Home, LEASE, Log, PATIENCE, RelaySetup};
+use crate::chaos::processes::{Bus, LEASE, Log, PATIENCE, RelaySetup};
 use crate::chaos::proxy::{Fate, Mode, Proxy};
 use crate::chaos::{SOON, pause, until};
 

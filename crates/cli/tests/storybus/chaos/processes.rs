@@ -5,50 +5,16 @@ use std::io::Write as _;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
-use tempfile::TempDir;
+use storybus_testkit::process;
 use tokio::net::TcpSocket;
 
+use crate::bus::{BINARY, Home};
 use crate::chaos::{SOON, pause, until};
-
-const BINARY: &str = env!("CARGO_BIN_EXE_storybus");
-/// How many bytes of a log are shown when a test fails.
-const SHOWN: usize = 4_000;
-
-/// The directory of a test. What was logged is shown when the test fails.
-pub(crate) struct Home(TempDir);
-
-impl Home {
-    pub(crate) fn new() -> Self {
-        Self(tempfile::tempdir().expect("a directory"))
-    }
-
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-}
-
-impl Drop for Home {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            for entry in std::fs::read_dir(self.0.path()).into_iter().flatten().flatten() {
-                let name = entry.file_name().to_string_lossy().into_owned();
-                if name.ends_with(".log") {
-                    let text = std::fs::read(entry.path()).unwrap_or_default();
-                    let from = text.len().saturating_sub(SHOWN);
-                    println!(
-                        "--- the end of {name}\n{}",
-                        String::from_utf8_lossy(&text[from..])
-                    );
-                }
-            }
-        }
-    }
-}
 
 /// Where a process writes its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,15 +27,9 @@ pub(crate) enum Log {
 
 /// A process that ends with the test.
 pub(crate) struct Process {
-    child: Child,
+    child: process::Process,
     /// The other end of its log, if nothing reads that.
     _unread: Option<UnixStream>,
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }
 
 impl Process {
@@ -92,19 +52,18 @@ impl Process {
             .env_remove("STORYBUS_URL")
             .env_remove("STORYBUS_OUTBOX");
         Self {
-            child: command.spawn().expect("the process starts"),
+            child: process::Process::spawn(command).expect("the process starts"),
             _unread: unread,
         }
     }
 
     /// Ends it as a power cut does. It does not matter if it is stopped, or has ended.
     pub(crate) fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.child.kill_and_wait();
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("it runs");
+        self.child.signal(signal).expect("it runs");
     }
 
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
@@ -193,11 +152,10 @@ impl Bus {
             log,
         );
         until("a bus", SOON, async || {
-            let ended = self.process.ended();
-            assert_eq!(ended, None, "the bus ended");
-            std::fs::read(&self.given)
-                .ok()
-                .and_then(|given| serde_json::from_slice(&given).ok())
+            self.process
+                .child
+                .credentials(&self.given)
+                .expect("the bus starts")
         })
         .await
     }

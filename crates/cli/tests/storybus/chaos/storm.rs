@@ -8,11 +8,12 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::bus::Home;
 use crate::chaos::consumer;
 use crate::chaos::desk::{self, Desk, Written};
 use crate::chaos::dice::Dice;
 use crate::chaos::direct::{self, Direct};
-use crate::chaos::processes::{Bus, Disk, Home, LEASE, Log, PATIENCE, Process, RelaySetup};
+use crate::chaos::processes::{Bus, Disk, LEASE, Log, PATIENCE, Process, RelaySetup};
 use crate::chaos::proxy::{Fate, Mode, Proxy};
 use crate::chaos::{pause, stalled, until};
 

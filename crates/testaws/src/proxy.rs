@@ -1,15 +1,16 @@
-//! Between one function and AWS: knows each call, and does to it what the plan says.
+//! Between a client and AWS: knows each call, and does to it what the plan says.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::SystemTime;
 
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::fault::{Fault, Freeze, Plan};
-use crate::stack::now;
 use crate::wire::{Message, until_closed};
 
 /// A publication that AWS was given.
@@ -41,7 +42,15 @@ impl Journal {
     }
 }
 
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// The time, in ms.
+#[must_use]
+pub fn now() -> i64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    i64::try_from(since.as_millis()).unwrap()
+}
+
+/// Locks a mutex, also after another thread has panicked with it.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -49,6 +58,8 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 struct State {
     upstream: String,
     plan: Mutex<Plan>,
+    /// What happens to the next calls that the plan spares, one each, and to all after them.
+    script: Mutex<(VecDeque<Fault>, Option<Fault>)>,
     calls: AtomicUsize,
     names: Mutex<Vec<String>>,
     process: OnceLock<Pid>,
@@ -59,10 +70,12 @@ struct State {
 
 /// A proxy on a port of its own. It ends with this; what it has been given still arrives.
 #[derive(Debug)]
-pub(crate) struct Proxy {
-    pub(crate) address: String,
+pub struct Proxy {
+    address: String,
     state: Arc<State>,
     listening: JoinHandle<()>,
+    /// Bound without listening. After [`refuse`](Self::refuse), the system gives the port to no other test.
+    _reserved: TcpSocket,
 }
 
 impl Drop for Proxy {
@@ -72,12 +85,28 @@ impl Drop for Proxy {
 }
 
 impl Proxy {
-    pub(crate) async fn start(upstream: &str, plan: Plan, journal: Journal) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    /// One in front of this URL, which passes everything on.
+    #[must_use]
+    pub fn start(upstream: &str) -> Self {
+        Self::with(upstream, Plan::default(), Journal::default())
+    }
+
+    /// One that follows a plan, and notes publications in a journal.
+    #[must_use]
+    pub fn with(upstream: &str, plan: Plan, journal: Journal) -> Self {
+        let bound = |address| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_reuseaddr(true).unwrap();
+            socket.bind(address).unwrap();
+            socket
+        };
+        let reserved = bound(([127, 0, 0, 1], 0).into());
+        let listener = bound(reserved.local_addr().unwrap()).listen(1024).unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(State {
             upstream: upstream.trim_start_matches("http://").to_owned(),
             plan: Mutex::new(plan),
+            script: Mutex::default(),
             calls: AtomicUsize::default(),
             names: Mutex::default(),
             process: OnceLock::new(),
@@ -97,26 +126,62 @@ impl Proxy {
             address,
             state,
             listening,
+            _reserved: reserved,
         }
     }
 
+    /// Its URL.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// What happens to the next calls, one each; nothing to those after them.
+    pub fn script(&self, faults: impl IntoIterator<Item = Fault>) {
+        *locked(&self.state.script) = (faults.into_iter().collect(), None);
+    }
+
+    /// What happens to every call, until the next script.
+    pub fn always(&self, fault: Fault) {
+        *locked(&self.state.script) = (VecDeque::new(), Some(fault));
+    }
+
+    /// What happens to the next call, before the script goes on.
+    pub fn first(&self, fault: Fault) {
+        locked(&self.state.script).0.push_front(fault);
+    }
+
+    /// Refuses connections from now on.
+    pub async fn refuse(&self) {
+        self.listening.abort();
+        // The port is closed when the task is gone.
+        while !self.listening.is_finished() {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The names of the calls since the last look, such as `PutItem`.
+    pub fn seen(&self) -> Vec<String> {
+        std::mem::take(&mut locked(&self.state.names))
+    }
+
     /// Whose calls these are.
-    pub(crate) fn of(&self, process: Pid) {
+    pub fn of(&self, process: Pid) {
         let _ = self.state.process.set(process);
     }
 
     /// From now on calls are of this invocation.
-    pub(crate) fn begin(&self, invocation: u64) {
+    pub fn begin(&self, invocation: u64) {
         self.state.invocation.store(invocation, Ordering::SeqCst);
     }
 
     /// The calls until now, by name.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         locked(&self.state.names).clone()
     }
 
     /// Another plan from now on, and calls are counted anew.
-    pub(crate) fn plan(&self, plan: Plan) {
+    pub fn plan(&self, plan: Plan) {
         *locked(&self.state.plan) = plan;
         self.state.calls.store(0, Ordering::SeqCst);
         locked(&self.state.names).clear();
@@ -124,7 +189,7 @@ impl Proxy {
     }
 
     /// Whether the one fault has struck.
-    pub(crate) fn struck(&self) -> watch::Receiver<bool> {
+    pub fn struck(&self) -> watch::Receiver<bool> {
         self.state.struck.subscribe()
     }
 }
@@ -137,12 +202,12 @@ impl State {
             let mut plan = locked(&self.plan);
             let n = self.calls.fetch_add(1, Ordering::SeqCst);
             locked(&self.names).push(name.clone());
-            plan.strikes(n, &name)
+            plan.strikes(n, &name).or_else(|| {
+                let (next, then) = &mut *locked(&self.script);
+                Some((next.pop_front().or(*then)?, false))
+            })
         };
-        let Some((fault, once)) = fault else {
-            let answer = self.forward(request).await?;
-            return answer.write(&mut client).await;
-        };
+        let (fault, once) = fault.unwrap_or((Fault::None, false));
         let json = request.header("x-amz-target").is_some();
         let struck = || {
             if once {
@@ -150,6 +215,7 @@ impl State {
             }
         };
         match fault {
+            Fault::None => self.forward(request).await?.write(&mut client).await,
             Fault::KillBefore => {
                 self.signal(Signal::KILL);
                 struck();

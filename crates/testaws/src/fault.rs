@@ -5,6 +5,8 @@ use std::time::Duration;
 /// What happens to one call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
+    /// Nothing.
+    None,
     /// The function is killed before the call arrives.
     KillBefore,
     /// The function is killed when the call has been answered, before it has the answer.

@@ -4,14 +4,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// A message: its head with the empty line behind it, and its body.
-pub(crate) struct Message {
-    pub(crate) head: String,
-    pub(crate) body: Vec<u8>,
+pub struct Message {
+    /// The first line and the headers.
+    pub head: String,
+    /// As it came, also in chunks.
+    pub body: Vec<u8>,
 }
 
 impl Message {
     /// Reads one; `None` when the connection ends before it does.
-    pub(crate) async fn read(stream: &mut TcpStream) -> Option<Self> {
+    pub async fn read(stream: &mut TcpStream) -> Option<Self> {
         let mut bytes = Vec::new();
         let end = loop {
             if let Some(at) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -42,7 +44,8 @@ impl Message {
         Some(message)
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    /// The value of the first header of this name.
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| {
             let (key, value) = line.split_once(':')?;
             key.eq_ignore_ascii_case(name).then(|| value.trim())
@@ -50,7 +53,7 @@ impl Message {
     }
 
     /// Method and path of a request.
-    pub(crate) fn asked(&self) -> (&str, &str) {
+    pub fn asked(&self) -> (&str, &str) {
         let mut words = self.head.split(' ');
         (words.next().unwrap_or_default(), words.next().unwrap_or_default())
     }
@@ -64,7 +67,7 @@ impl Message {
     }
 
     /// An answer.
-    pub(crate) fn answer(status: u16, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) -> Self {
+    pub fn answer(status: u16, headers: &[(&str, &str)], body: impl Into<Vec<u8>>) -> Self {
         let body = body.into();
         let headers: String = headers
             .iter()
@@ -79,7 +82,8 @@ impl Message {
         }
     }
 
-    pub(crate) async fn write(&self, stream: &mut TcpStream) -> Option<()> {
+    /// Sends it; `None` when the connection is closed.
+    pub async fn write(&self, stream: &mut TcpStream) -> Option<()> {
         stream.write_all(self.head.as_bytes()).await.ok()?;
         stream.write_all(&self.body).await.ok()?;
         stream.flush().await.ok()

@@ -6,26 +6,25 @@ use aws_sdk_dynamodb::types::{
     AttributeDefinition, BillingMode, GlobalSecondaryIndex, KeySchemaElement, KeyType, Projection,
     ProjectionType, ScalarAttributeType,
 };
-use storybus_aws::Config;
 
 /// Index, its partition key, its sort key.
 type Index = (&'static str, &'static str, &'static str);
 
-/// Makes the bus's.
-pub(crate) async fn bus(shared: &SdkConfig, config: &Config) {
+/// Creates the table of the bus.
+pub async fn bus(shared: &SdkConfig, name: &str) {
     let client = Client::new(shared);
-    table(&client, &config.table, &[("by_list", "list_pk", "list_sk")]).await;
+    table(&client, name, &[("by_list", "list_pk", "list_sk")]).await;
 }
 
-/// Makes the archive's.
-pub(crate) async fn archive(shared: &SdkConfig, config: &Config) {
+/// Creates the table of the archive.
+pub async fn archive(shared: &SdkConfig, name: &str) {
     let client = Client::new(shared);
     let of_archive = [
         ("by_message", "m", "sk"),
         ("by_story", "s", "sk"),
         ("by_correlation", "c", "sk"),
     ];
-    table(&client, &config.archive_table, &of_archive).await;
+    table(&client, name, &of_archive).await;
 }
 
 async fn table(client: &Client, name: &str, indexes: &[Index]) {

@@ -1,0 +1,5 @@
+//! No code: its `Cargo.toml` gives both test commands of the README the same features.
+//!
+//! Cargo unites the features of the packages that a command selects. If the two commands ended up
+//! with different ones for `serde` or `tokio`, everything above these would compile twice.
+//! `.ci/boundaries` names what is missing here. No program depends on this crate.
