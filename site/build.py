@@ -45,7 +45,8 @@ def for_book(page: Path, pages: dict[Path, str]) -> str:
             return match[0]
         target, anchor = (page.parent / match[2]).resolve(), match[3] or ""
         if target in pages or (DOCS in target.parents and target.is_file()):
-            return f"[{match[1]}]({os.path.relpath(place(target), Path(place(page)).parent)}{anchor})"
+            path = os.path.relpath(place(target), Path(place(page)).parent)
+            return f"[{match[1]}]({path}{anchor})"
         if not target.exists():
             sys.exit(f"{page.relative_to(ROOT)}: the link to {match[2]} leads nowhere")
         return match[1]
