@@ -1,0 +1,51 @@
+"""Publishes and receives SOM messages on a storybus, each once and in order."""
+
+from . import som
+from ._blocking import Consumer, Producer
+from ._consumer import AsyncConsumer
+from ._database import AsyncInbox, Inbox, enqueue, enqueue_async
+from ._errors import (
+    BatchError,
+    ConfigError,
+    InvalidMessage,
+    KeyReused,
+    LoginError,
+    Refused,
+    Reject,
+    SignatureError,
+    StorybusError,
+    Unavailable,
+)
+from ._ids import new_id
+from ._message import Message, Received
+from ._producer import AsyncProducer
+from ._results import Published, Violation
+from ._webhook import verify_webhook
+
+__all__ = [
+    "AsyncConsumer",
+    "AsyncInbox",
+    "AsyncProducer",
+    "BatchError",
+    "ConfigError",
+    "Consumer",
+    "Inbox",
+    "InvalidMessage",
+    "KeyReused",
+    "LoginError",
+    "Message",
+    "Producer",
+    "Published",
+    "Received",
+    "Refused",
+    "Reject",
+    "SignatureError",
+    "StorybusError",
+    "Unavailable",
+    "Violation",
+    "enqueue",
+    "enqueue_async",
+    "new_id",
+    "som",
+    "verify_webhook",
+]

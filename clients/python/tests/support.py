@@ -1,0 +1,85 @@
+"""A scripted bus, a clock that needs no waiting, and messages."""
+
+import asyncio
+import json
+import selectors
+
+import httpx
+from storybus_client import Message
+
+SYSTEM = {"system_id": "demo-ncs", "system_type": "ncs"}
+
+
+def story(story_id="harbour", **members):
+    payload = {
+        "story_id": story_id,
+        "slug": "HARBOUR",
+        "headline": "Hafen öffnet ⚓",
+        "story_type": "PLANNED",
+        "sequence_number": 1,
+        "updated_at": "2026-01-05T06:30:00Z",
+    }
+    return Message.create("story.context", {**payload, **members}, system=SYSTEM)
+
+
+def snapshots(count, story_id="harbour"):
+    messages = [story(story_id)]
+    while len(messages) < count:
+        messages.append(messages[-1].next_snapshot({}))
+    return messages
+
+
+def label(message):
+    return f"{message.payload['story_id']}{message.payload['sequence_number']}"
+
+
+def simulate(work):
+    """Runs a coroutine on a clock that jumps to the next timer."""
+
+    class Selector(selectors.SelectSelector):
+        now = 0.0
+
+        def select(self, timeout=None):
+            assert timeout is not None and self.now < 100_000, "the test waits for ever"
+            self.now += timeout
+            return []
+
+    selector = Selector()
+    loop = asyncio.SelectorEventLoop(selector)
+    loop.time = lambda: selector.now
+    try:
+        return loop.run_until_complete(work)
+    finally:
+        loop.close()
+
+
+def now():
+    return asyncio.get_running_loop().time()
+
+
+def accepted(body):
+    return {"accepted": True, "message_id": json.loads(body)["message_id"]}
+
+
+def refusal(rule):
+    return {"accepted": False, "violations": [{"source": "policy", "rule": rule, "message": "no"}]}
+
+
+class Scripted:
+    """Issues tokens, and lets an async function answer the other requests."""
+
+    def __init__(self, answer):
+        self.answer, self.logins, self.requests, self.times = answer, 0, [], []
+
+    def options(self, client_id="p1", **more):
+        login = {"url": "http://127.0.0.1:1", "client_id": client_id, "client_secret": "secret"}
+        return {**login, "transport": httpx.MockTransport(self._handle), **more}
+
+    async def _handle(self, request):
+        if request.url.path.endswith("/oauth/token"):
+            self.logins += 1
+            token = {"access_token": f"token{self.logins}", "expires_in": 3600}
+            return httpx.Response(200, json=token, headers={"storybus-batch": "100"})
+        self.requests.append(request)
+        self.times.append(now())
+        return await self.answer(request)
