@@ -1,0 +1,89 @@
+import type { Message } from "./message.js";
+import type { Published, Violation } from "./results.js";
+
+/** The base of this library's errors. */
+export class StorybusError extends Error {
+  override name = "StorybusError";
+}
+
+/** A setting is missing or cannot be used. */
+export class ConfigError extends StorybusError {
+  override name = "ConfigError";
+}
+
+/** The bus refused the client id or the secret. */
+export class LoginError extends StorybusError {
+  override name = "LoginError";
+}
+
+/** The message cannot be built or read. */
+export class InvalidMessageError extends StorybusError {
+  override name = "InvalidMessageError";
+}
+
+/** The outbox has this `message_id` with other bytes. */
+export class KeyReusedError extends StorybusError {
+  override name = "KeyReusedError";
+}
+
+/** A webhook is not from the bus, or is too old. Answer it with 401. */
+export class SignatureError extends StorybusError {
+  override name = "SignatureError";
+}
+
+/** The bus refused the request, and would refuse it again. */
+export class RefusedError extends StorybusError {
+  override name = "RefusedError";
+
+  constructor(
+    text: string,
+    readonly status: number,
+    readonly violations: readonly Violation[],
+  ) {
+    super(text);
+  }
+
+  /** The ids of the broken rules, such as `message_id.reused`. */
+  get rules(): string[] {
+    return this.violations.map((violation) => violation.rule);
+  }
+}
+
+/** No final answer came in time. */
+export class UnavailableError extends StorybusError {
+  override name = "UnavailableError";
+
+  /**
+   * @param pending After a publish, the message. It may have arrived: publish it again, unchanged,
+   * before later messages of its story.
+   */
+  constructor(
+    text: string,
+    readonly pending?: Message,
+  ) {
+    super(text);
+  }
+}
+
+/** Some messages of `publishAll` were not published. */
+export class BatchError extends StorybusError {
+  override name = "BatchError";
+
+  /** @param results An entry for each message. */
+  constructor(
+    text: string,
+    readonly results: readonly (Published | RefusedError | UnavailableError)[],
+  ) {
+    super(text);
+  }
+
+  /** The messages without a final answer, in their order: publish them again. */
+  get pending(): Message[] {
+    return this.results.flatMap((it) => (it instanceof UnavailableError && it.pending) || []);
+  }
+}
+
+/** Throw it in a handler to make the message a dead letter, with this text as the reason. */
+export class Reject extends Error {
+  override name = "Reject";
+}

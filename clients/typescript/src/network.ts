@@ -1,0 +1,40 @@
+// Chooses the `fetch` for a bus.
+
+import { rootCertificates } from "node:tls";
+import { ConfigError } from "./errors.js";
+import { type ClientOptions, readText, variable } from "./settings.js";
+
+/** Node's own, unless it needs an authority or a proxy: only the package undici can set these. */
+export function fetchFor(url: string, options: ClientOptions): typeof fetch {
+  if (options.fetch) return options.fetch;
+  const { env } = process;
+  const { hostname, protocol } = new URL(url);
+  const isTls = protocol === "https:";
+  const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+  const proxy = isTls ? env.https_proxy || env.HTTPS_PROXY : env.http_proxy || env.HTTP_PROXY;
+  const isProxied = Boolean(proxy) && !isLoopback;
+  const caFile = isTls ? (options.caFile ?? variable("CA_FILE")) : undefined;
+  if (!caFile && !isProxied) return (input, init) => fetch(input, init);
+
+  const tls = caFile ? { ca: authorities(caFile) } : {};
+  const loaded = import("undici").then((undici) => {
+    const dispatcher = isProxied
+      ? new undici.EnvHttpProxyAgent({ connect: tls, requestTls: tls, proxyTunnel: isTls })
+      : new undici.Agent({ connect: tls });
+    return { dispatcher, fetch: undici.fetch as unknown as typeof fetch };
+  });
+  // The first request reports a failure.
+  loaded.catch(() => {});
+  return async (input, init) => {
+    const { dispatcher, fetch } = await loaded;
+    return fetch(input, { ...init, dispatcher } as unknown as RequestInit);
+  };
+}
+
+function authorities(file: string): string[] {
+  const pem = readText(file);
+  if (!pem.includes("-----BEGIN CERTIFICATE-----")) {
+    throw new ConfigError(`cannot read certificates from ${file}: it has none in PEM`);
+  }
+  return [...rootCertificates, pem];
+}

@@ -1,0 +1,106 @@
+// Waits that a signal can end. They remove their listeners, because a consumer's signal lives as
+// long as the process. They avoid AbortSignal.any, which leaks and loses timeouts in Node.js 20.
+
+export type Signal = AbortSignal | undefined;
+
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Calls back when the signal aborts. Returns a function that ends the subscription. */
+export function onAbort(signal: Signal, callback: () => void): () => void {
+  if (!signal) return () => {};
+  if (signal.aborted) {
+    callback();
+    return () => {};
+  }
+  // One listener for all calls that share a signal: Node.js warns of more than ten.
+  const callbacks = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) {
+    listeners.set(signal, callbacks);
+    signal.addEventListener("abort", () => {
+      for (const each of callbacks) each();
+    });
+  }
+  callbacks.add(callback);
+  return () => callbacks.delete(callback);
+}
+
+/** Stops waiting for the promise when the signal aborts. */
+export async function unlessAborted<T>(promise: Promise<T>, signal: Signal): Promise<T> {
+  let unsubscribe = () => {};
+  try {
+    return await new Promise<T>((resolve, reject) => {
+      unsubscribe = onAbort(signal, () => reject(signal?.reason));
+      promise.then(resolve, reject);
+    });
+  } finally {
+    unsubscribe();
+  }
+}
+
+export async function sleep(ms: number, signal: Signal): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  try {
+    const elapsed = new Promise((resolve) => {
+      timer = setTimeout(resolve, Math.max(ms, 0));
+    });
+    await unlessAborted(elapsed, signal);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Runs work with a signal that aborts after this time, with this reason, or with the outer one. */
+export async function within<T>(
+  ms: number,
+  reason: () => Error,
+  outer: Signal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const limit = new AbortController();
+  const timer = setTimeout(() => limit.abort(reason()), ms);
+  const unsubscribe = onAbort(outer, () => limit.abort(outer?.reason));
+  try {
+    limit.signal.throwIfAborted();
+    return await unlessAborted(work(limit.signal), limit.signal);
+  } finally {
+    clearTimeout(timer);
+    unsubscribe();
+  }
+}
+
+/** Lets a number of callers go on at the same time, in the order in which they came. */
+export class Slots {
+  #free: number;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  /** Waits for a slot, which `release` returns. */
+  acquire(ms: number, reason: () => Error, outer: Signal): Promise<void> | undefined {
+    if (this.#free > 0) {
+      this.#free -= 1;
+      return;
+    }
+    return new Promise((resolve, reject) => {
+      let unsubscribe = () => {};
+      const end = (settle: () => void) => {
+        this.#waiting.delete(wake);
+        clearTimeout(timer);
+        unsubscribe();
+        settle();
+      };
+      const wake = () => end(resolve);
+      const timer = setTimeout(() => end(() => reject(reason())), ms);
+      this.#waiting.add(wake);
+      unsubscribe = onAbort(outer, () => end(() => reject(outer?.reason)));
+    });
+  }
+
+  release(): void {
+    const [next] = this.#waiting;
+    if (next) next();
+    else this.#free += 1;
+  }
+}

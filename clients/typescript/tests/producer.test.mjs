@@ -1,0 +1,158 @@
+import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
+import { test } from "node:test";
+import { BatchError, Producer, RefusedError, UnavailableError } from "storybus-client";
+import {
+  accepted,
+  bodies,
+  failure,
+  label,
+  now,
+  refusal,
+  reply,
+  scripted,
+  simulate,
+  snapshots,
+  startBus,
+  story,
+  wait,
+} from "./support.mjs";
+
+const accept = ({ body }) => reply(202, accepted(body));
+
+test("a retry is a duplicate, and a refusal has its rules", async (t) => {
+  const [bus, [first, second]] = [await startBus(t), snapshots(2)];
+  const producer = new Producer(bus.producer.login);
+  assert.equal((await producer.publish(second)).duplicate, false);
+  assert.equal((await producer.publish(Buffer.from(second.body))).duplicate, true);
+  const error = await failure(producer.publish(first));
+  assert(error instanceof RefusedError);
+  assert.deepEqual([error.status, error.rules[0]], [409, "sequence_number.not_increasing"]);
+  assert.deepEqual(await bus.consumer.pull(), [second.envelope]);
+});
+
+test("calls that overlap keep each story in order", async (t) => {
+  const bus = await startBus(t);
+  const producer = new Producer(bus.producer.login);
+  const [a, b] = [snapshots(20, "a"), snapshots(20, "b")];
+  await Promise.all([
+    ...[...a.slice(0, 10), ...b.slice(0, 10)].map((message) => producer.publish(message)),
+    producer.publishAll([...a.slice(10, 15), ...b.slice(10, 15)]),
+    ...[...b.slice(15), ...a.slice(15)].map((message) => producer.publish(message)),
+  ]);
+  const received = (await bus.consumer.pull()).map(label);
+  const sorted = received.toSorted((x, y) => x[0].localeCompare(y[0]));
+  assert.deepEqual(sorted, [...a, ...b].map(label));
+});
+
+test("a batch of any size goes on after a refused message", async (t) => {
+  const bus = await startBus(t);
+  const texts = bodies(snapshots(120));
+  texts[50] = JSON.stringify(JSON.parse(texts[50]), null, 1);
+  texts.splice(10, 0, story("harbour", { sequence_number: 0 }).body);
+  for (const name of "abcdef")
+    texts.push(`${story(name, { headline: "é".repeat(110_000) }).body}\r\n`);
+  const error = await failure(new Producer(bus.producer.login).publishAll(texts));
+  assert(error instanceof BatchError && error.message.startsWith("1 of 127 "));
+  assert.deepEqual([error.results[10].status, error.pending], [409, []]);
+  assert.equal((await bus.consumer.pull()).length, 126);
+});
+
+test("the present snapshot leads to the next", async (t) => {
+  const producer = new Producer((await startBus(t)).producer.login);
+  const first = story("wire/2026 ?#{client}.é");
+  assert.equal(await producer.snapshot("absent"), undefined);
+  await producer.publish(first);
+  const present = await producer.snapshot(first.story.story_id);
+  assert.equal(present.body, first.body);
+  const { tolerated } = await producer.publish(present.nextSnapshot({ headline: "new" }));
+  assert.deepEqual(tolerated, []);
+});
+
+for (const [name, answer] of Object.entries({
+  "a frozen bus": () => new Promise(() => {}),
+  "a body that never ends": () => new Response(new ReadableStream()),
+  "a login page": () => new Response("<html>"),
+  "an answer for another message": () => accept(story()),
+})) {
+  test(`after a minute of ${name} the message comes back`, () =>
+    simulate(async () => {
+      const [bus, message] = [scripted(answer), story()];
+      const error = await failure(new Producer(bus.options).publish(message.envelope));
+      assert(error instanceof UnavailableError && now() >= 60 && now() <= 90);
+      assert.deepEqual(new Set(bodies([error.pending, ...bus.requests])), new Set([message.body]));
+    }));
+}
+
+test("no message overtakes one without a final answer", () =>
+  simulate(async () => {
+    const [[first, ...later], other] = [snapshots(4), story("other")];
+    let isDown = true;
+    const bus = scripted((it) => (isDown && it.body === first.body ? reply(503) : accept(it)));
+    const producer = new Producer(bus.options);
+    const failed = failure(producer.publish(first));
+    const held = later.map((message) => failure(producer.publish(message)));
+    await producer.publish(other);
+    await failed;
+    isDown = false;
+    await producer.publish(first);
+    assert.deepEqual(bodies((await Promise.all(held)).map((it) => it.pending)), bodies(later));
+    assert.deepEqual(new Set(bodies(bus.requests)), new Set([first.body, other.body]));
+  }));
+
+test("an aborted call does not let the next one go early", () =>
+  simulate(async () => {
+    const bus = scripted((request) => wait(5).then(() => accept(request)));
+    const [producer, abort] = [new Producer(bus.options), new AbortController()];
+    const calls = snapshots(3).map((it, n) => producer.publish(it, n === 1 ? abort : {}));
+    abort.abort("withdrawn");
+    const results = await Promise.allSettled(calls);
+    assert.deepEqual(
+      results.map((it) => it.reason),
+      [undefined, "withdrawn", undefined],
+    );
+    assert.deepEqual(
+      bus.requests.map((it) => it.at),
+      [0, 5],
+    );
+  }));
+
+test("calls share a token, a signal and a few connections", () =>
+  simulate(async () => {
+    const bus = scripted((request) => wait(1).then(() => accept(request)));
+    const [producer, { signal }] = [new Producer(bus.options), new AbortController()];
+    for (const logins of [1, 2]) {
+      const messages = Array.from({ length: 100 }, (_, n) => story(`${n}`));
+      await Promise.all(messages.map((message) => producer.publish(message, { signal })));
+      assert.equal(bus.logins, logins);
+      await wait(3500);
+    }
+    assert.equal(bus.requests.filter((it) => it.at === 0).length, 16);
+    assert.equal(getEventListeners(signal, "abort").length, 1);
+  }));
+
+test("a batch repeats only its open lines, and hands them back in order", () =>
+  simulate(async () => {
+    const messages = snapshots(3);
+    const results = [
+      { status: 202, body: accepted(messages[0].body) },
+      { status: 429, retry_after: 7, body: refusal("rate.exceeded") },
+      { status: 503, body: refusal("batch.not_attempted") },
+    ];
+    const bus = scripted(({ body }) =>
+      reply(200, { results: results.slice(-body.split("\n").length) }),
+    );
+    const error = await failure(new Producer(bus.options).publishAll(messages));
+    assert.deepEqual(bodies(error.pending), bodies(messages.slice(1)));
+    assert.deepEqual(
+      bus.requests.slice(0, 3).map((it) => it.at),
+      [0, 7, 14],
+    );
+  }));
+
+test("single messages pass a proxy that blocks batches", async () => {
+  const bus = scripted((it) => (it.url.pathname.endsWith(":batch") ? reply(413) : accept(it)));
+  const messages = snapshots(3);
+  assert.equal((await new Producer(bus.options).publishAll(messages)).length, 3);
+  assert.deepEqual(bodies(bus.requests.slice(1)), bodies(messages));
+});

@@ -1,0 +1,24 @@
+// Compiled, never run. clients/check also compiles it as CommonJS.
+
+import type Database from "better-sqlite3";
+import type { Pool, PoolClient } from "pg";
+import { enqueue, Inbox, Message, type som } from "storybus-client";
+
+const system: som.OriginatingSystem = { system_id: "a", system_type: "ncs" };
+
+export function payloads(message: Message, story: som.StoryContext): string | undefined {
+  Message.create("story.context", story, { system });
+  Message.create("acme.weather", { anything: 1 }, { system });
+  // @ts-expect-error: the payload of another type
+  Message.create("link.committed", story, { system });
+  // @ts-expect-error: not in the enumeration
+  message.nextSnapshot({ story_type: "DRAFT" });
+  return message.is("link.committed") ? message.payload.link_id : message.story?.headline;
+}
+
+export function drivers(db: Database.Database, client: PoolClient, pool: Pool, message: Message) {
+  const now: boolean = enqueue(db, message);
+  const later: Promise<boolean> = new Inbox().record(client, message);
+  const purged: Promise<number> = new Inbox().purge(pool, new Date());
+  return [now, later, purged];
+}
