@@ -67,6 +67,7 @@ function clientOf(saved, kind) {
     clientSecret: client_secret,
     tenant: kind === "operator" ? undefined : saved.tenant,
     env,
+    login: { url, clientId: client_id, clientSecret: client_secret },
     queueUrl: new URL(`../000000000000/storybus-${client_id}.fifo`, url).href,
     run: (...args) => run(env, args),
     async token() {

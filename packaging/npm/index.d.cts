@@ -21,6 +21,8 @@ export interface Client {
   readonly tenant?: string;
   /** The variables that make a program this client. */
   readonly env: Record<string, string>;
+  /** The options for the package storybus-client: `new Producer(bus.producer.login)`. */
+  readonly login: { url: string; clientId: string; clientSecret: string };
   /** A consumer's SQS queue, on a bus that was started with `sqs`. */
   readonly queueUrl: string;
   /** Logs in, and returns the access token. */

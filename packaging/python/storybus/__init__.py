@@ -13,7 +13,7 @@ import urllib.request
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 __all__ = ["Bus", "Client", "Error", "binary", "server"]
 
@@ -22,6 +22,14 @@ Json = dict[str, Any]
 
 class Error(Exception):
     """The bus did not start, or a command failed. The text has the program's own words."""
+
+
+class Login(TypedDict):
+    """Which bus, and as which client."""
+
+    url: str
+    client_id: str
+    client_secret: str
 
 
 def binary() -> str:
@@ -57,6 +65,11 @@ class Client:
             "STORYBUS_CLIENT_ID": self.client_id,
             "STORYBUS_CLIENT_SECRET": self.client_secret,
         }
+
+    @property
+    def login(self) -> Login:
+        """The arguments for the package storybus-client: `Producer(**bus.producer.login)`."""
+        return {"url": self.url, "client_id": self.client_id, "client_secret": self.client_secret}
 
     @property
     def queue_url(self) -> str:
