@@ -1,4 +1,5 @@
 import java.io.File;
+import java.time.Duration;
 import storybus.ApiClient;
 import storybus.ApiException;
 import storybus.api.PublishApi;
@@ -12,6 +13,7 @@ class Publish {
     String id = System.getenv("STORYBUS_CLIENT_ID");
     String secret = System.getenv("STORYBUS_CLIENT_SECRET");
     ApiClient client = new ApiClient();
+    client.setReadTimeout(Duration.ofSeconds(30));
     client.updateBaseUri(System.getenv("STORYBUS_URL").replaceAll("/$", ""));
     var token = new TokensApi(client).tokenIssue("client_credentials", id, secret, null);
     String header = "Bearer " + token.getAccessToken();

@@ -1,3 +1,4 @@
+import java.time.Duration;
 import java.util.List;
 import storybus.ApiClient;
 import storybus.api.PullApi;
@@ -10,6 +11,7 @@ class Receive {
     String consumer = System.getenv("STORYBUS_CLIENT_ID");
     String secret = System.getenv("STORYBUS_CLIENT_SECRET");
     ApiClient client = new ApiClient();
+    client.setReadTimeout(Duration.ofSeconds(30));
     client.updateBaseUri(System.getenv("STORYBUS_URL").replaceAll("/$", ""));
     var token = new TokensApi(client).tokenIssue("client_credentials", consumer, secret, null);
     String header = "Bearer " + token.getAccessToken();

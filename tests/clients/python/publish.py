@@ -1,6 +1,7 @@
 import json
 import os
 
+from httpx import Timeout
 from storybus_client import AuthenticatedClient, Client
 from storybus_client.api.publish import message_publish_by_token
 from storybus_client.api.tokens import token_issue
@@ -9,8 +10,9 @@ from storybus_client.models import Envelope, Refused, TokenForm, TokenFormGrantT
 url = os.environ["STORYBUS_URL"].rstrip("/")
 client = os.environ["STORYBUS_CLIENT_ID"], os.environ["STORYBUS_CLIENT_SECRET"]
 form = TokenForm(TokenFormGrantType.CLIENT_CREDENTIALS, *client)
-token = token_issue.sync(client=Client(url), body=form).access_token
-bus = AuthenticatedClient(url, token)
+timeout = Timeout(30)
+token = token_issue.sync(client=Client(url, timeout=timeout), body=form).access_token
+bus = AuthenticatedClient(url, token, timeout=timeout)
 
 with open("message.json", encoding="utf-8") as file:
     message = Envelope.from_dict(json.load(file))

@@ -3,7 +3,8 @@ import createClient from "openapi-fetch";
 import type { components, paths } from "./storybus.js";
 
 const baseUrl = process.env.STORYBUS_URL?.replace(/\/$/, "");
-const token = await createClient<paths>({ baseUrl }).POST("/oauth/token", {
+const signal = AbortSignal.timeout(30_000);
+const token = await createClient<paths>({ baseUrl, signal }).POST("/oauth/token", {
   body: {
     grant_type: "client_credentials",
     client_id: process.env.STORYBUS_CLIENT_ID,
@@ -12,7 +13,7 @@ const token = await createClient<paths>({ baseUrl }).POST("/oauth/token", {
   headers: { "Content-Type": "application/x-www-form-urlencoded" },
 });
 const headers = { Authorization: `Bearer ${token.data?.access_token}` };
-const bus = createClient<paths>({ baseUrl, headers });
+const bus = createClient<paths>({ baseUrl, headers, signal });
 
 const message: components["schemas"]["Envelope"] = JSON.parse(readFileSync("message.json", "utf8"));
 const { data, error } = await bus.POST("/jwt/messages", { body: message });

@@ -3,7 +3,8 @@ import type { paths } from "./storybus.js";
 
 const baseUrl = process.env.STORYBUS_URL?.replace(/\/$/, "");
 const { STORYBUS_WORKSPACE: tenant = "", STORYBUS_CLIENT_ID: consumer = "" } = process.env;
-const token = await createClient<paths>({ baseUrl }).POST("/oauth/token", {
+const signal = AbortSignal.timeout(30_000);
+const token = await createClient<paths>({ baseUrl, signal }).POST("/oauth/token", {
   body: {
     grant_type: "client_credentials",
     client_id: consumer,
@@ -12,7 +13,7 @@ const token = await createClient<paths>({ baseUrl }).POST("/oauth/token", {
   headers: { "Content-Type": "application/x-www-form-urlencoded" },
 });
 const headers = { Authorization: `Bearer ${token.data?.access_token}` };
-const bus = createClient<paths>({ baseUrl, headers });
+const bus = createClient<paths>({ baseUrl, headers, signal });
 
 const params = { path: { tenant, consumer } };
 const received = await bus.GET("/tenants/{tenant}/consumers/{consumer}/messages", { params });

@@ -8,6 +8,7 @@ import (
 	"log"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/oauth2/clientcredentials"
 	"newsroom/storybus"
@@ -20,7 +21,8 @@ func main() {
 		ClientSecret: os.Getenv("STORYBUS_CLIENT_SECRET"),
 		TokenURL:     url + "/oauth/token",
 	}
-	ctx := context.Background()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
 	ctx = context.WithValue(ctx, storybus.ContextOAuth2, client.TokenSource(ctx))
 	config := storybus.NewConfiguration()
 	config.Servers = storybus.ServerConfigurations{{URL: url}}

@@ -1,0 +1,50 @@
+"""Follows a section of docs/clients.md in an empty directory.
+
+A comment before a block says what to do with it: `file: NAME` saves it, `prints: PATTERN` runs it,
+and `until: PATTERN` runs it until its output matches, then presses Ctrl-C.
+"""
+
+import os
+import re
+import signal
+from pathlib import Path
+
+from .programs import PATIENCE, Failed, Variables, run, started, wait_for
+
+BLOCK = re.compile(r"(?:<!-- (\w+): (.*?) -->\n)?```\w+\n((?s:.*?))```\n")
+
+
+def follow(page: Path, section: str, binary: Path, where: Path, variables: Variables) -> None:
+    text = page.read_text("utf-8").partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+    blocks = BLOCK.findall(text)
+    if not blocks or not all(kind for kind, *_ in blocks):
+        raise Failed(f"{page}: the section {section} needs blocks, each with a comment before it")
+    log, home = where.parent / f"{section}-bus.log", where.parent / f"{section}-bus"
+    serve = ["serve", "--demo", "--addr", "127.0.0.1:0", "--data", str(home)]
+    with started([binary, *serve], where, log):
+        wait_for("bus", (home / "credentials.json").exists, log)
+        variables = {**variables, "STORYBUS_CREDENTIALS": str(home / "credentials.json")}
+        for kind, argument, block in blocks:
+            # Each block has a shell of its own, so each needs what the first one has activated.
+            script = f"set -e -o pipefail; [ ! -d .venv ] || . .venv/bin/activate\n{block}"
+            if kind == "file":
+                (where / argument).write_text(block, "utf-8")
+            elif kind == "until":
+                interrupt(script, argument, where, variables)
+            elif not re.search(argument, output := run(["bash", "-c", script], where, variables)):
+                raise Failed(f"{block}printed\n{output}\ninstead of {argument}")
+
+
+def interrupt(script: str, pattern: str, where: Path, variables: Variables) -> None:
+    log = where.parent / f"{where.name}.log"
+    log.unlink(missing_ok=True)
+    with started(["bash", "-c", script], where, log, variables) as shell:
+
+        def has_printed() -> bool:
+            return bool(re.search(pattern, log.read_text()))
+
+        wait_for(pattern, lambda: has_printed() or shell.poll() is not None, log)
+        if shell.poll() is None:
+            os.killpg(shell.pid, signal.SIGINT)
+        if shell.wait(PATIENCE) != 0 or not has_printed():
+            raise Failed(f"{script}printed\n{log.read_text()}\nand ended with {shell.returncode}")

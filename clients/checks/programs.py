@@ -1,0 +1,102 @@
+"""Runs the programs of a check."""
+
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+Command = Sequence[str | Path]
+Variables = Mapping[str, str]
+
+PATIENCE = 120
+
+
+class Failed(Exception):
+    """A check has failed. The text says how."""
+
+
+def environment(variables: Variables | None = None) -> dict[str, str]:
+    # A developer's own settings must not lead a check to a real bus.
+    own = {name: value for name, value in os.environ.items() if not name.startswith("STORYBUS_")}
+    return {**own, "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1", **(variables or {})}
+
+
+@contextlib.contextmanager
+def started(
+    command: Command, where: Path, log: Path, variables: Variables | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
+    """A process, which is killed at the end with its children."""
+    with log.open("ab") as output:
+        process = subprocess.Popen(
+            command,
+            cwd=where,
+            env=environment(variables),
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        yield process
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def run(command: Command, where: Path, variables: Variables | None = None) -> str:
+    """The output of a command, which has to succeed."""
+    with tempfile.NamedTemporaryFile() as log:
+        with started(command, where, Path(log.name), variables) as process:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(5 * PATIENCE)
+            code = process.returncode
+        output = log.read().decode(errors="replace")
+    if code != 0:
+        end = "did not end" if code is None else f"ended with {code}"
+        raise Failed(f"{output}\n{' '.join(map(str, command))[:500]}\n{end}")
+    return output
+
+
+def wait_for(what: str, is_there: Callable[[], object], log: Path) -> None:
+    end = time.monotonic() + PATIENCE
+    while not is_there():
+        if time.monotonic() > end:
+            raise Failed(f"{log.read_text()[-5000:]}\nno {what} within {PATIENCE} s")
+        time.sleep(0.02)
+
+
+@contextlib.contextmanager
+def postgres() -> Iterator[str]:
+    """The address of an empty PostgreSQL server."""
+    debian = os.pathsep.join(map(str, Path("/usr/lib/postgresql").glob("*/bin")))
+    initdb = shutil.which("initdb") or shutil.which("initdb", path=debian)
+    if not initdb:
+        raise Failed("PostgreSQL's initdb is not on the PATH: install the package postgresql")
+    programs = Path(initdb).resolve().parent
+    with tempfile.TemporaryDirectory() as name:
+        home, user = Path(name), []
+        if os.geteuid() == 0:
+            # PostgreSQL refuses to run as root.
+            os.chown(home, 65534, 65534)
+            user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+        text = ["-E", "UTF8", "--no-locale"]
+        run([*user, initdb, "--no-sync", "-U", "postgres", "-A", "trust", *text, "db"], home)
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = str(free.getsockname()[1])
+        command: Command = [programs / "postgres", "-D", "db", "-F", "-k", "", "-h", "127.0.0.1"]
+        log = home / "log"
+        with started([*user, *command, "-p", port], home, log) as server:
+            try:
+                wait_for("PostgreSQL", lambda: "ready to accept" in log.read_text(), log)
+                yield f"postgres://postgres@127.0.0.1:{port}"
+            finally:
+                # It ends its other processes, which are not in its process group.
+                server.send_signal(signal.SIGQUIT)
+                server.wait()
