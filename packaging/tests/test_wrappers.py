@@ -16,6 +16,30 @@ def test_python_examples(storybus, tmp_path):
     assert "2 passed" in run("pytest", cwd=tmp_path)
 
 
+FIXTURE_TESTS = """
+import os, pytest
+
+@pytest.mark.storybus({"workspaces": [{"name": "w", "consumers": [{"name": "c", "id": "c1"}]}]})
+def test_marker_and_variables(storybus_bus, storybus_env):
+    storybus_env(storybus_bus.consumer)
+    assert os.environ["STORYBUS_CLIENT_ID"] == "c1" and "STORYBUS_PROFILE" not in os.environ
+
+@pytest.mark.xfail(strict=True)
+def test_variables_end_with_their_test():
+    assert "STORYBUS_CLIENT_ID" in os.environ
+
+def test_failure(storybus_bus):
+    assert storybus_bus.consumer.pull()
+"""
+
+
+def test_pytest_finds_the_fixtures_and_shows_the_log_of_a_failure(storybus, tmp_path, monkeypatch):
+    monkeypatch.setenv("STORYBUS_PROFILE", "production")
+    (tmp_path / "test_vendor.py").write_text(FIXTURE_TESTS)
+    said = run("sh", "-c", "pytest --strict-markers || true", cwd=tmp_path)
+    assert "1 failed, 1 passed, 1 xfailed" in said and "Captured storybus log" in said
+
+
 def test_python_buses_are_separate_and_leave_nothing(storybus, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("STORYBUS_PROFILE", "production")
