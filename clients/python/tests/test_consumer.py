@@ -45,6 +45,7 @@ def test_a_handler_gets_the_bytes_of_the_producer(bus):
     text = story(extensions={"com.a.b": {"envelope": {"x": '"}]\\'}}}).body.replace(
         b":1,", b": 1.0,"
     )
+    text = text.replace(b'{"x"', b'{"long":' + b"9" * 5000 + b',"x"')
     publish(bus, [text])
     [message] = consume(bus, "harbour1.0")
     assert (message.body, message.receive_count) == (text, 1)
@@ -187,7 +188,7 @@ class Queue(Scripted):
 
 
 def test_a_lost_receive_is_repeated_with_its_attempt_for_as_long_as_it_takes():
-    queue = Queue(*[httpx.Response(502)] * 50, delivery(), delivery(story()))
+    queue = Queue(*[httpx.Response(502), httpx.Response(404)] * 25, delivery(), delivery(story()))
     assert queue.run() == ["harbour1"]
     attempts = [it.url.params["attempt"] for it in queue.requests if it.method == "GET"]
     assert len(set(attempts[:52])) == 1 and attempts[52] != attempts[0]

@@ -96,11 +96,15 @@ async def login_page(_):
     return httpx.Response(200, text="<html>")
 
 
+async def no_backend(_):
+    return httpx.Response(404)
+
+
 async def answer_for_another(_):
     return httpx.Response(202, json=accepted(story().body))
 
 
-@pytest.mark.parametrize("answer", [frozen, trickling, login_page, answer_for_another])
+@pytest.mark.parametrize("answer", [frozen, trickling, login_page, no_backend, answer_for_another])
 def test_after_a_minute_without_a_final_answer_the_message_comes_back(answer):
     bus, message = Scripted(answer), story()
 
@@ -195,3 +199,19 @@ def test_single_messages_pass_a_proxy_that_blocks_batches():
     bus, messages = Scripted(answer), snapshots(3)
     assert len(simulate(AsyncProducer(**bus.options()).publish_all(messages))) == 3
     assert [request.content for request in bus.requests[1:]] == [it.body for it in messages]
+
+
+@pytest.mark.parametrize("seconds", [5, 10_000])
+def test_many_calls_wait_for_a_slow_bus_but_not_for_a_frozen_one(seconds):
+    async def answer(request):
+        await asyncio.sleep(seconds)
+        return httpx.Response(202, json=accepted(request.content))
+
+    async def work():
+        producer = AsyncProducer(**Scripted(answer).options(patience=0))
+        calls = [producer.publish(story(str(n))) for n in range(160)]
+        return await asyncio.gather(*calls, return_exceptions=True), now()
+
+    results, end = simulate(work())
+    failed = sum(isinstance(result, Unavailable) for result in results)
+    assert (failed, end) == ((0, 50) if seconds == 5 else (160, 15))

@@ -75,6 +75,11 @@ def test_a_setting_that_cannot_be_used_is_named(options, text):
         )
 
 
+def test_a_wrong_url_is_no_refusal_of_the_message(bus):
+    with pytest.raises(ConfigError, match="with 404: check the URL"):
+        publishes(**{**bus.producer.login, "url": bus.url + "messages"})
+
+
 def test_a_profile_is_not_ignored_in_silence(monkeypatch):
     monkeypatch.setenv("STORYBUS_PROFILE", "production")
     with pytest.raises(ConfigError, match="storybus env"):

@@ -15,8 +15,9 @@ import {
 import { type Members, membersOf, reasonOf } from "./text.js";
 import { type Signal, Slots, unlessAborted, within } from "./waiting.js";
 
-// A thousand stories at once must not open a thousand connections.
-const MOST_REQUESTS = 16;
+// A thousand stories at once must not open a thousand connections. The loops of a consumer have no
+// such limit, because their waiting receives would hold up the acknowledgements.
+const MOST_REQUESTS = { producer: 16, consumer: Infinity };
 const UNTRUSTED = /^(UNABLE_TO_(GET|VERIFY)_|ERR_TLS_CERT_|CERT_)|SELF_SIGNED/;
 
 export interface Answer {
@@ -31,6 +32,7 @@ interface Token {
   renewAt: number;
   workspace: string;
   clientId: string;
+  /** The bus offered batches with this token, and none was turned away since. */
   takesBatches: boolean;
 }
 
@@ -47,16 +49,18 @@ export class Connection {
   readonly #kind: Kind;
   readonly #options: ClientOptions;
   readonly #fetch: typeof fetch;
-  readonly #slots = new Slots(MOST_REQUESTS);
+  readonly #slots: Slots;
   #login: Login;
   #token: Token | undefined;
   #loggingIn: { token: Promise<Token>; cancel: AbortController; callers: number } | undefined;
-  #hasHadAnswer = false;
+  #hasLoggedIn = false;
+  #answeredAt = -Infinity;
 
   constructor(kind: Kind, options: ClientOptions) {
     check(options);
     this.logger = options.logger ?? console;
     this.#kind = kind;
+    this.#slots = new Slots(MOST_REQUESTS[kind]);
     this.#options = options;
     this.#login = findLogin(kind, options);
     this.#fetch = fetchFor(this.#login.url, options);
@@ -72,7 +76,8 @@ export class Connection {
    * `{workspace}` and `{client}` in the path come from the token.
    */
   async request(path: string, call: Call): Promise<Answer> {
-    const type = path.endsWith(":batch") ? "application/x-ndjson" : "application/json";
+    const isBatch = path.endsWith(":batch");
+    const type = isBatch ? "application/x-ndjson" : "application/json";
     for (let isRenewed = false; ; isRenewed = true) {
       const token = await this.token(call.signal);
       const headers = { authorization: `Bearer ${token.text}`, "content-type": type };
@@ -82,7 +87,12 @@ export class Connection {
       const answer = await this.#exchange(place, headers, call);
       if (answer.status < 300) return answer;
       if (answer.status === 401 && this.#token === token) this.#token = undefined;
-      if (answer.status !== 401 || isRenewed) throw failureOf(answer);
+      if (answer.status === 401 && !isRenewed) continue;
+      const error = failureOf(answer);
+      const isForeign =
+        error instanceof RefusedError && error.violations[0]?.source === "transport";
+      // The login shows that the URL is right, and a proxy may answer 404 while the bus restarts.
+      throw isForeign && answer.status !== 413 && !isBatch ? new Temporary(error.message) : error;
     }
   }
 
@@ -131,10 +141,16 @@ export class Connection {
           "unknown or disabled. Ask the operator of the bus",
       );
     }
-    if (answer.status >= 300) throw failureOf(answer);
+    if (answer.status >= 300) {
+      const failed = failureOf(answer);
+      if (failed instanceof Temporary) throw failed;
+      if (this.#hasLoggedIn) throw new Temporary(failed.message);
+      throw new ConfigError(`${url} answers a login with ${answer.status}: check the URL`);
+    }
     if (typeof text !== "string") throw foreignAnswer();
     // The bus checks the token. Here it only completes a path.
     const claims = membersOf(Buffer.from(text.split(".")[1] ?? "", "base64url").toString());
+    this.#hasLoggedIn = true;
     this.#token = {
       text,
       renewAt: began + Number(seconds) * 900,
@@ -174,15 +190,18 @@ export class Connection {
     const { body, waitMs = 0 } = call;
     const ms = (this.#options.timeoutMs ?? 15_000) + waitMs;
     const late = () => new Temporary(`${url} did not answer within ${ms / 1000} s`);
-    await this.#slots.acquire(ms, late, call.signal);
+    const began = performance.now();
+    await this.#slots.acquire(call.signal);
     try {
+      // Waiting behind other requests is a failure only if they got no answer either.
+      if (performance.now() - Math.max(began, this.#answeredAt) >= ms) throw late();
       return await within(ms, late, call.signal, async (signal) => {
         const post = body !== undefined && { method: "POST", body };
         // A redirect would turn a POST into a GET.
         const init = { ...post, headers, signal, redirect: "manual" } as const;
         const response = await this.#fetch.call(undefined, url + path, init);
         const text = await response.text();
-        this.#hasHadAnswer = true;
+        this.#answeredAt = performance.now();
         return {
           status: response.status,
           headers: response.headers,
@@ -204,7 +223,7 @@ export class Connection {
     const code = String((cause as NodeJS.ErrnoException | undefined)?.code ?? "");
     const [url, reason] = [this.#login.url, reasonOf(cause) || code];
     // At the first contact this is a missing setting. Later it may be a faulty renewal.
-    if (UNTRUSTED.test(code) && !this.#hasHadAnswer) {
+    if (UNTRUSTED.test(code) && !this.#hasLoggedIn) {
       return new ConfigError(
         `the certificate of ${url} is not trusted: name its authority in STORYBUS_CA_FILE (${reason})`,
       );

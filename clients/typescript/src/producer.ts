@@ -29,7 +29,6 @@ interface LineAnswer {
 export class Producer {
   readonly #connection: Connection;
   readonly #order = new StoryOrder();
-  #areBatchesBlocked = false;
 
   constructor(options: ClientOptions = {}) {
     this.#connection = new Connection("producer", options);
@@ -99,7 +98,7 @@ export class Producer {
 
   async #sendAll(entries: Entry[], signal: Signal): Promise<void> {
     for (const batch of batchesOf(entries)) {
-      if (batch.length > 1 && !this.#areBatchesBlocked) await this.#sendBatch(batch, signal);
+      if (batch.length > 1) await this.#sendBatch(batch, signal);
       for (const entry of batch) {
         entry.result ??= await this.#send("jwt/messages", entry.message, signal).catch((error) => {
           if (error instanceof RefusedError) return error;
@@ -114,10 +113,7 @@ export class Producer {
     let retries = this.#connection.retries(signal);
     for (let open = batch; open.length > 0; open = open.filter((entry) => !entry.result)) {
       const answers = await retries.run(() => this.#attemptBatch(open, signal));
-      if (!answers) {
-        this.#areBatchesBlocked = true;
-        return;
-      }
+      if (!answers) return;
       let failures: Temporary[] = [];
       for (const [index, entry] of open.entries()) {
         const { status, body, retry_after } = answers[index] as LineAnswer;
@@ -137,15 +133,17 @@ export class Producer {
 
   async #attemptBatch(entries: Entry[], signal: Signal): Promise<LineAnswer[] | undefined> {
     const body = entries.map(lineOf).join("\n");
+    const token = await this.#connection.token(signal);
+    if (!token.takesBatches) return;
     try {
-      if (!(await this.#connection.token(signal)).takesBatches) return;
       const call = { body, signal, waitMs: BATCH_MS };
       const { results } = (await this.#connection.request("jwt/messages:batch", call)).members;
       if (!Array.isArray(results) || results.length !== entries.length) throw foreignAnswer();
       return results;
     } catch (error) {
-      if (error instanceof RefusedError) return;
-      throw error;
+      if (!(error instanceof RefusedError)) throw error;
+      token.takesBatches = false;
+      return;
     }
   }
 }

@@ -26,8 +26,7 @@ export function foreignAnswer(): Temporary {
 /** What an answer other than 2xx means. */
 export function failure(status: number, body: Members, retryAfter: unknown) {
   const violations = violationsIn(body.violations);
-  const isForeign = violations.length === 0;
-  if (isForeign) {
+  if (violations.length === 0) {
     const message = "the answer has no rule of the bus";
     violations.push({ source: "transport", rule: `http.${status}`, message });
   }
@@ -41,8 +40,7 @@ export function failure(status: number, body: Members, retryAfter: unknown) {
     const ms = /^\d+$/.test(asked) ? Number(asked) * 1000 : Date.parse(asked) - Date.now();
     return new Temporary(text, ms);
   }
-  const hint = isForeign ? "; is the URL right?" : "";
-  return new RefusedError(`refused with ${text}${hint}`, status, violations);
+  return new RefusedError(`refused with ${text}`, status, violations);
 }
 
 /** The retries of one call. */

@@ -78,29 +78,23 @@ export class Slots {
   }
 
   /** Waits for a slot, which `release` returns. */
-  acquire(ms: number, reason: () => Error, outer: Signal): Promise<void> | undefined {
+  async acquire(signal: Signal): Promise<void> {
     if (this.#free > 0) {
       this.#free -= 1;
       return;
     }
-    return new Promise((resolve, reject) => {
-      let unsubscribe = () => {};
-      const end = (settle: () => void) => {
-        this.#waiting.delete(wake);
-        clearTimeout(timer);
-        unsubscribe();
-        settle();
-      };
-      const wake = () => end(resolve);
-      const timer = setTimeout(() => end(() => reject(reason())), ms);
-      this.#waiting.add(wake);
-      unsubscribe = onAbort(outer, () => end(() => reject(outer?.reason)));
-    });
+    const slot = new Promise<void>((resolve) => this.#waiting.add(resolve));
+    try {
+      await unlessAborted(slot, signal);
+    } catch (reason) {
+      void slot.then(() => this.release());
+      throw reason;
+    }
   }
 
   release(): void {
     const [next] = this.#waiting;
-    if (next) next();
+    if (next && this.#waiting.delete(next)) next();
     else this.#free += 1;
   }
 }

@@ -123,7 +123,7 @@ async function runScripted(receives, { failing = () => [], work = () => {}, ...o
 }
 
 test("a lost receive is repeated with its attempt for as long as it takes", async () => {
-  const lost = Array.from({ length: 50 }, () => reply(502));
+  const lost = Array.from({ length: 50 }, (_, n) => reply(n % 2 ? 502 : 404));
   const { seen, requests } = await runScripted([...lost, delivery(), delivery(story())]);
   const attempts = requests.flatMap(({ url }) => url.searchParams.get("attempt") ?? []);
   assert.deepEqual(seen, ["harbour1"]);

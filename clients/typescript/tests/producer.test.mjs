@@ -73,6 +73,7 @@ for (const [name, answer] of Object.entries({
   "a frozen bus": () => new Promise(() => {}),
   "a body that never ends": () => new Response(new ReadableStream()),
   "a login page": () => new Response("<html>"),
+  "a proxy without a backend": () => reply(404),
   "an answer for another message": () => accept(story()),
 })) {
   test(`after a minute of ${name} the message comes back`, () =>
@@ -155,4 +156,18 @@ test("single messages pass a proxy that blocks batches", async () => {
   const messages = snapshots(3);
   assert.equal((await new Producer(bus.options).publishAll(messages)).length, 3);
   assert.deepEqual(bodies(bus.requests.slice(1)), bodies(messages));
+});
+
+test("many calls wait for a slow bus, but not for a frozen one", async () => {
+  for (const [answer, expected] of [
+    [(request) => wait(5).then(() => accept(request)), [0, 50]],
+    [() => new Promise(() => {}), [160, 15]],
+  ]) {
+    await simulate(async () => {
+      const producer = new Producer({ ...scripted(answer).options, patienceMs: 0 });
+      const calls = Array.from({ length: 160 }, (_, n) => producer.publish(story(`${n}`)));
+      const failed = (await Promise.allSettled(calls)).filter((it) => it.reason?.pending);
+      assert.deepEqual([failed.length, now()], expected);
+    });
+  }
 });

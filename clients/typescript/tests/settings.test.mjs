@@ -108,5 +108,6 @@ test("requests go to the proxy of the environment, and follow no redirect", asyn
   const error = await failure(
     validate({ url: "http://bus.invalid", clientId: "p1", clientSecret: "s" }),
   );
-  assert.deepEqual([error.rules, asked], [["http.302"], ["http://bus.invalid/v1/oauth/token"]]);
+  assert(error instanceof ConfigError && /with 302: check the URL/.test(error), error);
+  assert.deepEqual(asked, ["http://bus.invalid/v1/oauth/token"]);
 });

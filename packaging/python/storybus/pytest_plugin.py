@@ -1,5 +1,8 @@
 """The fixtures `storybus_bus` and `storybus_env`. Pytest finds them in the installed package."""
 
+# Every version of pytest loads this file, also one without the types that it names.
+from __future__ import annotations
+
 import os
 from collections.abc import Callable, Iterator
 
@@ -8,7 +11,6 @@ import pytest
 from . import Bus, Client, server
 
 _LOG_LINES = 100
-_BUS = pytest.StashKey[Bus]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -22,9 +24,7 @@ def storybus_bus(request: pytest.FixtureRequest) -> Iterator[Bus]:
     """An empty bus for this test. `@pytest.mark.storybus(…)` takes the options of `server`."""
     marker = request.node.get_closest_marker("storybus")
     with server(*marker.args, **marker.kwargs) if marker else server() as bus:
-        request.node.stash[_BUS] = bus
         yield bus
-        del request.node.stash[_BUS]
 
 
 @pytest.fixture
@@ -42,11 +42,11 @@ def storybus_env(monkeypatch: pytest.MonkeyPatch) -> Callable[[Client], None]:
     return use
 
 
-# This form of the hook is the one that pytest 7 knows too.
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     """Adds the end of the bus's log to the report, which pytest shows for a failed test."""
     yield
-    if bus := item.stash.get(_BUS, None):
+    bus = getattr(item, "funcargs", {}).get("storybus_bus")
+    if isinstance(bus, Bus):
         lines = bus.log().splitlines(keepends=True)
         item.add_report_section("call", "storybus log", "".join(lines[-_LOG_LINES:]))

@@ -6,6 +6,7 @@ import contextlib
 import ipaddress
 import math
 import ssl
+import sys
 from dataclasses import dataclass, field
 from urllib.parse import quote
 
@@ -17,16 +18,18 @@ from ._errors import ConfigError, LoginError, Refused
 from ._message import Message
 from ._retry import Retries, Temporary, failure, foreign_answer, json_object, now
 
-# httpx needs time in the square of the requests that wait in its pool.
-_MOST_REQUESTS = 16
+# httpx needs time in the square of the requests in its pool. The loops of a consumer have no such
+# limit, because their waiting receives would hold up the acknowledgements.
+_MOST_REQUESTS = {"producer": 16, "consumer": sys.maxsize}
 
 
-@dataclass(frozen=True)
+@dataclass
 class Token:
     text: str = field(repr=False)
     renew_at: float
     workspace: str
     client_id: str
+    #: The bus offered batches with this token, and none was turned away since.
     takes_batches: bool
 
 
@@ -36,7 +39,8 @@ class _Session:
 
     loop: asyncio.AbstractEventLoop
     http: httpx.AsyncClient
-    slots: anyio.Semaphore
+    slots: asyncio.Semaphore
+    answered_at: float = -math.inf
     token: Token | None = None
     login: asyncio.Task[Token] | None = None
 
@@ -49,7 +53,7 @@ class Connection:
         self._options = options
         self._login = _settings.find_login(kind, options)
         self._tls = _tls(options) if self._login.url.startswith("https:") else True
-        self._has_had_answer = False
+        self._has_logged_in = False
         self._current: _Session | None = None
 
     def retries(self) -> Retries:
@@ -63,7 +67,8 @@ class Connection:
 
         `{workspace}` and `{client}` in the path come from the token. `wait` adds to the timeout.
         """
-        content_type = "application/x-ndjson" if path.endswith(":batch") else "application/json"
+        is_batch = path.endswith(":batch")
+        content_type = "application/x-ndjson" if is_batch else "application/json"
         for _ in range(2):
             token = await self.token()
             headers = {"authorization": f"Bearer {token.text}", "content-type": content_type}
@@ -73,9 +78,13 @@ class Connection:
                 break
             if self._session.token is token:
                 self._session.token = None
-        if not answer.is_success:
-            raise _failure(answer)
-        return answer
+        if answer.is_success:
+            return answer
+        error = _failure(answer)
+        # The login shows that the URL is right, and a proxy may answer 404 while the bus restarts.
+        if _is_foreign(error) and answer.status_code != 413 and not is_batch:
+            raise Temporary(str(error))
+        raise error
 
     async def snapshot(self, story_id: str) -> Message | None:
         # httpx would resolve an id such as "..".
@@ -119,10 +128,11 @@ class Connection:
             http = httpx.AsyncClient(
                 verify=self._tls,
                 timeout=None,
+                limits=httpx.Limits(max_connections=None),
                 trust_env=not _is_loopback(httpx.URL(self._login.url).host),
                 transport=self._options.get("transport"),
             )
-            self._current = _Session(loop, http, anyio.Semaphore(_MOST_REQUESTS))
+            self._current = _Session(loop, http, asyncio.Semaphore(_MOST_REQUESTS[self._kind]))
         return self._current
 
     async def _log_in(self) -> Token:
@@ -137,11 +147,17 @@ class Connection:
                 " is wrong, or the client is unknown or disabled. Ask the operator of the bus"
             )
         if not answer.is_success:
-            raise _failure(answer)
+            error = _failure(answer)
+            if isinstance(error, Refused) and not self._has_logged_in:
+                raise ConfigError(
+                    f"{self._login.url} answers a login with {error.status}: check the URL"
+                )
+            raise error if isinstance(error, Temporary) else Temporary(str(error))
         try:
             text, lifetime = body["access_token"], float(body.get("expires_in", 300))
         except (KeyError, TypeError, ValueError):
             raise foreign_answer() from None
+        self._has_logged_in = True
         session.token = Token(
             text,
             began + lifetime * 0.9,
@@ -176,11 +192,14 @@ class Connection:
         self, method: str, path: str, headers: dict[str, str], body: bytes | None, wait: float = 0
     ) -> httpx.Response:
         session, url, seconds = self._session, self._login.url, self.timeout + wait
+        began = now()
         try:
-            # The timeouts of httpx are for each read, so an answer that trickles would never end.
-            with anyio.fail_after(seconds) as limit:
-                async with session.slots:
-                    limit.deadline = anyio.current_time() + seconds
+            async with session.slots:
+                # Waiting behind other requests is a failure only if they got no answer either.
+                if now() - max(began, session.answered_at) >= seconds:
+                    raise TimeoutError
+                # The timeouts of httpx are for each read: an answer that trickles would never end.
+                with anyio.fail_after(seconds):
                     answer = await session.http.request(
                         method, url + path, headers=headers, content=body
                     )
@@ -188,20 +207,24 @@ class Connection:
             raise Temporary(f"{url} did not answer within {seconds:g} s") from None
         except (httpx.RequestError, OSError) as error:
             # At the first contact this is a missing setting. Later it may be a faulty renewal.
-            if "CERTIFICATE_VERIFY_FAILED" in str(error) and not self._has_had_answer:
+            if "CERTIFICATE_VERIFY_FAILED" in str(error) and not self._has_logged_in:
                 raise ConfigError(
                     f"the certificate of {url} is not trusted: name its authority in"
                     f" STORYBUS_CA_FILE ({error})"
                 ) from None
             reason = str(error).rstrip(".") or "the connection was cut"
             raise Temporary(f"{url} cannot be reached: {reason}") from None
-        self._has_had_answer = True
+        session.answered_at = now()
         return answer
 
 
 def _failure(answer: httpx.Response) -> Refused | Temporary:
     retry_after = answer.headers.get("retry-after")
     return failure(answer.status_code, json_object(answer.content), retry_after)
+
+
+def _is_foreign(error: Refused | Temporary) -> bool:
+    return isinstance(error, Refused) and error.violations[0].source == "transport"
 
 
 def _workspace(token: str) -> str:

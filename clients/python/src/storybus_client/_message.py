@@ -11,7 +11,7 @@ from uuid import UUID
 from . import som
 from ._errors import InvalidMessage
 from ._ids import new_id
-from ._text import decode
+from ._text import decode, parse_json
 
 UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d):(\d\d(?:\.\d+)?)(Z|[+-]\d\d:\d\d)", re.I | re.A)
@@ -41,7 +41,7 @@ class Message:
                 text = content.removeprefix("\ufeff")
             else:
                 text = decode(bytes(memoryview(content)))
-            self._body, envelope = text.encode(), json.loads(text)
+            self._body, envelope = text.encode(), parse_json(text)
         except UnicodeError:
             raise InvalidMessage("the message is not valid Unicode: save it as UTF-8") from None
         except (ValueError, TypeError, RecursionError) as error:

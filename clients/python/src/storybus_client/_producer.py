@@ -28,7 +28,6 @@ class AsyncProducer:
     def __init__(self, **options: Unpack[Options]) -> None:
         self._connection = Connection("producer", options)
         self._order = StoryOrder()
-        self._are_batches_blocked = False
 
     async def publish(self, message: MessageLike) -> Published:
         """Sends the same bytes until the bus has decided. Raises Refused or Unavailable."""
@@ -87,7 +86,7 @@ class AsyncProducer:
     async def _send_all(self, messages: Sequence[Message], final: _Results) -> None:
         waiting = deque(enumerate(messages))
         while waiting:
-            batch = {} if self._are_batches_blocked else _take_batch(waiting)
+            batch = _take_batch(waiting)
             if len(batch) > 1:
                 await self._send_batch(batch, final)
             for number, message in batch.items() or [waiting.popleft()]:
@@ -107,7 +106,6 @@ class AsyncProducer:
                 await retries.pause(error)
                 continue
             if answers is None:
-                self._are_batches_blocked = True
                 return
             failures = []
             for (number, message), answer in zip(lines.items(), answers, strict=True):
@@ -125,12 +123,14 @@ class AsyncProducer:
 
     async def _attempt_batch(self, messages: list[Message]) -> list[dict[str, Any]] | None:
         body = b"\n".join(_line(message) for message in messages)
+        token = await self._connection.token()
+        if not token.takes_batches:
+            return None
         try:
-            if not (await self._connection.token()).takes_batches:
-                return None
             path = "jwt/messages:batch"
             answer = await self._connection.request("POST", path, body, wait=_BATCH_SECONDS)
         except Refused:
+            token.takes_batches = False
             return None
         results = json_object(answer.content).get("results")
         if not isinstance(results, list) or len(results) != len(messages):

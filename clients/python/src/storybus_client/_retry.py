@@ -1,7 +1,6 @@
 """The retry rule: which answers are final, and how long to pause after the others."""
 
 import asyncio
-import json
 import logging
 import math
 import random
@@ -13,6 +12,7 @@ from typing import Any, TypeVar
 
 from ._errors import Refused, Unavailable
 from ._results import Violation, violations_in
+from ._text import parse_json
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ def foreign_answer() -> Temporary:
 def json_object(body: bytes) -> dict[str, Any]:
     """The members of an answer. It has none if it is a proxy's page."""
     try:
-        parsed = json.loads(body)
+        parsed = parse_json(body)
     except (ValueError, RecursionError):
         return {}
     return parsed if isinstance(parsed, dict) else {}
@@ -55,8 +55,7 @@ def failure(status: int, body: dict[str, Any], retry_after: object) -> Refused |
     text = f"{status} {'; '.join(map(str, violations[:5]))}"
     if status in (408, 429) or status >= 500 or violations[0].rule == "commit.contention":
         return Temporary(text, _seconds(retry_after))
-    hint = "; is the URL right?" if violations[0] is foreign else ""
-    return Refused(f"refused with {text}{hint}", status, violations)
+    return Refused(f"refused with {text}", status, violations)
 
 
 def _seconds(retry_after: object) -> float | None:

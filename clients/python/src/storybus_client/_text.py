@@ -1,9 +1,18 @@
-"""Text as editors and Windows programs save it."""
+"""Reads text and JSON that others wrote."""
 
 import codecs
+import json
+from typing import Any
+
+# Python refuses longer integers, and one of them must not stop a consumer.
+_MOST_DIGITS = 4300
 
 
 def decode(data: bytes) -> str:
     """UTF-8 or UTF-16, without a byte-order mark. Raises UnicodeDecodeError for anything else."""
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+
+
+def parse_json(text: str | bytes) -> Any:
+    return json.loads(text, parse_int=lambda it: int(it) if len(it) <= _MOST_DIGITS else float(it))
