@@ -74,6 +74,10 @@ proof LENGTH="whole":
 chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
 
+# Each client library sends 2,000 messages through a faulty proxy while everything is killed
+libraries: (ci "program")
+    clients/check --long target/quick/storybus
+
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000": (ci "program")
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus
@@ -126,6 +130,11 @@ bench-sender *ARGS:
 bench-batches *ARGS:
     cargo build --profile dist --no-default-features
     bench/batches.py target/dist/storybus {{ ARGS }}
+
+# What docs/benchmarks.md reports of push: many consumers, of which a fifth hang
+bench-push *ARGS:
+    cargo build --profile dist --no-default-features
+    bench/push.py target/dist/storybus {{ ARGS }}
 
 # The bus of template.yaml on this machine, on an emulator of AWS; the last line is its credentials file
 local-aws *ARGS:
