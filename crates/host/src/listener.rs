@@ -136,13 +136,23 @@ impl Listener {
         counts: Counts,
         stopping: watch::Sender<bool>,
     ) -> Self {
+        Self::start_on(socket.into(), router, limits, counts, stopping)
+    }
+
+    /// Not generic, so that the code of a connection is compiled once, at this crate's level of optimisation.
+    fn start_on(
+        socket: Socket,
+        router: Router,
+        limits: Limits,
+        counts: Counts,
+        stopping: watch::Sender<bool>,
+    ) -> Self {
         let connections = Arc::new(Connections {
             open: Mutex::default(),
             tasks: watch::Sender::new(()),
             limits,
             counts,
         });
-        let socket = socket.into();
         let certificate = socket.certificate.clone();
         let accepting = accept(socket, router, connections.clone(), stopping.subscribe());
         let accepting = tokio::spawn(async move {
