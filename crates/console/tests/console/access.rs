@@ -258,7 +258,11 @@ fn every_link_works_and_hostile_values_stay_text() {
     let (before, mut reached) = (world.audit(), BTreeSet::new());
 
     for (role, client) in clients {
-        let first = if role == "consumer" { room.page("consumer") } else { "activity".to_owned() };
+        let first = if role == "consumer" {
+            room.page("consumer")
+        } else {
+            "activity".to_owned()
+        };
         for (address, page) in crawl(&world, &world.sign_in(&client), first) {
             let name = address.split('?').next().unwrap();
             reached.insert(name.to_owned());
