@@ -152,18 +152,14 @@ pub fn command() -> clap::Command {
     command.help_template(template)
 }
 
-/// Settings of an `update` that an empty value resets, as its help says. Everywhere else an empty value is an error.
-const RESETTABLE: &[&str] = &[
-    "system_ids",
-    "message_types",
-    "topic_prefixes",
-    "sources",
-    "role_arn",
-    "reader_role_arn",
-    "push_headers_file",
-    "push_trust_file",
-    "push_url",
-];
+/// Whether an empty value resets this setting in an `update`: it is one of these lists, or its help says so. Everywhere else an empty
+/// value is an error.
+#[must_use]
+pub fn is_resettable(argument: &clap::Arg) -> bool {
+    const LISTS: [&str; 4] = ["system_ids", "message_types", "topic_prefixes", "sources"];
+    let says_so = |help: &clap::builder::StyledStr| help.to_string().contains("an empty value ('')");
+    LISTS.contains(&argument.get_id().as_str()) || argument.get_help().is_some_and(says_so)
+}
 
 /// The line in which a shell wants a name completed, if that is why the program was started.
 pub(crate) fn line_to_complete() -> Option<String> {
@@ -235,7 +231,7 @@ fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(),
     let mut empty = None;
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
-        if command.get_name() == "update" && RESETTABLE.contains(&id) {
+        if command.get_name() == "update" && is_resettable(argument) {
             continue;
         }
         let Ok(Some(mut given)) = matches.try_get_raw_occurrences(id) else {

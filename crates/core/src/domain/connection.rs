@@ -105,7 +105,7 @@ impl Connection {
     #[must_use]
     pub fn push(&self) -> Option<&Push> {
         match &self.role {
-            Role::Consumer(consumer) => consumer.push.as_ref(),
+            Role::Consumer(consumer) => consumer.push.as_deref(),
             Role::Producer(_) | Role::Operator(_) => None,
         }
     }
@@ -269,7 +269,7 @@ pub struct Consumer {
     pub former_filters: Vec<FormerFilter>,
     /// Its endpoint, if the bus pushes its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub push: Option<Push>,
+    pub push: Option<Box<Push>>,
     /// Whether it may start replays and redrives of its own queue.
     pub self_service: bool,
     /// The skills that an operator has registered for it.

@@ -24,7 +24,8 @@ fn answers_are_written_as_they_were_read() {
     is_kept::<Issued<Consumer>>(
         r#"{"client_secret":"x","secret_id":"s1","client_id":"c1","tenant":"w1","name":"Playout","message_types":[],
         "topic_prefixes":[],"sources":[],"max_receives":5,"visibility_seconds":60,"reader_role_arn":null,
-        "push_url":null,"paused":false,"disabled":false,"created_at":"2026-09-11T16:41:00.000Z","settled_by":"2026-09-11T16:42:00.000Z"}"#,
+        "push_url":null,"self_service":true,"registrations":[],"push_headers":[],"push_concurrency":null,"push_trust":null,
+        "paused":false,"disabled":false,"created_at":"2026-09-11T16:41:00.000Z","settled_by":"2026-09-11T16:42:00.000Z"}"#,
     );
     is_kept::<Operator>(
         r#"{"client_id":"o1","name":"Night","role":"admin","tenants":[],

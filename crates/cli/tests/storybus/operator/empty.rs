@@ -4,25 +4,12 @@ use std::process::{Command, Stdio};
 
 use clap::Arg;
 use serde_json::json;
-use storybus_cli::args::command as command_line;
+use storybus_cli::args::{command as command_line, is_resettable};
 
 use super::{done, fails, json, run};
 use crate::bus::{BINARY, Home, pause};
 use crate::client::snapshot;
 use crate::verbs::{command, told, with_bus};
-
-/// What the help says an empty value does in an update.
-const RESET: &[&str] = &[
-    "--type",
-    "--topic-prefix",
-    "--source",
-    "--system-id",
-    "--role-arn",
-    "--reader-role-arn",
-    "--push",
-    "--push-headers-file",
-    "--push-trust-file",
-];
 
 /// Every command with the words that call it.
 fn commands(command: &clap::Command, words: &[String], all: &mut Vec<(Vec<String>, clap::Command)>) {
@@ -102,7 +89,7 @@ fn no_flag_and_no_argument_takes_an_empty_value() {
             let name = argument
                 .get_long()
                 .map_or_else(|| "empty".to_owned(), |long| format!("--{long}"));
-            let resets = words.last().is_some_and(|verb| verb == "update") && RESET.contains(&name.as_str());
+            let resets = words.last().is_some_and(|verb| verb == "update") && is_resettable(argument);
             if !is_leaf || repeated || resets {
                 continue;
             }
@@ -195,4 +182,27 @@ fn an_empty_variable_is_not_set() {
     let (code, out, err) = told(&list.output().unwrap());
     assert!(code == 0 && out.contains("demo consumer"), "{err}");
     drop(done(&home, &["status"]));
+}
+
+#[test]
+fn an_update_removes_what_its_help_says() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let update = ["consumers", "update", "demo consumer"];
+    done(
+        &home,
+        &[&update[..], &["--push", "https://cms.example/", "--pause"]].concat(),
+    );
+    for flag in [
+        "--registrations",
+        "--push-headers-file",
+        "--push-trust-file",
+        "--reader-role-arn",
+        "--push",
+    ] {
+        done(&home, &[&update[..], &[flag, ""]].concat());
+    }
+    assert_eq!(
+        json(&home, &["consumers", "show", "demo consumer"])["push_url"],
+        json!(null)
+    );
 }

@@ -68,7 +68,7 @@ fn header_names(push: Option<&Push>) -> Vec<&str> {
 
 pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     let filter = old.map(|old| old.filter.clone()).unwrap_or_default();
-    let push = old.and_then(|old| old.push.as_ref());
+    let push = old.and_then(|old| old.push.as_deref());
     let endpoint = push.map(|push| push.url.as_str());
     let trust: Vec<_> = push.and_then(|push| push.trust.as_ref()).into_iter().collect();
     let registrations = old.iter().flat_map(|old| &old.registrations);

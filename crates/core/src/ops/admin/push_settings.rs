@@ -160,7 +160,7 @@ impl Bus {
                 .map_or(Ok(()), |path| Err(Refusal::request_invalid(path, NEEDS_URL)));
         };
         let before = match stored {
-            Some(stored) => stored,
+            Some(stored) => *stored,
             None => Push {
                 url: url.clone(),
                 secrets: vec![self.push_secret_make()?],
@@ -195,7 +195,7 @@ impl Bus {
         if let Some(most) = members.push_concurrency {
             push.concurrency = most.and_then(|most| most.try_into().ok());
         }
-        consumer.push = Some(push);
+        consumer.push = Some(Box::new(push));
         Ok(())
     }
 }

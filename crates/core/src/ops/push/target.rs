@@ -22,7 +22,7 @@ impl Target {
             return None;
         };
         Some(Self {
-            push: consumer.push?,
+            push: *consumer.push?,
             max_rejections: consumer.max_receives,
             timeout: Duration::from_secs(consumer.visibility_seconds.into()).min(LONGEST_TIMEOUT),
             is_stopped: consumer.paused || client.disabled,
