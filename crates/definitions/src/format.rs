@@ -207,6 +207,13 @@ pub(super) fn parse(text: &str) -> Result<File, String> {
         let start = error.span().map_or(0, |span| span.start);
         let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
         let hint = match error.message().contains("map, expected a sequence") {
+            true if text
+                .lines()
+                .nth(line - 1)
+                .is_some_and(|text| text.contains("push_headers")) =>
+            {
+                r#"; write push_headers = ["Name: value"]"#
+            }
             true => "; write double brackets, such as [[workspaces]], and that before its clients",
             false => "",
         };

@@ -53,7 +53,7 @@ pub fn run(args: &BackupArgs) -> Result<u8, Failure> {
                 "the keys that sign tokens"
             };
             format!(
-                "It holds secrets ({secrets}): keep it where only you can read it. To restore it: storybus restore"
+                "It holds secrets ({secrets}): keep it where only you can read it. To restore it: storybus restore BACKUP DATA-DIR"
             )
         },
     )

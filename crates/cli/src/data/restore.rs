@@ -45,8 +45,10 @@ pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
         || storybus_server::data::restore(&args.backup, &args.data),
         "restored to",
         |_| {
-            "Not in it: everything that was accepted or acknowledged since the backup was taken. If the original still runs, add --no-push, or both post to the push endpoints. Start the bus with: storybus serve --data"
-                .to_owned()
+            format!(
+                "Not in it: everything that was accepted or acknowledged since the backup was taken.\nStart the bus with: storybus serve --data {}\nIf the original still runs, add --no-push: otherwise both post to the push endpoints. Until its first start, the copy's credentials.json has the original's URL.",
+                crate::output::quoted(&args.data.to_string_lossy())
+            )
         },
     )
 }

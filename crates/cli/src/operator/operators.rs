@@ -51,7 +51,7 @@ pub enum OperatorsVerb {
         /// New name
         #[arg(long)]
         name: Option<String>,
-        /// AWS role that may log in as this operator, with --aws-identity (a bus on AWS only); an empty value removes it
+        /// AWS role that may log in as this operator, with --aws-identity (a bus on AWS only); an empty value ('') removes it
         #[arg(long, value_name = "ARN")]
         role_arn: Option<String>,
         #[command(flatten)]

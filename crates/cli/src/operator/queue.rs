@@ -139,8 +139,11 @@ fn hint(problem: Problem, queue: &Queue, push: Option<&PushStatus>, id: &str, ca
                 "{oldest}{}",
                 push.map_or("its endpoint is slow", PushStatus::why_stalled)
             ),
-            Some(format!("push attempts {id}")),
-            "show what the endpoint has answered",
+            (!push.is_some_and(|push| push.switched_off)).then(|| format!("push attempts {id}")),
+            match push.is_some_and(|push| push.switched_off) {
+                true => "If this is the live bus, start it with pushes",
+                false => "show what the endpoint has answered",
+            },
         ),
         Problem::DeadLetters => (
             "dead_letters",

@@ -82,7 +82,9 @@ fn an_operator_finds_why_a_story_waits_and_frees_it() {
     world.push(&room, &room.consumer.id);
     let consumer = world.get(&cookie, &room.page("consumer"));
     assert!(!consumer.says("HTTP 204").text().contains("Stalled"));
-    world.get(&cookie, &room.page("dead-letters")).says("by hand");
+    world
+        .get(&cookie, &room.page("dead-letters"))
+        .says("by hand after its push had failed with HTTP 500");
 }
 
 #[test]

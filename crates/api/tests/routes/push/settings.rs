@@ -184,6 +184,10 @@ fn a_bus_that_is_started_without_pushes_sends_nothing_and_says_so() {
         pushed
             .admin("POST", "/push-tests", None)
             .is_refused(400, "request.invalid");
+        let retry = format!("/pushes/{}/retry", super::message_id(1));
+        pushed
+            .admin("POST", &retry, None)
+            .is_refused(400, "request.invalid");
         let health = pushed.health();
         let shown = (&health["problems"], &health["push"]["switched_off"]);
         assert_eq!(

@@ -93,6 +93,8 @@ pub struct Failures {
     rejected: u32,
     /// The status of the last rejection.
     pub status: u16,
+    /// The status of the last answer, whatever it meant.
+    pub(super) last_status: Option<u16>,
     is_bad: bool,
     /// When the last one began.
     pub(super) began: Option<Millis>,
@@ -343,6 +345,7 @@ impl EndpointState {
             _ => {}
         }
         Failures {
+            last_status: attempt.reply.status(),
             began: Some(attempt.began),
             took: attempt.began.until(now),
             due: Some(now.plus(wait)),

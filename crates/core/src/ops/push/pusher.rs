@@ -134,9 +134,13 @@ impl Pusher {
         let step = match order {
             Some(Order::Retry) => Step::Send,
             Some(Order::DeadLetter) => {
-                return self
-                    .dead_letter(target, message, "moved here by hand while its push failed")
-                    .await;
+                let last = match earlier.map(|earlier| earlier.last_status) {
+                    None => String::new(),
+                    Some(None) => " without an answer".to_owned(),
+                    Some(Some(status)) => format!(" with HTTP {status}"),
+                };
+                let reason = format!("moved here by hand after its push had failed{last}");
+                return self.dead_letter(target, message, &reason).await;
             }
             None => self.endpoint(|endpoint| endpoint.decide(earlier.as_ref(), limits, self.now(), &jitter)),
         };

@@ -41,6 +41,10 @@ impl Bus {
                 why,
             ));
         }
+        if !self.settings.pushes {
+            let why = "this bus was started without pushes, so it sends and gives up nothing; start it with pushes first";
+            return Err(Refusal::request_invalid("", why));
+        }
         let queue = QueueKey {
             workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
             consumer: consumer.id.clone(),
@@ -72,7 +76,8 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `404`, with `message.not_found` unless the message waits; `400 request.invalid` without an endpoint.
+    /// `404`, with `message.not_found` unless the message waits; `400 request.invalid` without an endpoint,
+    /// and on a bus that was started without pushes.
     pub async fn push_order(
         &self,
         actor: &Actor,
@@ -123,10 +128,7 @@ impl Bus {
     /// `404`; `400 request.invalid` without an endpoint, and on a bus that was started without pushes.
     pub async fn push_test(&self, actor: &Actor, workspace: &str, id: &str) -> Result<PushAttempt, Refusal> {
         let (queue, target) = self.push_target(actor, workspace, id).await?;
-        let Some(endpoints) = self.test_endpoints.as_ref().filter(|_| self.settings.pushes) else {
-            let why = "this bus was started without pushes, so it sends no test request either";
-            return Err(Refusal::request_invalid("", why));
-        };
+        let endpoints = self.test_endpoints.as_ref().ok_or_else(Refusal::internal)?;
         let message_id = MessageId::from_bytes(self.random_uuid());
         let audited = self.audit_push(actor, "push.test", &queue, message_id).await;
         audited.map_err(|e| refused_by_store("push_test", &e))?;
