@@ -61,7 +61,7 @@ class Program:
         """A bus on a data directory. It is killed afterwards, as by a power cut."""
         handover, log = self.folder / "handover.json", self.folder / "bus.log"
         handover.unlink(missing_ok=True)
-        words = ["serve", "--data", data, "--addr", "127.0.0.1:0", "--credentials-file", handover]
+        words = ["serve", "--data", data, "--addr", "127.0.0.1:0", f"--credentials-file={handover}"]
         with log.open("w") as output:
             process = subprocess.Popen(
                 [self.path, *words, *flags],
