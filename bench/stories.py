@@ -100,15 +100,19 @@ def finish(operator: Client, pid: int, job: dict[str, Any]) -> tuple[dict[str, A
     return job, time.monotonic() - begun, peak
 
 
-def reads(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
-    consumer, path = Client(logins["base_url"], logins["consumer"]), f"tenants/{logins['tenant']}"
-    times, before = [], processor_seconds(pid)
+def reads(buses: dict[int, tuple[int, dict[str, Any]]]) -> dict[int, list[str]]:
+    """Reads from the buses in turns, so that other work on the machine slows all of them alike."""
+    clients = {n: Client(it["base_url"], it["consumer"]) for n, (_, it) in buses.items()}
+    times: dict[int, list[float]] = {n: [] for n in buses}
+    before = {n: processor_seconds(pid) for n, (pid, _) in buses.items()}
     for _ in range(READS):
-        begun = time.perf_counter()
-        consumer.call("GET", f"{path}/stories/s{random.randrange(stories)}/snapshot")
-        times.append(time.perf_counter() - begun)
-    used = (processor_seconds(pid) - before) / READS
-    return [f"{statistics.median(times) * 1e6:.0f}", f"{used * 1e6:.0f}"]
+        for n, (_, logins) in buses.items():
+            path = f"tenants/{logins['tenant']}/stories/s{random.randrange(n)}/snapshot"
+            begun = time.perf_counter()
+            clients[n].call("GET", path)
+            times[n].append(time.perf_counter() - begun)
+    used = {n: (processor_seconds(pid) - before[n]) / READS for n, (pid, _) in buses.items()}
+    return {n: [f"{statistics.median(times[n]) * 1e6:.0f}", f"{used[n] * 1e6:.0f}"] for n in buses}
 
 
 def jobs(pid: int, logins: dict[str, Any], stories: int) -> list[str]:
@@ -131,15 +135,18 @@ def main() -> None:
     print("| stories | read, µs | processor, µs | replay, s | processor, µs a story ", end="")
     print("| memory, MB | erasure, s | database, MB |")
     print("|---" * 8 + "|")
-    for stories in map(int, sys.argv[2:] or ["1000", "10000", "100000"]):
-        with tempfile.TemporaryDirectory() as name:
-            folder = pathlib.Path(name)
+    with contextlib.ExitStack() as stack:
+        root, buses = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory())), {}
+        for stories in sorted(map(int, sys.argv[2:] or ["1000", "10000", "100000"]), reverse=True):
+            folder = root / str(stories)
+            folder.mkdir()
             with served(program, folder) as (_, logins):
                 fill(Client(logins["base_url"], logins["producer"]), example, stories)
-            with served(program, folder) as (pid, again):
-                logins["base_url"] = again["base_url"]
-                row = reads(pid, logins, stories) + jobs(pid, logins, stories)
-            size = (folder / "data" / "bus.db").stat().st_size / 1e6
+            pid, again = stack.enter_context(served(program, folder))
+            buses[stories] = (pid, logins | {"base_url": again["base_url"]})
+        for stories, row in sorted(reads(buses).items()):
+            row += jobs(*buses[stories], stories)
+            size = (root / str(stories) / "data" / "bus.db").stat().st_size / 1e6
             print(f"| {stories:,} | {' | '.join(row)} | {size:.0f} |", flush=True)
 
 
