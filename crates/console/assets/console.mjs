@@ -1,4 +1,4 @@
-// Conveniences of the console: live regions, copy buttons, and forms that are sent once.
+// Conveniences of the console: live regions, copy buttons, line numbers, and forms that are sent once.
 // Every page works without them.
 
 const status = /** @type {HTMLElement} */ (document.getElementById("status"));
@@ -26,6 +26,7 @@ function clock(time) {
 }
 
 // Live regions: elements with `data-live` are replaced by their copy in a new answer of the page.
+// One with `data-follows` is replaced with them, and does not make a page live.
 
 /** @typedef {{ createHTML(html: string): string }} Policy */
 const browser = /** @type {{ trustedTypes?: { createPolicy(name: string, rules: Policy): Policy } }} */ (
@@ -47,7 +48,8 @@ function isInUse(region) {
 function update(html) {
   const page = new DOMParser().parseFromString(policy.createHTML(html), "text/html");
   let waits = false;
-  for (const region of all("[data-live]")) {
+  if (document.title !== page.title) document.title = page.title;
+  for (const region of all("[data-live], [data-follows]")) {
     const fresh = page.getElementById(region.id);
     if (!fresh || fresh.isEqualNode(region)) continue;
     if (!isInUse(region)) region.replaceWith(fresh);
@@ -62,6 +64,7 @@ function keepUpToDate() {
   if (!button || !isLive()) return;
   let isPaused = false;
   let lastAnswer = new Date();
+  let askedAt = Date.now();
 
   /** @param {boolean} pause @param {string} text */
   const setPaused = (pause, text) => {
@@ -84,7 +87,10 @@ function keepUpToDate() {
   };
 
   const tick = async () => {
-    if (!isPaused && !document.hidden) {
+    // The title of a tab in the background must signal trouble too, so such a page asks once a minute.
+    const isWatched = document.querySelector("[data-watch]") !== null && Date.now() - askedAt >= 60_000;
+    if (!isPaused && (!document.hidden || isWatched)) {
+      askedAt = Date.now();
       await refresh().catch(() => say(`No connection since ${clock(lastAnswer)}. Trying again.`));
     }
     schedule();
@@ -150,6 +156,31 @@ function improveForms() {
   }
 }
 
+/** Numbers the lines of an editor, and marks those with a violation until the text changes. */
+function numberLines() {
+  for (const editor of all(".editor")) {
+    const [gutter, area] = /** @type {[HTMLElement, HTMLTextAreaElement]} */ ([...editor.children]);
+    const follow = () => (gutter.scrollTop = area.scrollTop);
+    /** @param {number[]} marked In ascending order. */
+    const number = (marked) => {
+      const lines = Array.from(area.value.split("\n"), (_, index) => `${index + 1}\n`);
+      gutter.replaceChildren();
+      let next = 0;
+      for (const line of marked) {
+        const mark = Object.assign(document.createElement("mark"), { textContent: lines[line - 1] });
+        gutter.append(lines.slice(next, line - 1).join(""), mark);
+        next = line;
+      }
+      gutter.append(lines.slice(next).join(""));
+      follow();
+    };
+    gutter.hidden = false;
+    number([...new Set(all("[data-line]").map((line) => Number(line.dataset.line)))]);
+    area.addEventListener("input", () => number([]));
+    area.addEventListener("scroll", follow);
+  }
+}
+
 /** A menu of the header closes with Escape, and when the person goes elsewhere. */
 function closeMenus() {
   /** @param {Event} event */
@@ -173,5 +204,6 @@ function proposeZone() {
 keepUpToDate();
 enableCopying();
 improveForms();
+numberLines();
 closeMenus();
 proposeZone();

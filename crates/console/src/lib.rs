@@ -22,6 +22,7 @@ mod digest;
 mod form;
 mod frame;
 mod link;
+mod marks;
 pub mod oidc;
 mod outline;
 mod pages;

@@ -37,6 +37,10 @@ pub(crate) enum Content {
 pub(crate) struct Page {
     pub(crate) status: StatusCode,
     pub(crate) title: String,
+    /// The console's own words before the title, which keeps its own direction.
+    pub(crate) lead: &'static str,
+    /// Trouble, for the title of the browser's tab.
+    pub(crate) alert: Option<String>,
     pub(crate) html: String,
 }
 
@@ -45,6 +49,8 @@ impl Page {
         Self {
             status: StatusCode::OK,
             title: title.into(),
+            lead: "",
+            alert: None,
             html: template.to_string(),
         }
     }

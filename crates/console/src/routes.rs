@@ -10,8 +10,8 @@ use storybus_protocol::rule;
 
 use crate::link::Link;
 use crate::pages::{
-    account, activity, audit, client_forms, clients, consumer, dead_letters, jobs, message, overview,
-    push_secrets, pushes, replay, search, secrets, stories, story_actions, try_message, workspaces,
+    account, activity, audit, client_forms, clients, compare, consumer, dead_letters, jobs, message, overview,
+    push_secrets, pushes, replay, search, secrets, stories, story, story_actions, try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -63,8 +63,8 @@ static TABLE: &[Route] = table! {
     }
     "stories" {
         "stories" => stories::list, Role(Viewer);
-        "story" => stories::show, Role(Viewer);
-        "compare" => stories::compare, Role(Reader);
+        "story" => story::show, Role(Viewer);
+        "compare" => compare::show, Role(Reader);
         "snapshot-download" => story_actions::download, Role(Reader);
         "story-reset" => story_actions::reset, Role(Operator);
         "story-handover" => story_actions::hand_over, Role(Operator);

@@ -37,11 +37,21 @@ pub(crate) fn cut(text: &str, characters: usize) -> String {
     }
 }
 
+/// The text with a capital first letter.
+pub(crate) fn capitalised(text: &str) -> String {
+    let mut characters = text.chars();
+    let first = characters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(characters).collect()
+}
+
 /// A message of the core as a sentence.
 pub(crate) fn sentence(text: &str) -> String {
-    let mut characters = text.trim_end_matches('.').chars();
-    let first = characters.next().into_iter().flat_map(char::to_uppercase);
-    first.chain(characters).chain(['.']).collect()
+    capitalised(text.trim_end_matches('.')) + "."
+}
+
+/// A term of SOM in words: `READY_TO_AIR` is "Ready to air".
+pub(crate) fn term(text: &str) -> String {
+    capitalised(&cut(text, 40).to_lowercase().replace('_', " "))
 }
 
 /// A short name for a text, for use in an address.
@@ -65,7 +75,13 @@ pub(crate) fn reveal_controls(html: &str) -> String {
         };
         let (tag, text) = part.split_at(end_of_tag);
         revealed.push_str(tag);
+        // Right-to-left text needs these marks, and they cannot reverse a run of letters.
+        let is_right_to_left = text.chars().any(|c| matches!(c, '\u{05D0}'..='\u{05F2}' | '\u{0620}'..='\u{08FF}'));
         for c in text.chars() {
+            if is_right_to_left && matches!(c, '\u{061C}' | '\u{200E}' | '\u{200F}') {
+                revealed.push(c);
+                continue;
+            }
             let is_format = matches!(c, '\u{061C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}');
             if is_format || (c.is_control() && !matches!(c, '\n' | '\r' | '\t')) {
                 let _ = write!(revealed, "[U+{:04X}]", u32::from(c));

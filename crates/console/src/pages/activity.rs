@@ -2,13 +2,14 @@
 
 use askama::Template;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
-use storybus_core::domain::connection::Connection;
+use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::history::{Activity, ActivityQuery, RuleCount, RuleCounts};
 use storybus_protocol::rule as rules;
 
 use super::names::Names;
+use super::refusal::Reasons;
 use crate::reply::{Answer, page};
 use crate::text;
 use crate::visit::{PAGE, Visit};
@@ -100,6 +101,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     let filter = ActivityQuery {
         rule: v.query.get("rule").map(str::trim),
         producer: v.query.get("producer"),
+        id: v.query.get("id").map(str::trim),
         message_type: message_type.as_ref(),
         accepted: v.query.get("result").map(|result| result == "accepted"),
         from,

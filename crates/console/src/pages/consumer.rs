@@ -6,9 +6,9 @@ use storybus_core::ops::admin::ConsumerMembers;
 use storybus_protocol::health::Problem;
 
 use super::clients::Details;
-use super::diagnosis::Diagnosis;
+use super::diagnosis::{DELIBERATE, Diagnosis};
 use crate::form::Form;
-use crate::reply::{Answer, page, redirect};
+use crate::reply::{Answer, Content, Page, redirect};
 use crate::text;
 use crate::visit::Visit;
 
@@ -23,17 +23,12 @@ struct Consumer<'a> {
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let consumer = v.bus.consumer_get(v.tenant(), v.id()).await?;
-    let d = Diagnosis::of(v, v.bus.health_of(&consumer).await?);
+    let d = Diagnosis::of(v, v.bus.health_of(&consumer).await?, consumer.pause());
     let is_paused = d.health.problems.contains(&Problem::Paused);
-    page(
-        &consumer.name,
-        &Consumer {
-            v,
-            d,
-            is_paused,
-            details: Details { v, client: &consumer },
-        },
-    )
+    let alert = (d.rank() < DELIBERATE).then(|| d.findings[0].label.to_owned());
+    let details = Details { v, client: &consumer };
+    let page = Page::new(&consumer.name, &Consumer { v, d, is_paused, details });
+    Ok(Content::Page(Page { alert, ..page }))
 }
 
 async fn confirmation(v: &Visit, verb: &str) -> Result<Form, Refusal> {

@@ -1,13 +1,15 @@
 //! A consumer's health in words, with the next step.
 
-use std::time::Duration;
-
+use storybus_core::domain::connection::Pause;
 use storybus_protocol::health::{Health, Problem};
 
 use crate::chart::Chart;
 use crate::link::Link;
 use crate::text;
 use crate::visit::Visit;
+
+/// The rank of a consumer that an operator has paused or disabled.
+pub(super) const DELIBERATE: u8 = 3;
 
 /// One problem, or the statement that there is none.
 pub(super) struct Finding {
@@ -27,11 +29,12 @@ pub(super) struct Diagnosis {
 }
 
 impl Diagnosis {
-    pub(super) fn of(v: &Visit, health: Health) -> Self {
+    /// `paused` says who has paused the consumer.
+    pub(super) fn of(v: &Visit, health: Health, paused: Option<&Pause>) -> Self {
         let mut findings: Vec<_> = health
             .problems
             .iter()
-            .map(|problem| finding(v, &health, *problem))
+            .map(|problem| finding(v, &health, *problem, paused))
             .collect();
         if findings.is_empty() {
             let sentence = match health.last_receive_at {
@@ -58,6 +61,20 @@ impl Diagnosis {
         }
     }
 
+    /// Its place among the consumers with problems: an outage first, and what an operator has chosen last.
+    pub(super) fn rank(&self) -> u8 {
+        let rank = |problem: &Problem| match problem {
+            Problem::NotReading if self.findings[0].class == "warn" => 2,
+            Problem::DeadLetters => 1,
+            Problem::Paused | Problem::Disabled => DELIBERATE,
+            _ => 0,
+        };
+        // A consumer that is switched off needs no secret.
+        let is_off = self.health.problems.iter().any(|problem| rank(problem) == DELIBERATE);
+        let ranks = self.health.problems.iter().map(rank);
+        ranks.filter(|rank| !is_off || *rank > 0).min().unwrap_or(u8::MAX)
+    }
+
     pub(super) fn link(&self, page: &str) -> Link {
         link(&self.health, page)
     }
@@ -75,7 +92,7 @@ fn link(health: &Health, page: &str) -> Link {
     Link::to(page).with("w", &health.tenant).id(&health.client_id)
 }
 
-fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
+fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>) -> Finding {
     let Health { name, queue, .. } = health;
     let waiting = match queue.visible + queue.in_flight {
         0 => "no message waits".to_owned(),
@@ -89,35 +106,30 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
         .filter(|oldest| oldest.receive_count > 0 && v.consumer().is_none());
     let open_oldest =
         attempted.map(|oldest| ("Open the message", link(health, "message").id(oldest.message_id)));
-    // The time of the last receive is up to a minute too early.
-    let is_running = health
-        .last_receive_at
-        .is_some_and(|at| at.until(v.now) < Duration::from_secs(120));
-    let is_blocked = attempted.is_some_and(|oldest| oldest.receive_count > 1 || queue.in_flight > 0);
-    let (label, class, cause, advice, step) = match problem {
+    let label = health.diagnosis(problem, v.now);
+    let (class, cause, advice, step) = match problem {
         Problem::Disabled => (
-            "Disabled",
             "bad",
             "is disabled".to_owned(),
             "It cannot log in or receive until an admin enables it.",
             step(v.is_admin(), "Enable", "consumer-form"),
         ),
         Problem::Paused => (
-            "Paused",
             "warn",
-            "is paused".to_owned(),
+            match paused.filter(|_| v.may_view()) {
+                Some(pause) => format!("was paused by {} at {}", pause.by, time(pause.at)),
+                None => "is paused".to_owned(),
+            },
             "It gets no messages until an operator resumes it.",
             step(v.may_operate(), "Resume", "resume"),
         ),
         Problem::NoSecret => (
-            "No secret",
             "bad",
             "has no secret and cannot log in".to_owned(),
             "Create a secret, and configure the consumer's program with it.",
             step(v.is_admin(), "Create a secret", "consumer-secret-new"),
         ),
-        Problem::NotReading | Problem::NotAcknowledging if is_blocked => (
-            "Blocked",
+        Problem::NotAcknowledging if attempted.is_some() => (
             "bad",
             format!(
                 "has received one message {} without acknowledging it",
@@ -126,15 +138,13 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
             "Later messages of the same story wait for it. Look for its id in the consumer's log.",
             open_oldest,
         ),
-        Problem::NotReading if is_running => (
-            "Behind",
+        Problem::NotReading if health.is_running(v.now) => (
             "warn",
             "is slow or has just stopped".to_owned(),
             "It asked for messages within the last two minutes. Check that its program still runs.",
             None,
         ),
         Problem::NotReading => (
-            "Stalled",
             "bad",
             health.last_receive_at.map_or_else(
                 || "is not receiving".to_owned(),
@@ -144,7 +154,6 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
             None,
         ),
         Problem::NotAcknowledging => (
-            "Blocked",
             "bad",
             health.last_acknowledge_at.map_or_else(
                 || "receives but does not acknowledge".to_owned(),
@@ -154,14 +163,12 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
             None,
         ),
         Problem::PushGone => (
-            "Endpoint gone",
             "bad",
             "has an endpoint that answered 410 Gone".to_owned(),
             "The bus sends nothing until you resume the consumer or change its endpoint.",
             step(v.may_operate(), "Resume", "resume"),
         ),
         Problem::PushStalled => (
-            "Stalled",
             "bad",
             match &health.push {
                 Some(push) => {
@@ -182,7 +189,7 @@ fn finding(v: &Visit, health: &Health, problem: Problem) -> Finding {
         ),
         Problem::DeadLetters => {
             return Finding {
-                label: "Dead letters",
+                label,
                 class: "bad",
                 sentence: format!(
                     "{name} could not process {}.",

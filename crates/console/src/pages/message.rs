@@ -8,8 +8,9 @@ use storybus_protocol::answer::MessageState;
 use storybus_protocol::rule;
 
 use super::names::{self, Names};
+use super::reach::Reach;
 use crate::outline::Outline;
-use crate::reply::{self, Answer, page};
+use crate::reply::{self, Answer, Content, Page};
 use crate::text;
 use crate::visit::{PAGE, Visit};
 
@@ -24,6 +25,8 @@ struct Message<'a> {
     body: Option<&'a str>,
     outline: Option<(Outline, Vec<String>)>,
     next: Option<usize>,
+    /// Its delivery to all consumers in a sentence, and the class of that note.
+    delivery: (String, &'static str),
 }
 
 /// For a producer, the message of another one does not exist.
@@ -59,6 +62,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         }
     }
     let names = Names::of(v, [trace.producer.as_str()].into()).await;
+    let reach = Reach::of([(None, &trace.consumers[..])]);
+    let delivery = (reach.sentence(), reach.class());
     trace.consumers.sort_by_cached_key(|consumer| {
         let is_dead = consumer
             .deliveries
@@ -90,21 +95,20 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let outline = document
         .as_ref()
         .map(|document| Outline::of(document.root(), v.query.text("at"), v.about("message")));
-    let title = headline
-        .or(message_type)
-        .map_or_else(|| "Message".to_owned(), |name| format!("Message: {name}"));
-    page(
-        title,
-        &Message {
-            v,
-            trace: &trace,
-            names,
-            neighbours,
-            body,
-            outline,
-            next,
-        },
-    )
+    let name = headline.or(message_type);
+    let lead = if name.is_some() { "Message: " } else { "" };
+    let message = Message {
+        v,
+        trace: &trace,
+        names,
+        neighbours,
+        body,
+        outline,
+        next,
+        delivery,
+    };
+    let page = Page::new(name.unwrap_or_else(|| "Message".to_owned()), &message);
+    Ok(Content::Page(Page { lead, ..page }))
 }
 
 pub(crate) async fn download(v: &Visit) -> Answer {

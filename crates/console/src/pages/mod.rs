@@ -1,10 +1,11 @@
-//! One file for each page, or for a list with its details. `diagnosis`, `excerpt`, `names` and `settings` are parts of pages.
+//! One file for each page, or for a list with its details. The private modules are parts of pages.
 
 pub(crate) mod account;
 pub(crate) mod activity;
 pub(crate) mod audit;
 pub(crate) mod client_forms;
 pub(crate) mod clients;
+pub(crate) mod compare;
 pub(crate) mod consumer;
 pub(crate) mod dead_letters;
 mod diagnosis;
@@ -15,11 +16,15 @@ mod names;
 pub(crate) mod overview;
 pub(crate) mod push_secrets;
 pub(crate) mod pushes;
+mod reach;
+mod refusal;
 pub(crate) mod replay;
 pub(crate) mod search;
 pub(crate) mod secrets;
 mod settings;
 pub(crate) mod stories;
+pub(crate) mod story;
 pub(crate) mod story_actions;
+mod traffic;
 pub(crate) mod try_message;
 pub(crate) mod workspaces;

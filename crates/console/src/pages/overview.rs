@@ -1,13 +1,15 @@
-//! The overview: the consumers of all workspaces, those that need attention first.
+//! The overview: the consumers and producers of all workspaces, those that need attention first.
 
 use std::cmp::Reverse;
 
 use askama::Template;
 use storybus_core::domain::job::Job;
+use storybus_protocol::health::Problem;
 
-use super::diagnosis::Diagnosis;
+use super::diagnosis::{DELIBERATE, Diagnosis};
 use super::jobs::JobTable;
-use crate::reply::{Answer, page};
+use super::traffic::Producers;
+use crate::reply::{Answer, Content, Page};
 use crate::text;
 use crate::visit::{PAGE, Visit};
 
@@ -19,7 +21,10 @@ const CONSUMERS: usize = 200;
 struct Overview<'a> {
     v: &'a Visit,
     troubled: Vec<Diagnosis>,
+    /// Those that an operator has paused or disabled.
+    stopped: Vec<Diagnosis>,
     fine: Vec<Diagnosis>,
+    producers: Producers,
     jobs: JobTable<'a>,
     next: Option<String>,
 }
@@ -35,6 +40,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         .skip_while(|id| first.is_some_and(|first| first != id.as_str()))
         .collect();
     let (mut consumers, mut jobs, mut next) = (Vec::new(), Vec::<Job>::new(), None);
+    let mut shown = Vec::new();
     for (seen, workspace) in workspaces.into_iter().enumerate() {
         if seen == PAGE || consumers.len() == CONSUMERS {
             next = Some(format!("{workspace}."));
@@ -44,6 +50,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             .bus
             .health_list(workspace.as_str(), after.take(), CONSUMERS - consumers.len())
             .await?;
+        shown.push(workspace);
         consumers.extend(found.entries);
         jobs.extend(v.bus.jobs_running(workspace).await?);
         if let Some(last) = found.next {
@@ -52,25 +59,33 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         }
     }
     jobs.truncate(PAGE);
-    consumers.sort_by_cached_key(|health| {
-        (
-            health.problems.first().copied(),
-            Reverse(health.problems.len()),
-            health.name.to_lowercase(),
-        )
-    });
-    let (fine, troubled) = consumers
-        .into_iter()
-        .map(|health| Diagnosis::of(v, health))
-        .partition(|d| d.health.problems.is_empty());
-    page(
-        "Overview",
-        &Overview {
-            v,
-            troubled,
-            fine,
-            jobs: JobTable::of(v, jobs).await,
-            next,
-        },
-    )
+    let mut all = Vec::new();
+    for health in consumers {
+        let mut client = None;
+        if health.problems.contains(&Problem::Paused) {
+            client = v.bus.consumer_get(health.tenant.as_str(), health.client_id.as_str()).await.ok();
+        }
+        all.push(Diagnosis::of(v, health, client.as_ref().and_then(|client| client.pause())));
+    }
+    all.sort_by_cached_key(|d| (d.rank(), Reverse(d.health.problems.len()), d.health.name.to_lowercase()));
+    let fine = all.split_off(all.partition_point(|d| d.rank() <= DELIBERATE));
+    let stopped = all.split_off(all.partition_point(|d| d.rank() < DELIBERATE));
+    let overview = Overview {
+        v,
+        troubled: all,
+        stopped,
+        fine,
+        producers: Producers::of(v, &shown).await?,
+        jobs: JobTable::of(v, jobs).await,
+        next,
+    };
+    let alert = match overview.troubled.len() + overview.producers.silent.len() {
+        0 => None,
+        1 => Some("1 needs attention".to_owned()),
+        count => Some(format!("{count} need attention")),
+    };
+    Ok(Content::Page(Page {
+        alert,
+        ..Page::new("Overview", &overview)
+    }))
 }

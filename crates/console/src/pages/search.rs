@@ -1,42 +1,170 @@
-//! The search field of the header: opens what an id or a name stands for.
+//! Find: what an id or a name stands for, in all of the person's workspaces.
 
+use askama::Template;
+use futures::future::try_join_all;
+use storybus_core::domain::connection::{Connection, Role, Workspace};
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_protocol::id::MessageId;
+use storybus_core::ops::history::{Activity, ActivityQuery};
+use storybus_core::ops::search::fold;
+use storybus_protocol::id::CorrelationId;
 use storybus_protocol::rule;
 
-use crate::reply::{Answer, redirect};
+use super::refusal::Reasons;
+use crate::link::Link;
+use crate::reply::{Answer, page, redirect};
+use crate::text;
 use crate::visit::Visit;
 
-pub(crate) async fn find(v: &Visit) -> Answer {
-    let (bus, tenant, wanted) = (&v.bus, v.tenant(), v.query.text("q").trim());
-    let open = |page| redirect(v.to(page).id(wanted));
-    if rule::page(wanted).is_some() {
-        return open("rule");
+/// How many workspaces are searched at a time.
+const AT_ONCE: usize = 16;
+/// The most refusals, and the most messages of a correlation id, for each workspace.
+const MOST: usize = 10;
+
+struct Hit {
+    noun: &'static str,
+    name: String,
+    link: Link,
+}
+
+/// What one workspace has.
+struct Found<'a> {
+    workspace: &'a Workspace,
+    hits: Vec<Hit>,
+    refusals: Vec<Activity>,
+    /// Where the search of the refusals has stopped.
+    next: Option<String>,
+}
+
+impl Found<'_> {
+    fn add(&mut self, noun: &'static str, name: &str, page: &str, id: impl std::fmt::Display) {
+        self.hits.push(Hit {
+            noun,
+            name: text::cut(name, 160),
+            link: Link::to(page).with("w", &self.workspace.id).id(id),
+        });
     }
-    if v.producer().is_some() {
-        return open("message");
+}
+
+#[derive(Template)]
+#[template(path = "search.html")]
+struct Results<'a> {
+    v: &'a Visit,
+    wanted: &'a str,
+    found: Vec<Found<'a>>,
+}
+
+/// `None` for something that does not exist.
+fn if_there<T>(result: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    match result {
+        Err(refusal) if refusal.kind == RefusalKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
-    if bus.story_timeline(tenant, wanted, None, 1).await.is_ok() {
-        return open("story");
+}
+
+fn is_called(client: &Connection, wanted: &str) -> bool {
+    client.id.as_str() == wanted
+        || fold(&client.name) == fold(wanted)
+        || client.secrets.iter().any(|secret| secret.id.to_string() == wanted)
+        || matches!(&client.role, Role::Producer(it) if it.system_ids.iter().any(|id| id == wanted))
+}
+
+async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result<Found<'a>, Refusal> {
+    let (bus, tenant) = (&v.bus, workspace.id.as_str());
+    let own = v.producer().map(|own| &own.connection.id);
+    let mut found = Found {
+        workspace,
+        hits: Vec::new(),
+        refusals: Vec::new(),
+        next: None,
+    };
+    if let Some(trace) = if_there(bus.message_trace(tenant, wanted).await)?
+        && own.is_none_or(|own| *own == trace.producer)
+    {
+        let name = trace.archived.as_ref().map_or(wanted, |head| &head.attributes.message_type);
+        found.add("Message", name, "message", trace.message_id);
     }
-    if wanted.parse::<MessageId>().is_ok() {
-        return open("message");
-    }
-    if bus.job_get(tenant, wanted).await.is_ok() {
-        return open("job");
-    }
-    let lists = [
-        ("consumer", bus.consumer_list(tenant, None, MAX_PAGE).await?),
-        ("producer", bus.producer_list(tenant, None, MAX_PAGE).await?),
-    ];
-    for (page, clients) in lists {
-        if let Some(client) = clients
-            .entries
-            .iter()
-            .find(|c| c.id.as_str() == wanted || c.name.eq_ignore_ascii_case(wanted))
-        {
-            return redirect(v.to(page).id(&client.id));
+    if own.is_none() {
+        if if_there(bus.story_timeline(tenant, wanted, None, 1).await)?.is_some() {
+            found.add("Story", wanted, "story", wanted);
+        }
+        // Logs and deliveries name a job with its kind.
+        let job = wanted.split_once(':').map_or(wanted, |(_, id)| id);
+        if if_there(bus.job_get(tenant, job).await)?.is_some() {
+            found.add("Job", job, "job", job);
+        }
+        if tenant == wanted || fold(&workspace.name) == fold(wanted) {
+            found.add("Workspace", &workspace.name, "consumers", "");
+        }
+        let lists = [
+            ("Consumer", "consumer", bus.consumer_list(tenant, None, MAX_PAGE).await?),
+            ("Producer", "producer", bus.producer_list(tenant, None, MAX_PAGE).await?),
+        ];
+        for (noun, page, clients) in lists {
+            for client in clients.entries.iter().filter(|client| is_called(client, wanted)) {
+                found.add(noun, &client.name, page, &client.id);
+            }
         }
     }
-    redirect(v.to("stories").with("q", wanted))
+    if let Ok(correlation) = wanted.parse::<CorrelationId>() {
+        let mut heads = bus.messages_correlated(&workspace.id, correlation, MOST).await?;
+        heads.retain(|head| own.is_none_or(|own| *own == head.attributes.producer_id));
+        if let Some(story) = heads.iter().find_map(|head| head.about.story_id.as_ref())
+            && own.is_none()
+            && story != wanted
+        {
+            found.add("Story", story, "story", story);
+        }
+        // A message may have its own id as its correlation id.
+        for head in heads.iter().filter(|head| !head.message_id.to_string().eq_ignore_ascii_case(wanted)) {
+            let name = format!("{}, {}", head.attributes.message_type, v.zone.full(&head.published_at));
+            found.add("Message", &name, "message", head.message_id);
+        }
+    }
+    // A story's page has its refusals, and no refusal has the id of a client or a job.
+    if found.hits.iter().all(|hit| hit.noun == "Message") {
+        let query = ActivityQuery {
+            id: Some(wanted),
+            producer: own.map(|id| id.as_str()),
+            accepted: Some(false),
+            limit: MOST,
+            ..ActivityQuery::default()
+        };
+        let refused = bus.activity_list(tenant, &query).await?;
+        (found.refusals, found.next) = (refused.entries, refused.next);
+    }
+    Ok(found)
+}
+
+pub(crate) async fn find(v: &Visit) -> Answer {
+    // Ids are often copied from a log, with their quotes.
+    let wanted = v.query.text("q").trim().trim_matches(['"', '`']);
+    if rule::page(wanted).is_some() {
+        return redirect(v.to("rule").id(wanted));
+    }
+    let mut found = Vec::new();
+    for workspaces in v.workspaces.chunks(AT_ONCE) {
+        let searches: Vec<_> = workspaces.iter().map(|workspace| search(v, workspace, wanted)).collect();
+        found.extend(try_join_all(searches).await?);
+    }
+    if v.is_admin_of_all()
+        && let Some(first) = found.first_mut()
+    {
+        let operators = v.bus.operator_list(None, MAX_PAGE).await?.entries;
+        for operator in operators.iter().filter(|operator| is_called(operator, wanted)) {
+            first.add("Operator", &operator.name, "operator", &operator.id);
+        }
+    }
+    let hits: Vec<_> = found.iter().flat_map(|found| &found.hits).collect();
+    if found.iter().all(|found| found.refusals.is_empty()) {
+        match hits[..] {
+            [hit] => return redirect(&hit.link),
+            [] if v.may_view() && wanted.parse::<CorrelationId>().is_err() => {
+                return redirect(v.to("stories").with("q", wanted));
+            }
+            _ => {}
+        }
+    }
+    found.retain(|found| !found.hits.is_empty() || !found.refusals.is_empty() || found.next.is_some());
+    page("Find", &Results { v, wanted, found })
 }

@@ -1,0 +1,181 @@
+//! A story: what it is now, who has it, and its timeline.
+
+mod changes;
+mod events;
+mod present;
+pub(super) mod words;
+
+use std::cmp::Reverse;
+
+use askama::Template;
+use bytes::Bytes;
+use serde_json::Value;
+use storybus_core::domain::activity::RefusedPublish;
+use storybus_core::domain::archived::Head;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory};
+
+use self::changes::Changes;
+use self::events::{Cast, Sentence};
+use self::present::Present;
+use super::reach::Reach;
+use super::refusal::Reasons;
+use crate::reply::{Answer, page};
+use crate::text;
+use crate::visit::Visit;
+
+/// The changes of a snapshot, and the rows of a list, that show before the rest is opened.
+const OPEN_CHANGES: usize = 3;
+const OPEN_ITEMS: usize = 4;
+/// The consumers of one status that are named.
+const NAMED: usize = 8;
+/// The most refusals of a page.
+const REFUSALS: usize = 5;
+
+/// A message in the timeline.
+struct Entry<'a> {
+    event: &'a StoryEvent,
+    sentence: Sentence,
+    changes: Changes,
+    reach: Reach<'a>,
+}
+
+enum Row<'a> {
+    Published(Entry<'a>),
+    Refused(&'a RefusedPublish),
+}
+
+impl Row<'_> {
+    fn at(&self) -> Millis {
+        match self {
+            Self::Published(entry) => entry.event.head.published_at,
+            Self::Refused(refused) => refused.at,
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "story.html")]
+struct Story<'a> {
+    v: &'a Visit,
+    history: &'a StoryHistory,
+    /// The last snapshot, if the person may read it.
+    last: Option<&'a Head>,
+    present: Option<Present>,
+    /// Of the newest messages. Only the first page has it.
+    reach: Option<Reach<'a>>,
+    rows: Vec<Row<'a>>,
+    more_refusals: bool,
+    snapshots: Vec<&'a Head>,
+}
+
+pub(super) fn label(head: &Head) -> String {
+    match &head.about.sequence_number {
+        Some(number) if head.attributes.is_snapshot() => format!("Snapshot {}", text::cut(number, 20)),
+        _ => events::title(&head.attributes.message_type),
+    }
+}
+
+/// `null` if there is no body.
+fn payload(body: Option<&Bytes>) -> Value {
+    let envelope = body.and_then(|body| serde_json::from_slice::<Value>(body).ok());
+    envelope.and_then(|mut it| it.get_mut("payload").map(Value::take)).unwrap_or_default()
+}
+
+impl<'a> Entry<'a> {
+    fn of(event: &'a StoryEvent, own: &Value, cast: &Cast<'_>) -> Self {
+        let (head, previous) = (&event.head, payload(event.previous_body.as_ref()));
+        let (mut changes, mut sentence) = (Changes::default(), Sentence::new());
+        let headline = words::text_at(own, "/headline").map(|it| text::cut(it, 200));
+        if !head.attributes.is_snapshot() {
+            if !own.is_null() {
+                sentence = cast.sentence(&head.attributes.message_type, own);
+            }
+        } else if !previous.is_null() {
+            changes = Changes::between(&previous, own);
+            if changes.lines.is_empty() {
+                sentence.push(("Only its number and times changed".to_owned(), None));
+            }
+        } else if event.previous.is_none() && head.about.sequence_number.as_deref() == Some("1") {
+            sentence.push(("The story began".to_owned(), None));
+            sentence.extend(headline.map(|headline| (": ".to_owned(), Some(headline))));
+        } else {
+            sentence.extend(headline.map(|headline| (String::new(), Some(headline))));
+        }
+        Self {
+            reach: Reach::of([(Some(head), &event.consumers[..])]),
+            event,
+            sentence,
+            changes,
+        }
+    }
+}
+
+/// The refusals within the time of this page of the timeline, and whether there may be more.
+async fn refusals(v: &Visit, history: &StoryHistory) -> Result<(Vec<Activity>, bool), Refusal> {
+    let after = |event: &StoryEvent| Millis(event.head.published_at.0 + 1);
+    let begun_at = history.story.as_ref().and_then(|story| story.named.begun_at);
+    // A story's first snapshot may have been refused for a while.
+    let start = begun_at.map(|at| at.minus(std::time::Duration::from_secs(86_400)));
+    let query = ActivityQuery {
+        id: Some(v.id()),
+        accepted: Some(false),
+        from: history.older.first().map(after).or(start),
+        to: v.cursor().and(history.events.entries.first()).map(after),
+        limit: REFUSALS,
+        ..ActivityQuery::default()
+    };
+    let found = v.bus.activity_list(v.tenant(), &query).await?;
+    Ok((found.entries, found.next.is_some()))
+}
+
+pub(crate) async fn show(v: &Visit) -> Answer {
+    let role = v.role().ok_or_else(Refusal::internal)?;
+    let history = &v.bus.story_history(v.tenant(), role, v.id(), v.cursor()).await?;
+    let (refused, more_refusals) = refusals(v, history).await?;
+    let mut last = None;
+    if v.may_read() {
+        last = match v.bus.snapshot(&v.bus.tenant_get(v.tenant()).await?, v.id()).await {
+            Err(refusal) if refusal.kind == RefusalKind::NotFound => None,
+            found => Some(found?),
+        };
+    }
+    let snapshot = payload(last.as_ref().map(|last| &last.body));
+    let events: Vec<_> = history.events.entries.iter().chain(&history.older).collect();
+    let payloads: Vec<_> = events.iter().map(|event| payload(event.body.as_ref())).collect();
+    let cast = Cast::of(&snapshot, payloads.iter());
+
+    let published = history.events.entries.iter().zip(&payloads);
+    let published = published.map(|(event, own)| Row::Published(Entry::of(event, own, &cast)));
+    let refused = refused.iter().filter_map(|entry| match entry {
+        Activity::Refused(refused) => Some(Row::Refused(refused)),
+        Activity::Published(_) => None,
+    });
+    let mut rows: Vec<_> = refused.chain(published).collect();
+    rows.sort_by_key(|row| Reverse(row.at()));
+
+    let is_first_page = v.cursor().is_none();
+    let present = (is_first_page && last.is_some()).then(|| {
+        let heads = events.iter().map(|event| &event.head);
+        Present::of(&snapshot, &cast, heads.zip(&payloads), |head| v.zone.short(head.published_at, v.now))
+    });
+    let reach = (is_first_page && !events.is_empty())
+        .then(|| Reach::of(events.iter().map(|event| (Some(&event.head), &event.consumers[..]))));
+    let stored = history.story.as_ref().and_then(|story| story.title.headline.as_deref());
+    let title = words::text_at(&snapshot, "/headline").or(stored.filter(|it| !it.trim().is_empty()));
+    let heads = history.events.entries.iter().map(|event| &event.head);
+    page(
+        text::cut(title.unwrap_or(v.id()), 200),
+        &Story {
+            v,
+            history,
+            last: last.as_ref().map(|last| &last.head),
+            present,
+            reach,
+            rows,
+            more_refusals,
+            snapshots: heads.filter(|head| head.attributes.is_snapshot()).collect(),
+        },
+    )
+}

@@ -1,0 +1,154 @@
+//! The producers on the overview: their messages over time, their refusals, and who is silent.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use askama::Template;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::admin::MAX_PAGE;
+use storybus_core::ops::health::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic};
+use storybus_protocol::id::WorkspaceId;
+
+use crate::link::Link;
+use crate::text;
+use crate::visit::Visit;
+
+/// The height of the drawing, the width of a step in it, and the least height of a bar.
+const HEIGHT: u64 = 100;
+const WIDTH: usize = 10;
+const LEAST: u64 = 3;
+/// The most rules and producers that are listed.
+const RULES: usize = 5;
+const PRODUCERS: usize = 50;
+
+pub(super) struct Producer {
+    pub(super) name: String,
+    pub(super) workspace: String,
+    pub(super) activity: Link,
+    pub(super) state: (&'static str, &'static str),
+    pub(super) sentence: String,
+}
+
+struct RuleRow {
+    rule: String,
+    producer: String,
+    link: Link,
+    count: u64,
+}
+
+#[derive(Template)]
+#[template(path = "traffic.html")]
+pub(super) struct Producers {
+    /// The start of each step, with its accepted and refused messages.
+    steps: Vec<(String, u64, u64)>,
+    accepted: u64,
+    refused: u64,
+    /// "at least", if some messages were not counted.
+    bound: &'static str,
+    rules: Vec<RuleRow>,
+    pub(super) silent: Vec<Producer>,
+    others: Vec<Producer>,
+    has_many_workspaces: bool,
+}
+
+impl Producers {
+    pub(super) async fn of(v: &Visit, workspaces: &[&WorkspaceId]) -> Result<Self, Refusal> {
+        let first = Traffic::step_of(v.now.minus(TRAFFIC_HISTORY)).plus(TRAFFIC_STEP);
+        let starts = std::iter::successors(Some(first), |at| Some(at.plus(TRAFFIC_STEP)));
+        let mut steps: BTreeMap<_, _> = starts.take_while(|at| *at <= v.now).map(|at| (at.0, (0, 0))).collect();
+        let (mut rules, mut silent, mut others, mut bound) = (Vec::new(), Vec::new(), Vec::new(), "");
+        for (workspace, traffic) in workspaces.iter().zip(v.bus.traffic(workspaces).await?) {
+            let producers = v.bus.producer_list(workspace.as_str(), None, MAX_PAGE).await?.entries;
+            let activity = |producer| Link::to("activity").with("w", workspace).with("producer", producer);
+            let mut counts = BTreeMap::<_, u64>::new();
+            for (start, step) in &traffic.steps {
+                let Some(sum) = steps.get_mut(start) else { continue };
+                *sum = (sum.0 + step.accepted, sum.1 + step.refused);
+                for (rule, producer, count) in &step.rules {
+                    *counts.entry((rule, producer)).or_default() += count;
+                }
+            }
+            rules.extend(counts.into_iter().map(|((rule, id), count)| RuleRow {
+                rule: rule.clone(),
+                producer: (producers.iter().find(|it| it.id == *id)).map_or_else(|| id.to_string(), |it| it.name.clone()),
+                link: activity(id).with("rule", rule),
+                count,
+            }));
+            if traffic.uncounted_until >= Some(first) {
+                bound = "at least ";
+            }
+            for producer in &producers {
+                let rhythm = traffic.producers.get(&producer.id).copied().unwrap_or_default();
+                let time = |at: Millis| v.zone.short(at, v.now);
+                let is_silent = !producer.disabled && traffic.is_silent(&producer.id, v.now);
+                let state = match rhythm.accepted_at {
+                    _ if producer.disabled => ("Disabled", "plain"),
+                    _ if rhythm.refused_at > rhythm.accepted_at => ("Refused", "bad"),
+                    _ if is_silent => ("Silent", "warn"),
+                    Some(_) => ("Fine", "good"),
+                    None => ("Idle", "plain"),
+                };
+                let mut sentence = match rhythm.accepted_at {
+                    Some(at) if is_silent => format!(
+                        "Nothing published since {}; its longest pause before was {}.",
+                        time(at),
+                        text::span(&rhythm.pause_seconds)
+                    ),
+                    Some(at) => format!("Last published at {}.", time(at)),
+                    None => "Nothing published lately.".to_owned(),
+                };
+                if let Some(at) = rhythm.refused_at.filter(|at| Some(*at) > rhythm.accepted_at) {
+                    let _ = write!(sentence, " Its last message was refused at {}.", time(at));
+                }
+                (if is_silent { &mut silent } else { &mut others }).push(Producer {
+                    name: producer.name.clone(),
+                    workspace: v.workspace_name(workspace.as_str()).to_owned(),
+                    activity: activity(&producer.id),
+                    state,
+                    sentence,
+                });
+            }
+        }
+        rules.sort_by_key(|rule| Reverse(rule.count));
+        rules.truncate(RULES);
+        silent.sort_by_cached_key(|producer| producer.name.to_lowercase());
+        others.sort_by_cached_key(|producer| (producer.state.1 != "bad", producer.name.to_lowercase()));
+        Ok(Self {
+            accepted: steps.values().map(|step| step.0).sum(),
+            refused: steps.values().map(|step| step.1).sum(),
+            steps: (steps.into_iter())
+                .map(|(start, (accepted, refused))| (v.zone.short(Millis(start), v.now), accepted, refused))
+                .collect(),
+            bound,
+            rules,
+            silent,
+            others,
+            has_many_workspaces: v.workspaces.len() > 1,
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.silent.is_empty() && self.others.is_empty()
+    }
+
+    fn peak(&self) -> u64 {
+        let totals = self.steps.iter().map(|(_, accepted, refused)| accepted + refused);
+        totals.max().unwrap_or_default()
+    }
+
+    /// The SVG paths of the accepted messages, and of the refused ones on top of them.
+    fn bars(&self) -> [String; 2] {
+        let (mut paths, peak) = ([String::new(), String::new()], self.peak().max(1));
+        for (index, (_, accepted, refused)) in self.steps.iter().enumerate() {
+            let mut base = HEIGHT;
+            for (path, count) in paths.iter_mut().zip([accepted, refused]).filter(|(_, count)| **count > 0) {
+                let height = (count * (HEIGHT - 2 * LEAST) / peak).max(LEAST);
+                let _ = write!(path, "M{} {base}v-{height}h{}v{height}z", index * WIDTH + 1, WIDTH - 2);
+                base -= height;
+            }
+        }
+        paths
+    }
+}
