@@ -26,7 +26,7 @@ async function tour(person, room, look) {
   const pages = {
     overview: {}, consumer: { id }, "dead-letters": { id }, message: { id: message }, redrive: { id, until: Date.now() }, purge: { id },
     jobs: {}, job: { id: job.job_id }, activity: { from }, rule: { id: "sequence_number.not_increasing" },
-    stories: {}, story: { id: "ferry-strike-2026" }, compare: { old, new: message },
+    search: { q: room.message("stale-snapshot").correlation_id }, stories: {}, story: { id: "ferry-strike-2026" }, compare: { old, new: message },
     consumers: {}, "consumer-form": { id }, producers: {}, producer, "producer-form": producer,
     operators: {}, operator, workspaces: {}, "workspace-form": {}, audit: {},
     pause: { id }, resume: { id: room.web.client_id }, "dead-letters-delete": { id, until: Date.now() }, "job-cancel": { id: job.job_id },

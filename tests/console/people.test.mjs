@@ -83,10 +83,15 @@ test("a vendor's developer learns why a message was refused, fixes it and publis
   await developer.page.getByLabel("Envelope").fill(wrong);
   await developer.page.keyboard.press("Control+Enter");
   assert.match(await developer.page.locator(".marked").innerText(), /"level": "VERY HIGH",\s+story-context.enum/);
+  const line = wrong.split("\n").findIndex((text) => text.includes("VERY HIGH")) + 1;
+  assert.equal(Number(await developer.page.locator(".gutter mark").innerText()), line);
   await developer.page.getByLabel("Envelope").fill(valid);
   await developer.use("Check");
   await developer.use("Publish the checked message");
   assert.deepEqual((await room.settle(room.web, 1, "ack"))[0].envelope, JSON.parse(valid));
+  await room.archived(JSON.parse(valid));
+  await developer.use("Open the message");
+  await developer.sees(onAws ? "Put in the queue for 2 consumers." : "Waiting for 1 consumer; acknowledged by 1 consumer.");
 });
 
 test("an editor sees what changed in a story, and which systems have it", async (t) => {
@@ -96,11 +101,23 @@ test("an editor sees what changed in a story, and which systems have it", async 
   await editor.page.getByLabel("Search stories").fill("FERRY developing");
   await editor.use("Search");
   await editor.use(room.message("4-corrected").payload.headline);
-  await editor.sees("Phase changed from “BREAKING” to “DEVELOPING”.");
-  const states = await editor.page.getByRole("row", { name: "Snapshot 4" }).locator("td + td .badge").allInnerTexts();
-  assert.deepEqual(states, ["Dead letter", onAws ? "Put in its queue" : "Acknowledged"]);
+  const phase = editor.page.locator(".timeline li li", { hasText: "Phase:" }).first();
+  assert.deepEqual(await phase.locator("del, ins").allInnerTexts(), ["Breaking", "Developing"]);
+  const reach = await editor.page.locator(".reach p").allInnerTexts();
+  assert.deepEqual(reach.map((line) => line.trim()), ["Dead letter: graphics (snapshot 4 and 1 more).", `${onAws ? "Put in the queue" : "Acknowledged"}: web.`]);
   await editor.use("Compare");
   await editor.sees("Snapshot 4 compared with snapshot 1");
   await editor.sees("assets › ferry-lower-third");
   assert.equal((await editor.page.goto(room.page("replay", { id: room.web.client_id }))).status(), 403);
+});
+
+test("on a phone without JavaScript, the header is one line and its menu leads to the pages", async (t) => {
+  const room = await Newsroom.open(bus, "phones");
+  const person = await (await Person.at(browser, t, { javaScriptEnabled: false })).signIn(room.page("overview"), bus.credentials.operator);
+  await person.page.setViewportSize({ width: 390, height: 844 });
+  assert((await person.page.locator("header").boundingBox()).height < 60);
+  assert(await person.page.getByRole("navigation").isHidden());
+  await person.control("Pages").click();
+  await person.use("Stories");
+  await person.sees("Search stories");
 });

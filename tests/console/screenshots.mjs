@@ -14,13 +14,14 @@ test("screenshots", async (t) => {
   const rundown = await room.manage("consumers", { name: "rundown" });
   await room.tellStory();
   await room.settle(rundown, 3, "ack");
+  await room.publish(room.message("stale-snapshot"));
   for (let n = 0; n < 29; n++) {
     await room.publish(room.note({ n }));
     await room.settle(room.web, 1, "ack");
     await setTimeout(5000);
   }
   await person.signIn(bus.console, await room.operator("Night desk", "operator"));
-  const pages = [["overview", {}, 430], ["dead-letters", { id: room.graphics.client_id }, 680], ["story", { id: "ferry-strike-2026" }, 720]];
+  const pages = [["overview", {}, 720], ["dead-letters", { id: room.graphics.client_id }, 680], ["story", { id: "ferry-strike-2026" }, 900]];
   for (const [name, query, height] of pages) {
     await person.page.setViewportSize({ width: 1280, height });
     await person.page.goto(room.page(name, query));

@@ -1,6 +1,8 @@
 // The time of every page with a million archived messages: `just bench-console`.
+// MESSAGES and STORIES choose another size.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
@@ -13,18 +15,22 @@ async function milliseconds(work) {
   return Math.round(performance.now() - began);
 }
 
-test("a million messages", async (t) => {
+const { MESSAGES = "1000000", STORIES = "20000" } = process.env;
+
+test(`${MESSAGES} messages`, async (t) => {
   const [bus, browser] = await Promise.all([new Bus().start(), launch()]);
   const person = await Person.at(browser, t);
   t.after(() => browser.close().then(() => bus.remove()));
   const { tenant, producer, consumer, operator } = bus.credentials;
   const room = Object.assign(new Newsroom(), { bus, id: tenant, producer, system: "demo-ncs" });
   const from = new Date().toISOString();
-  const load = [bus.credentialsFile, "--messages", "1000000", "--stories", "20000", "--seconds", "3000", "--no-pull"];
+  const load = [bus.credentialsFile, "--messages", MESSAGES, "--stories", STORIES, "--seconds", "3000", "--no-pull"];
   console.log((await promisify(execFile)(process.env.LOAD, load)).stdout);
   const letters = (await room.settle(consumer, 100, "reject", { reason: "no" })).map((message) => message.envelope);
   const large = room.note({ list: Array.from({ length: 3000 }, (_, n) => ({ n, text: "x".repeat(59) })) });
   assert.equal((await room.publish(large)).accepted, true);
+  const refused = { ...room.note({ story_id: letters[0].payload.story_id }), topic: "news" };
+  await room.publish(refused);
   await room.publish({});
   await bus.stop();
   console.log(`start: ${await milliseconds(() => bus.start())} ms`);
@@ -38,6 +44,9 @@ test("a million messages", async (t) => {
     ["activity"], ["activity", { type: "link.*" }], ["activity", { to: new Date(Date.parse(from) + 9000).toISOString() }],
     ["rule", { id: "envelope.required" }], ["stories"], ["stories", { q: "no such words" }], ["story", { id: letters[0].payload.story_id }],
     ["compare", { old: letters[0].message_id, new: letters[99].message_id }], ["try"], ["consumers"], ["audit"],
+    ["stories", { phase: "PUBLISHED", priority: "ROUTINE" }], ["stories", { order: "begun" }], ["stories", { order: "begun", q: "nö such words" }],
+    ["activity", { id: refused.message_id }], ["audit", { q: "no such words" }],
+    ["search", { q: refused.message_id }], ["search", { q: letters[0].correlation_id }], ["search", { q: randomUUID() }],
   ];
   let slowest = 0;
   for (const [name, query = {}] of pages) {

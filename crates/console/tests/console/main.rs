@@ -4,6 +4,9 @@
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod access;
+mod editors;
+mod find;
+mod flow;
 mod forms;
 mod pages;
 mod provider;
