@@ -132,7 +132,7 @@ async fn refusals(v: &Visit, history: &StoryHistory) -> Result<(Vec<Activity>, b
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let role = v.role().ok_or_else(Refusal::internal)?;
-    let history = &v.bus.story_history(v.tenant(), role, v.id(), v.cursor()).await?;
+    let history = &v.bus.story_in_full(v.tenant(), role, v.id(), v.cursor()).await?;
     let (refused, more_refusals) = refusals(v, history).await?;
     let mut last = None;
     if v.may_read() {
