@@ -288,6 +288,7 @@ Resources:
         - {AttributeName: m, AttributeType: S}
         - {AttributeName: s, AttributeType: S}
         - {AttributeName: c, AttributeType: S}
+        - {AttributeName: p, AttributeType: S}
       KeySchema:
         - {AttributeName: pk, KeyType: HASH}
         - {AttributeName: sk, KeyType: RANGE}
@@ -301,6 +302,11 @@ Resources:
           KeySchema:
             - {AttributeName: s, KeyType: HASH}
             - {AttributeName: sk, KeyType: RANGE}
+          Projection: {ProjectionType: KEYS_ONLY}
+        - IndexName: by_change
+          KeySchema:
+            - {AttributeName: pk, KeyType: HASH}
+            - {AttributeName: p, KeyType: RANGE}
           Projection: {ProjectionType: KEYS_ONLY}
         - IndexName: by_correlation
           KeySchema:
@@ -712,6 +718,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_change"
               - Effect: Allow
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:PurgeQueue, sqs:TagQueue]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"

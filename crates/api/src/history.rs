@@ -84,6 +84,7 @@ async fn activity_page(bus: &Bus, call: &Call, own: Option<&str>) -> Answer {
         before: before.as_deref(),
         rule: rule.as_deref(),
         producer: own.or(producer.as_deref()),
+        id: None,
         message_type: message_type.as_ref(),
         accepted,
         from,

@@ -23,6 +23,8 @@ pub enum On {
     ArchiveByStory,
     /// Its index `by_correlation`.
     ArchiveByCorrelation,
+    /// Its index `by_change`.
+    ArchiveByChange,
     /// The secret with the keys that sign tokens.
     SigningKeys,
     /// The secret with the settings of single sign-on.
@@ -195,6 +197,11 @@ pub const SNAPSHOT_ONE: Grants = &[
 
 /// Walking through the last snapshots.
 pub const SNAPSHOTS_READ: Grants = &[(On::ArchiveTable, &["dynamodb:GetItem", "dynamodb:Query"])];
+/// Listing snapshots by their last change.
+pub const SNAPSHOTS_LIST: Grants = &[
+    (On::ArchiveTable, &["dynamodb:GetItem"]),
+    (On::ArchiveByChange, &["dynamodb:Query"]),
+];
 
 /// Giving the stories of earlier releases their snapshots.
 pub const SNAPSHOTS_FILL: Grants = &[

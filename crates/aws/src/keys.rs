@@ -47,6 +47,7 @@
 //! | `by_message` | `m` | `<workspace>#<message id>` |
 //! | `by_story` | `s` | `<workspace>#<story digest>` |
 //! | `by_correlation` | `c` | `<workspace>#<correlation id>` |
+//! | `by_change` | `pk` | a shard of snapshots; the sort key is `p`, the place |
 //!
 //! There, ids and digests are 22 characters of unpadded base64url: sixteen bytes.
 

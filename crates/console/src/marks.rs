@@ -26,7 +26,9 @@ fn words(text: &str) -> Vec<&str> {
     let stands_alone = |c: char| matches!(c, '\u{3000}'..='\u{9FFF}' | '\u{FF00}'..='\u{FFEF}');
     let (mut words, mut start, mut last) = (Vec::new(), 0, None::<char>);
     for (at, c) in text.char_indices() {
-        if last.is_some_and(|last| last.is_whitespace() != c.is_whitespace() || stands_alone(last) || stands_alone(c)) {
+        if last.is_some_and(|last| {
+            last.is_whitespace() != c.is_whitespace() || stands_alone(last) || stands_alone(c)
+        }) {
             words.push(&text[start..at]);
             start = at;
         }
@@ -46,10 +48,15 @@ impl Marked {
 
     pub(crate) fn between(before: &str, after: &str) -> Self {
         // Long texts begin shortly before their first difference, so that it is within the compared part.
-        let same = before.bytes().zip(after.bytes()).take_while(|(old, new)| old == new).count();
+        let same = before
+            .bytes()
+            .zip(after.bytes())
+            .take_while(|(old, new)| old == new)
+            .count();
         let start = before.floor_char_boundary(if same > COMPARED / 2 { same - 100 } else { 0 });
         let lead = if start > 0 { "…" } else { "" };
-        let [before, after] = [before, after].map(|it| format!("{lead}{}", text::cut(&it[start..], COMPARED)));
+        let [before, after] =
+            [before, after].map(|it| format!("{lead}{}", text::cut(&it[start..], COMPARED)));
         let (old, new) = (words(&before), words(&after));
         let (mut marked, mut removed, mut added) = (Self { parts: Vec::new() }, String::new(), String::new());
         for step in capture_diff_slices(Algorithm::Myers, &old, &new) {

@@ -10,8 +10,9 @@ use storybus_protocol::rule;
 
 use crate::link::Link;
 use crate::pages::{
-    account, activity, audit, client_forms, clients, compare, consumer, dead_letters, jobs, message, overview,
-    push_secrets, pushes, replay, search, secrets, stories, story, story_actions, try_message, workspaces,
+    account, activity, audit, client_forms, clients, compare, consumer, dead_letters, jobs, message,
+    overview, push_secrets, pushes, replay, search, secrets, stories, story, story_actions, try_message,
+    workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;

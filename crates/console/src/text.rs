@@ -76,7 +76,9 @@ pub(crate) fn reveal_controls(html: &str) -> String {
         let (tag, text) = part.split_at(end_of_tag);
         revealed.push_str(tag);
         // Right-to-left text needs these marks, and they cannot reverse a run of letters.
-        let is_right_to_left = text.chars().any(|c| matches!(c, '\u{05D0}'..='\u{05F2}' | '\u{0620}'..='\u{08FF}'));
+        let is_right_to_left = text
+            .chars()
+            .any(|c| matches!(c, '\u{05D0}'..='\u{05F2}' | '\u{0620}'..='\u{08FF}'));
         for c in text.chars() {
             if is_right_to_left && matches!(c, '\u{061C}' | '\u{200E}' | '\u{200F}') {
                 revealed.push(c);

@@ -73,7 +73,14 @@ impl Zone {
     /// A `<time>` element with `02:14:07 CET`, and with the date unless it is today.
     pub(crate) fn brief(&self, at: &Millis, now: &Millis) -> Safe<String> {
         let is_today = self.format(*at, "%F") == self.format(*now, "%F");
-        let local = self.format(*at, if is_today { "%H:%M:%S %Z" } else { "%-d %b %Y, %H:%M %Z" });
+        let local = self.format(
+            *at,
+            if is_today {
+                "%H:%M:%S %Z"
+            } else {
+                "%-d %b %Y, %H:%M %Z"
+            },
+        );
         let utc = at.to_rfc3339();
         Safe(format!("<time datetime=\"{utc}\" title=\"{utc}\">{local}</time>"))
     }

@@ -1,5 +1,7 @@
 //! The health of a consumer: its problems and the evidence for them.
 
+use std::time::Duration;
+
 use serde::de::{IntoDeserializer as _, value};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -7,6 +9,10 @@ use crate::admin::Queue;
 use crate::id::{ConnectionId, MessageId, WorkspaceId};
 use crate::push::PushStatus;
 use crate::time::{Millis, rfc3339};
+
+/// A program that runs has asked for messages within this time. Its last receive is recorded up to a
+/// minute too early.
+pub const RUNNING_WITHIN: Duration = Duration::from_secs(120);
 
 /// Why a consumer needs attention, the most urgent reason first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -58,6 +64,30 @@ pub struct Health {
     /// How its push endpoint answers, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<PushStatus>,
+}
+
+impl Health {
+    /// Whether its program has asked for messages lately.
+    #[must_use]
+    pub fn is_running(&self, now: Millis) -> bool {
+        self.last_receive_at
+            .is_some_and(|at| at.until(now) < RUNNING_WITHIN)
+    }
+
+    /// What the console and the command line call one of its problems.
+    #[must_use]
+    pub fn diagnosis(&self, problem: Problem, now: Millis) -> &'static str {
+        match problem {
+            Problem::Disabled => "Disabled",
+            Problem::Paused => "Paused",
+            Problem::NoSecret => "No secret",
+            Problem::NotReading if self.is_running(now) => "Behind",
+            Problem::NotReading | Problem::PushStalled => "Stalled",
+            Problem::NotAcknowledging => "Blocked",
+            Problem::PushGone => "Endpoint gone",
+            Problem::DeadLetters => "Dead letters",
+        }
+    }
 }
 
 fn known_problems<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Problem>, D::Error> {

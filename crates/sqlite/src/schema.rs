@@ -20,6 +20,7 @@ const MIGRATIONS: &[&str] = &[
     include_str!("schema/006_console.sql"),
     include_str!("schema/007_audit.sql"),
     include_str!("schema/008_snapshots.sql"),
+    include_str!("schema/009_changes.sql"),
 ];
 
 /// Brings the database to this program's version.

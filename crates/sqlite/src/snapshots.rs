@@ -87,6 +87,27 @@ impl Snapshots for SqliteSnapshots {
             move |view: &View<'_>| read(view, view.known_number(&workspace)?.unwrap_or_default(), &query);
         self.inner.history.call(part).await
     }
+
+    async fn newest_first(
+        &self,
+        workspace: &WorkspaceId,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<Archived>, StoreError> {
+        let workspace = workspace.clone();
+        let before = after.map_or(i64::MAX, |it| place(it).map_or(0, |(_, message)| message));
+        let found = self.inner.history.call(move |view| {
+            let workspace = view.known_number(&workspace)?.unwrap_or_default();
+            let sql = "SELECT id, message, begun_at FROM snapshot INDEXED BY snapshot_change
+                       WHERE workspace = ?1 AND message < ?2 ORDER BY message DESC LIMIT ?3";
+            let pointers = view.all(sql, (workspace, before, rows::limit(limit)), Pointer::read)?;
+            pointers
+                .iter()
+                .map(|pointer| pointer.load(view, workspace))
+                .collect()
+        });
+        found.await
+    }
 }
 
 fn read(view: &View<'_>, workspace: i64, query: &SnapshotQuery) -> Result<SnapshotPart, Failure> {
@@ -142,7 +163,7 @@ pub(crate) fn is_last(tx: &Tx<'_>, id: i64, message: i64) -> Result<bool, Failur
 }
 
 /// Removes expired snapshots and unused copies. It goes round both tables, and hurries where it finds
-/// some: an index by time would cost every publish a page.
+/// some: each workspace has its own retention.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Expiry {
     snapshot: i64,

@@ -23,6 +23,7 @@ pub async fn archive(shared: &SdkConfig, name: &str) {
         ("by_message", "m", "sk"),
         ("by_story", "s", "sk"),
         ("by_correlation", "c", "sk"),
+        ("by_change", "pk", "p"),
     ];
     table(&client, name, &of_archive).await;
 }
@@ -30,7 +31,7 @@ pub async fn archive(shared: &SdkConfig, name: &str) {
 async fn table(client: &Client, name: &str, indexes: &[Index]) {
     let mut attributes = vec!["pk", "sk"];
     for (_, pk, sk) in indexes {
-        attributes.extend([*pk, *sk].into_iter().filter(|a| *a != "sk"));
+        attributes.extend([*pk, *sk].into_iter().filter(|a| !["pk", "sk"].contains(a)));
     }
     let mut create = client
         .create_table()

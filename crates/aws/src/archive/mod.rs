@@ -15,6 +15,7 @@ mod merge;
 mod pack;
 mod place;
 mod read;
+mod snapshot_changes;
 mod snapshot_item;
 mod snapshot_upkeep;
 mod snapshots;

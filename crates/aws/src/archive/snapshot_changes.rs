@@ -30,7 +30,8 @@ impl DynamoArchive {
         // A story that was erased meanwhile is missing: only a short answer of the index is the end.
         while snapshots.len() < limit {
             let count = limit - snapshots.len();
-            let shards = (0..SHARDS).map(|shard| self.changes_of(keys::snapshots(workspace, shard), &before, count));
+            let shards =
+                (0..SHARDS).map(|shard| self.changes_of(keys::snapshots(workspace, shard), &before, count));
             let mut listed = Vec::new();
             for item in try_join_all(shards).await?.into_iter().flatten() {
                 let at = key(item.need_text("pk")?, item.need_text("sk")?);
@@ -39,7 +40,8 @@ impl DynamoArchive {
             listed.sort_by_key(|(place, _)| std::cmp::Reverse(*place));
             listed.truncate(count);
             let table = &self.aws.config.archive_table;
-            let items = try_join_all(listed.iter().map(|(_, at)| self.aws.item_of(table, at.clone()))).await?;
+            let items =
+                try_join_all(listed.iter().map(|(_, at)| self.aws.item_of(table, at.clone()))).await?;
             for ((place, _), item) in listed.iter().zip(items) {
                 before = place.text();
                 if let Some(mut snapshot) = item.map(snapshot_item::read).transpose()? {

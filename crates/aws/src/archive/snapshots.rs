@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::archived::Archived;
+use storybus_core::domain::archived::{Archived, Position};
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
@@ -79,6 +79,15 @@ impl Snapshots for DynamoArchive {
             }
         }
         Ok(part)
+    }
+
+    async fn newest_first(
+        &self,
+        workspace: &WorkspaceId,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<Archived>, StoreError> {
+        self.changed(workspace, after, limit).await
     }
 
     fn lags(&self) -> bool {

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Consumer, Queue};
-use storybus_protocol::health::Problem;
+use storybus_protocol::health::{Health, Problem};
 use storybus_protocol::push::PushStatus;
 use storybus_protocol::rule;
 
@@ -83,8 +83,8 @@ pub(super) fn hints(
         let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
         return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
     };
-    let known = (health.problems.iter())
-        .map(|problem| hint(*problem, queue, health.push.as_ref(), consumer.id(), carried));
+    let known =
+        (health.problems.iter()).map(|problem| hint(*problem, queue, &health, consumer.id(), carried));
     let newer = health.unknown_problems().into_iter().map(|name| {
         let why = format!("{name}: the bus is newer than this program, which does not know this problem");
         unknown(why, "Upgrade this program, or open the console")
@@ -92,10 +92,15 @@ pub(super) fn hints(
     Ok(known.chain(newer).collect())
 }
 
-fn hint(problem: Problem, queue: &Queue, push: Option<&PushStatus>, id: &str, carried: &str) -> Hint {
+fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &str) -> Hint {
     let oldest = (queue.oldest_age_seconds)
         .map(|age| format!("oldest {}: ", output::span(age)))
         .unwrap_or_default();
+    let now = output::times::now();
+    let (push, diagnosis) = (
+        health.push.as_ref(),
+        health.diagnosis(problem, now).to_lowercase(),
+    );
     let (code, why, command, purpose) = match problem {
         Problem::Disabled => (
             "disabled",
@@ -115,15 +120,21 @@ fn hint(problem: Problem, queue: &Queue, push: Option<&PushStatus>, id: &str, ca
             Some(format!("secrets create {id}")),
             "create a secret, and configure its client with it",
         ),
+        Problem::NotReading if health.is_running(now) => (
+            "not_reading",
+            format!("{diagnosis}, {oldest}slow, or has just stopped"),
+            None,
+            "Check that its client still runs, and keeps up",
+        ),
         Problem::NotReading => (
             "not_reading",
-            format!("{oldest}not reading?"),
+            format!("{diagnosis}, {oldest}not reading"),
             None,
             "Check that its client is running: it has to poll the bus",
         ),
         Problem::NotAcknowledging => (
             "not_acknowledging",
-            format!("{oldest}receives and does not acknowledge?"),
+            format!("{diagnosis}, {oldest}receives and does not acknowledge"),
             Some(format!("consumers show {id}")),
             "show its visibility timeout and its limit of receives",
         ),
@@ -136,7 +147,7 @@ fn hint(problem: Problem, queue: &Queue, push: Option<&PushStatus>, id: &str, ca
         Problem::PushStalled => (
             "push_stalled",
             format!(
-                "{oldest}{}",
+                "{diagnosis}, {oldest}{}",
                 push.map_or("its endpoint is slow", PushStatus::why_stalled)
             ),
             (!push.is_some_and(|push| push.switched_off)).then(|| format!("push attempts {id}")),

@@ -27,7 +27,15 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let is_paused = d.health.problems.contains(&Problem::Paused);
     let alert = (d.rank() < DELIBERATE).then(|| d.findings[0].label.to_owned());
     let details = Details { v, client: &consumer };
-    let page = Page::new(&consumer.name, &Consumer { v, d, is_paused, details });
+    let page = Page::new(
+        &consumer.name,
+        &Consumer {
+            v,
+            d,
+            is_paused,
+            details,
+        },
+    );
     Ok(Content::Page(Page { alert, ..page }))
 }
 

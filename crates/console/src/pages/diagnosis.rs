@@ -70,7 +70,11 @@ impl Diagnosis {
             _ => 0,
         };
         // A consumer that is switched off needs no secret.
-        let is_off = self.health.problems.iter().any(|problem| rank(problem) == DELIBERATE);
+        let is_off = self
+            .health
+            .problems
+            .iter()
+            .any(|problem| rank(problem) == DELIBERATE);
         let ranks = self.health.problems.iter().map(rank);
         ranks.filter(|rank| !is_off || *rank > 0).min().unwrap_or(u8::MAX)
     }

@@ -63,11 +63,25 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     for health in consumers {
         let mut client = None;
         if health.problems.contains(&Problem::Paused) {
-            client = v.bus.consumer_get(health.tenant.as_str(), health.client_id.as_str()).await.ok();
+            client = v
+                .bus
+                .consumer_get(health.tenant.as_str(), health.client_id.as_str())
+                .await
+                .ok();
         }
-        all.push(Diagnosis::of(v, health, client.as_ref().and_then(|client| client.pause())));
+        all.push(Diagnosis::of(
+            v,
+            health,
+            client.as_ref().and_then(|client| client.pause()),
+        ));
     }
-    all.sort_by_cached_key(|d| (d.rank(), Reverse(d.health.problems.len()), d.health.name.to_lowercase()));
+    all.sort_by_cached_key(|d| {
+        (
+            d.rank(),
+            Reverse(d.health.problems.len()),
+            d.health.name.to_lowercase(),
+        )
+    });
     let fine = all.split_off(all.partition_point(|d| d.rank() <= DELIBERATE));
     let stopped = all.split_off(all.partition_point(|d| d.rank() < DELIBERATE));
     let overview = Overview {

@@ -81,7 +81,16 @@ impl<'a> Reach<'a> {
         for (head, traces) in messages {
             for trace in traces {
                 let (status, messages) = (Status::of(&trace.deliveries), 0);
-                let new = || (status, Member { trace, head, messages });
+                let new = || {
+                    (
+                        status,
+                        Member {
+                            trace,
+                            head,
+                            messages,
+                        },
+                    )
+                };
                 let worst = consumers.entry(&trace.consumer).or_insert_with(new);
                 // A message that was purged or has expired counts only until a later one has arrived.
                 let is_made_up_for = status == Status::Gone && worst.0 != Status::NotRouted;
@@ -108,7 +117,10 @@ impl<'a> Reach<'a> {
 
     /// The groups without the consumers whose filters leave the messages out.
     pub(super) fn routed(&self) -> Vec<&(Status, Vec<Member<'a>>)> {
-        self.0.iter().filter(|(status, _)| *status != Status::NotRouted).collect()
+        self.0
+            .iter()
+            .filter(|(status, _)| *status != Status::NotRouted)
+            .collect()
     }
 
     /// The counts as a sentence. It names no consumer.

@@ -45,6 +45,9 @@ impl<'a> Reasons<'a> {
                 reasons.push(bare(None));
             }
         }
-        Self { page: Link::to("rule").with("w", &refused.workspace), reasons }
+        Self {
+            page: Link::to("rule").with("w", &refused.workspace),
+            reasons,
+        }
     }
 }

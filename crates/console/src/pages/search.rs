@@ -65,7 +65,10 @@ fn if_there<T>(result: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
 fn is_called(client: &Connection, wanted: &str) -> bool {
     client.id.as_str() == wanted
         || fold(&client.name) == fold(wanted)
-        || client.secrets.iter().any(|secret| secret.id.to_string() == wanted)
+        || client
+            .secrets
+            .iter()
+            .any(|secret| secret.id.to_string() == wanted)
         || matches!(&client.role, Role::Producer(it) if it.system_ids.iter().any(|id| id == wanted))
 }
 
@@ -81,7 +84,10 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
     if let Some(trace) = if_there(bus.message_trace(tenant, wanted).await)?
         && own.is_none_or(|own| *own == trace.producer)
     {
-        let name = trace.archived.as_ref().map_or(wanted, |head| &head.attributes.message_type);
+        let name = trace
+            .archived
+            .as_ref()
+            .map_or(wanted, |head| &head.attributes.message_type);
         found.add("Message", name, "message", trace.message_id);
     }
     if own.is_none() {
@@ -97,8 +103,16 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             found.add("Workspace", &workspace.name, "consumers", "");
         }
         let lists = [
-            ("Consumer", "consumer", bus.consumer_list(tenant, None, MAX_PAGE).await?),
-            ("Producer", "producer", bus.producer_list(tenant, None, MAX_PAGE).await?),
+            (
+                "Consumer",
+                "consumer",
+                bus.consumer_list(tenant, None, MAX_PAGE).await?,
+            ),
+            (
+                "Producer",
+                "producer",
+                bus.producer_list(tenant, None, MAX_PAGE).await?,
+            ),
         ];
         for (noun, page, clients) in lists {
             for client in clients.entries.iter().filter(|client| is_called(client, wanted)) {
@@ -116,8 +130,15 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             found.add("Story", story, "story", story);
         }
         // A message may have its own id as its correlation id.
-        for head in heads.iter().filter(|head| !head.message_id.to_string().eq_ignore_ascii_case(wanted)) {
-            let name = format!("{}, {}", head.attributes.message_type, v.zone.full(&head.published_at));
+        for head in heads
+            .iter()
+            .filter(|head| !head.message_id.to_string().eq_ignore_ascii_case(wanted))
+        {
+            let name = format!(
+                "{}, {}",
+                head.attributes.message_type,
+                v.zone.full(&head.published_at)
+            );
             found.add("Message", &name, "message", head.message_id);
         }
     }
@@ -144,7 +165,10 @@ pub(crate) async fn find(v: &Visit) -> Answer {
     }
     let mut found = Vec::new();
     for workspaces in v.workspaces.chunks(AT_ONCE) {
-        let searches: Vec<_> = workspaces.iter().map(|workspace| search(v, workspace, wanted)).collect();
+        let searches: Vec<_> = workspaces
+            .iter()
+            .map(|workspace| search(v, workspace, wanted))
+            .collect();
         found.extend(try_join_all(searches).await?);
     }
     if v.is_admin_of_all()

@@ -27,7 +27,10 @@ struct Row {
 
 impl Row {
     fn new(v: &Visit, id: Option<&str>, head: impl std::fmt::Display, title: Title) -> Self {
-        let name = [title.headline.as_deref(), id].into_iter().flatten().find(|it| !it.trim().is_empty());
+        let name = [title.headline.as_deref(), id]
+            .into_iter()
+            .flatten()
+            .find(|it| !it.trim().is_empty());
         Self {
             link: id.map_or_else(|| v.to("message").id(head), |id| v.to("story").id(id)),
             name: text::cut(name.unwrap_or("Story without a name"), 160),
@@ -92,9 +95,17 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         is_substitute: false,
     };
     if !list.by_beginning {
-        match v.bus.stories_by_change(v.tenant(), role, &filter, v.cursor(), PAGE).await {
+        match v
+            .bus
+            .stories_by_change(v.tenant(), role, &filter, v.cursor(), PAGE)
+            .await
+        {
             Ok(found) => {
-                list.rows = found.entries.into_iter().map(|story| Row::changed(v, story)).collect();
+                list.rows = found
+                    .entries
+                    .into_iter()
+                    .map(|story| Row::changed(v, story))
+                    .collect();
                 list.next = found.next;
             }
             // On AWS the index is missing while an upgrade builds it.
@@ -105,8 +116,15 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         }
     }
     if list.by_beginning {
-        let found = v.bus.story_search(v.tenant(), role, filter.search, v.cursor(), PAGE).await?;
-        list.rows = found.entries.into_iter().map(|story| Row::begun(v, story)).collect();
+        let found = v
+            .bus
+            .story_search(v.tenant(), role, filter.search, v.cursor(), PAGE)
+            .await?;
+        list.rows = found
+            .entries
+            .into_iter()
+            .map(|story| Row::begun(v, story))
+            .collect();
         list.next = found.next;
     }
     page("Stories", &list)

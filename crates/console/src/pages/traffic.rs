@@ -57,11 +57,22 @@ impl Producers {
     pub(super) async fn of(v: &Visit, workspaces: &[&WorkspaceId]) -> Result<Self, Refusal> {
         let first = Traffic::step_of(v.now.minus(TRAFFIC_HISTORY)).plus(TRAFFIC_STEP);
         let starts = std::iter::successors(Some(first), |at| Some(at.plus(TRAFFIC_STEP)));
-        let mut steps: BTreeMap<_, _> = starts.take_while(|at| *at <= v.now).map(|at| (at.0, (0, 0))).collect();
+        let mut steps: BTreeMap<_, _> = starts
+            .take_while(|at| *at <= v.now)
+            .map(|at| (at.0, (0, 0)))
+            .collect();
         let (mut rules, mut silent, mut others, mut bound) = (Vec::new(), Vec::new(), Vec::new(), "");
         for (workspace, traffic) in workspaces.iter().zip(v.bus.traffic(workspaces).await?) {
-            let producers = v.bus.producer_list(workspace.as_str(), None, MAX_PAGE).await?.entries;
-            let activity = |producer| Link::to("activity").with("w", workspace).with("producer", producer);
+            let producers = v
+                .bus
+                .producer_list(workspace.as_str(), None, MAX_PAGE)
+                .await?
+                .entries;
+            let activity = |producer| {
+                Link::to("activity")
+                    .with("w", workspace)
+                    .with("producer", producer)
+            };
             let mut counts = BTreeMap::<_, u64>::new();
             for (start, step) in &traffic.steps {
                 let Some(sum) = steps.get_mut(start) else { continue };
@@ -70,11 +81,14 @@ impl Producers {
                     *counts.entry((rule, producer)).or_default() += count;
                 }
             }
-            rules.extend(counts.into_iter().map(|((rule, id), count)| RuleRow {
-                rule: rule.clone(),
-                producer: (producers.iter().find(|it| it.id == *id)).map_or_else(|| id.to_string(), |it| it.name.clone()),
-                link: activity(id).with("rule", rule),
-                count,
+            rules.extend(counts.into_iter().map(|((rule, id), count)| {
+                RuleRow {
+                    rule: rule.clone(),
+                    producer: (producers.iter().find(|it| it.id == *id))
+                        .map_or_else(|| id.to_string(), |it| it.name.clone()),
+                    link: activity(id).with("rule", rule),
+                    count,
+                }
             }));
             if traffic.uncounted_until >= Some(first) {
                 bound = "at least ";
@@ -143,9 +157,18 @@ impl Producers {
         let (mut paths, peak) = ([String::new(), String::new()], self.peak().max(1));
         for (index, (_, accepted, refused)) in self.steps.iter().enumerate() {
             let mut base = HEIGHT;
-            for (path, count) in paths.iter_mut().zip([accepted, refused]).filter(|(_, count)| **count > 0) {
+            for (path, count) in paths
+                .iter_mut()
+                .zip([accepted, refused])
+                .filter(|(_, count)| **count > 0)
+            {
                 let height = (count * (HEIGHT - 2 * LEAST) / peak).max(LEAST);
-                let _ = write!(path, "M{} {base}v-{height}h{}v{height}z", index * WIDTH + 1, WIDTH - 2);
+                let _ = write!(
+                    path,
+                    "M{} {base}v-{height}h{}v{height}z",
+                    index * WIDTH + 1,
+                    WIDTH - 2
+                );
                 base -= height;
             }
         }

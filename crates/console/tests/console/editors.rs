@@ -23,7 +23,9 @@ fn active(story: &str, phase: &str, priority: &str) -> Value {
 
 fn listed(page: &Page) -> Vec<String> {
     let stories = page.links().filter(|(link, _)| link.starts_with("story?"));
-    stories.map(|(link, _)| link.rsplit('=').next().unwrap().to_owned()).collect()
+    stories
+        .map(|(link, _)| link.rsplit('=').next().unwrap().to_owned())
+        .collect()
 }
 
 #[test]
@@ -43,9 +45,19 @@ fn a_story_says_what_it_is_now_and_what_happened() {
         }]);
         state
     };
-    let first = publish(&world, &room, "Strike may end today", state("PREPARED", "APPROVED"));
+    let first = publish(
+        &world,
+        &room,
+        "Strike may end today",
+        state("PREPARED", "APPROVED"),
+    );
     assert_eq!(first["accepted"], true, "{first}");
-    publish(&world, &room, "Strike will not end today", state("READY", "PENDING"));
+    publish(
+        &world,
+        &room,
+        "Strike will not end today",
+        state("READY", "PENDING"),
+    );
     let link = "0199a1c4-7a2e-7b31-9c55-00000000000b";
     for payload in [
         json!({"message_type": "link.committed", "link_id": link, "asset_id": "cam", "destination_id": "news at six",
@@ -56,7 +68,12 @@ fn a_story_says_what_it_is_now_and_what_happened() {
         (event["message_type"], event["payload"]) = (payload["message_type"].clone(), payload);
         assert_eq!(world.publish(&room, event)["accepted"], true);
     }
-    publish(&world, &room, "An embargoed name", json!({"story_type": "EMBARGOED"}));
+    publish(
+        &world,
+        &room,
+        "An embargoed name",
+        json!({"story_type": "EMBARGOED"}),
+    );
 
     let page = world.get(&cookie, "story?id=desk");
     page.says("Strike will not end today Breaking Active Priority urgent The ferries stay in port.")
@@ -67,7 +84,12 @@ fn a_story_says_what_it_is_now_and_what_happened() {
         .says("Harbour camera went out on news at six")
         .says("Refused snapshot")
         .says("found other text. story-context.enum at /payload/story_type");
-    assert!(page.html.contains("Strike <del>may</del><ins>will not</ins> end today"), "{}", page.html);
+    assert!(
+        page.html
+            .contains("Strike <del>may</del><ins>will not</ins> end today"),
+        "{}",
+        page.html
+    );
     assert!(!page.html.to_lowercase().contains("embargoed"));
 
     let viewer = world.create("operators", json!({"name": "v", "role": "viewer"}));
@@ -82,7 +104,10 @@ fn a_dead_letter_is_named_first_among_many_consumers_and_behind_the_first_page()
     let world = World::new();
     let (room, cookie) = (world.room("web"), world.sign_in(&world.admin));
     for n in 0..9 {
-        world.create(&format!("tenants/{}/consumers", room.id), json!({"name": format!("archive {n}")}));
+        world.create(
+            &format!("tenants/{}/consumers", room.id),
+            json!({"name": format!("archive {n}")}),
+        );
     }
     world.dead_letter(&room, "first", "no");
     for _ in 0..25 {
@@ -99,16 +124,30 @@ fn stories_are_listed_by_their_last_change_and_filtered() {
     let world = World::new();
     let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
     for n in (0..60).chain([3]) {
-        let (phase, priority) = (["BREAKING", "DEVELOPING"][n % 2], ["FLASH", "HIGH", "ROUTINE"][n % 3]);
-        publish(&world, &room, &"long ".repeat(50), active(&n.to_string(), phase, priority));
+        let (phase, priority) = (
+            ["BREAKING", "DEVELOPING"][n % 2],
+            ["FLASH", "HIGH", "ROUTINE"][n % 3],
+        );
+        publish(
+            &world,
+            &room,
+            &"long ".repeat(50),
+            active(&n.to_string(), phase, priority),
+        );
     }
     let first = world.get(&cookie, "stories");
     assert_eq!(listed(first.says("long…"))[..3], ["3", "59", "58"]);
     let rest = listed(&world.get(&cookie, &first.link("Older stories")));
     assert_eq!(rest, ["10", "9", "8", "7", "6", "5", "4", "2", "1", "0"]);
     let filtered = listed(&world.get(&cookie, "stories?phase=DEVELOPING&priority=FLASH"));
-    assert_eq!(filtered, ["3", "57", "51", "45", "39", "33", "27", "21", "15", "9"]);
-    assert_eq!(listed(&world.get(&cookie, &first.link("List by the beginning")))[0], "59");
+    assert_eq!(
+        filtered,
+        ["3", "57", "51", "45", "39", "33", "27", "21", "15", "9"]
+    );
+    assert_eq!(
+        listed(&world.get(&cookie, &first.link("List by the beginning")))[0],
+        "59"
+    );
 }
 
 #[test]
@@ -129,7 +168,10 @@ fn a_search_finds_words_as_people_type_them() {
     }
     for (n, (words, _)) in searches.iter().enumerate() {
         for order in ["", "begun"] {
-            let page = world.get(&cookie, &format!("stories?{}", encoded(&[("q", words), ("order", order)])));
+            let page = world.get(
+                &cookie,
+                &format!("stories?{}", encoded(&[("q", words), ("order", order)])),
+            );
             assert_eq!(listed(&page), [n.to_string()], "{words}");
         }
     }
@@ -139,16 +181,25 @@ fn a_search_finds_words_as_people_type_them() {
 fn a_right_to_left_headline_keeps_its_direction_on_every_page() {
     let world = World::new();
     let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
-    let [old, new] = [40, 55].map(|n| world.dead_letter(&room, &format!("وصول (UN)\u{200F}: {n} شاحنة!"), "no"));
+    let [old, new] =
+        [40, 55].map(|n| world.dead_letter(&room, &format!("وصول (UN)\u{200F}: {n} شاحنة!"), "no"));
     let compare = format!("compare?old={old}&new={new}");
     for address in ["stories", "story?id=desk", &room.page("dead-letters"), &compare] {
         let page = world.get(&cookie, address);
         let main = page.says("وصول").html.split_once("<main").unwrap().1;
         for (at, _) in main.match_indices("وصول") {
             let tag = main[..at].rsplit('<').next().unwrap();
-            assert!(tag.ends_with('>') && (tag.starts_with("bdi") || tag.contains("dir=")), "{address}: {tag}");
+            assert!(
+                tag.ends_with('>') && (tag.starts_with("bdi") || tag.contains("dir=")),
+                "{address}: {tag}"
+            );
         }
         assert!(!main.contains("U+200F"));
     }
-    assert!(world.get(&cookie, &format!("message?id={new}")).html.contains("Message: <bdi>وصول"));
+    assert!(
+        world
+            .get(&cookie, &format!("message?id={new}"))
+            .html
+            .contains("Message: <bdi>وصول")
+    );
 }

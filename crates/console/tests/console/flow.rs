@@ -36,11 +36,19 @@ fn a_program_that_has_stopped_is_stalled_whatever_it_received_last() {
 #[test]
 fn an_outage_ranks_above_a_pause_which_says_who_paused() {
     let world = World::new();
-    let (paused, down, cookie) = (world.room("archive"), world.room("web"), world.sign_in(&world.admin));
+    let (paused, down, cookie) = (
+        world.room("archive"),
+        world.room("web"),
+        world.sign_in(&world.admin),
+    );
     let consumer = format!("tenants/{}/consumers/{}", paused.id, paused.consumer.id);
     world.manage("PATCH", &consumer, json!({"paused": true}));
     let page = world.get(&cookie, "overview");
-    assert!(page.says("archive was paused by Ada at").html.contains("<title>Overview"));
+    assert!(
+        page.says("archive was paused by Ada at")
+            .html
+            .contains("<title>Overview")
+    );
 
     world.publish(&down, world.snapshot(&down, "one"));
     world.wait(300);
@@ -58,19 +66,35 @@ fn messages_are_counted_once_and_a_regular_producer_falls_silent() {
         let mut wrong = world.snapshot(&room, "two");
         wrong["payload"]["story_type"] = json!("SOON");
         world.publish(&room, wrong);
-        world.get(&cookie, "overview").says(&format!("{n} accepted {n} refused"));
+        world
+            .get(&cookie, "overview")
+            .says(&format!("{n} accepted {n} refused"));
         pass(&world, 1);
     }
     let page = world.get(&cookie, "overview");
-    assert!(!page.says("story-context.enum from wire 12 times").text().contains("silent"));
+    assert!(
+        !page
+            .says("story-context.enum from wire 12 times")
+            .text()
+            .contains("silent")
+    );
     pass(&world, 10);
-    world.get(&cookie, "overview").says("1 producer has fallen silent").says("12 accepted");
+    world
+        .get(&cookie, "overview")
+        .says("1 producer has fallen silent")
+        .says("12 accepted");
 
     // More than one read, all at one time.
     for _ in 0..520 {
         world.publish(&room, world.snapshot(&room, "three"));
     }
-    assert!(!world.get(&cookie, "overview").says("532 accepted").text().contains("silent"));
+    assert!(
+        !world
+            .get(&cookie, "overview")
+            .says("532 accepted")
+            .text()
+            .contains("silent")
+    );
     pass(&world, 190);
     world.get(&cookie, "overview").says(" 0 accepted 0 refused");
 }

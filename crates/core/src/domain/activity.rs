@@ -1,6 +1,7 @@
 //! What happens at the bus, for operators.
 
 use serde::{Deserialize, Serialize};
+use storybus_protocol::Violation;
 use storybus_protocol::admin::RulePath;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
@@ -25,6 +26,9 @@ pub struct RefusedPublish {
     /// Where the first [`MAX_PATHS`] violations are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<RulePath>,
+    /// The first [`MAX_PATHS`] violations with their sentences, which name members and never quote a value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violations: Vec<Violation>,
     /// The envelope's `message_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_id: Option<String>,
@@ -46,5 +50,7 @@ pub struct RefusedPublish {
 pub const MAX_RULES: usize = 20;
 /// The most characters of a text of an entry.
 pub const MAX_TEXT: usize = 256;
+/// The most characters of a sentence of an entry.
+pub const MAX_SENTENCE: usize = 400;
 /// The most paths of one entry.
 pub const MAX_PATHS: usize = 5;

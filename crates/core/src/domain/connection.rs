@@ -72,7 +72,26 @@ pub struct Connection {
     pub version: u64,
 }
 
+/// Who has paused a consumer, and when.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Pause {
+    /// The name of the person or the operator.
+    pub by: String,
+    /// When.
+    pub at: Millis,
+}
+
 impl Connection {
+    /// The pause of a consumer, if it is known.
+    #[must_use]
+    pub fn pause(&self) -> Option<&Pause> {
+        match &self.role {
+            Role::Consumer(consumer) => consumer.pause.as_deref(),
+            _ => None,
+        }
+    }
+
     /// What it is.
     #[must_use]
     pub fn kind(&self) -> ConnectionKind {
@@ -264,6 +283,9 @@ pub struct Consumer {
     pub reader_renewals: u32,
     /// Whether receives return no message for now.
     pub paused: bool,
+    /// Who has paused it. Absent for a pause of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<Box<Pause>>,
     /// The former filters, oldest first. They tell whether an earlier message was delivered.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_filters: Vec<FormerFilter>,
@@ -286,6 +308,7 @@ impl Default for Consumer {
             reader_role_arn: None,
             reader_renewals: 0,
             paused: false,
+            pause: None,
             former_filters: Vec::new(),
             push: None,
             self_service: true,

@@ -11,6 +11,7 @@ pub mod publish;
 pub mod pull;
 pub mod push;
 mod scan;
+pub mod search;
 pub mod session;
 pub mod story;
 pub mod submission;

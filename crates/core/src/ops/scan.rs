@@ -16,21 +16,26 @@ const TIME: Duration = Duration::from_millis(150);
 pub(crate) struct Scan<'a> {
     clock: &'a dyn Clock,
     ends_at: Millis,
-    read: usize,
+    left: usize,
 }
 
 impl<'a> Scan<'a> {
     pub(crate) fn begin(clock: &'a dyn Clock) -> Self {
+        Self::within(clock, MOST, TIME)
+    }
+
+    /// A search with other limits, for which no person waits.
+    pub(crate) fn within(clock: &'a dyn Clock, entries: usize, time: Duration) -> Self {
         Self {
             clock,
-            ends_at: clock.now().plus(TIME),
-            read: 0,
+            ends_at: clock.now().plus(time),
+            left: entries,
         }
     }
 
     /// Counts entries that were read, and says whether the search may read more.
     pub(crate) fn continues_after(&mut self, entries: usize) -> bool {
-        self.read += entries;
-        self.read < MOST && self.clock.now() < self.ends_at
+        self.left = self.left.saturating_sub(entries);
+        self.left > 0 && self.clock.now() < self.ends_at
     }
 }

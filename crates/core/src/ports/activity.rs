@@ -26,6 +26,17 @@ pub trait ActivityLog: Send + Sync {
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError>;
 
+    /// Like [`list`](Self::list), but it may leave out refusals before `since`, where that saves reads.
+    async fn list_since(
+        &self,
+        workspace: &WorkspaceId,
+        _since: Millis,
+        before: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
+        self.list(workspace, before, limit).await
+    }
+
     /// A position from which [`list`](Self::list) skips entries of this time and later without
     /// reading them. `None` if the engine has none.
     async fn seek(&self, _time: Millis) -> Result<Option<Position>, StoreError> {

@@ -1,7 +1,10 @@
 //! The audit of changes, sign-ins and downloads.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::StoreError;
 use crate::domain::time::Millis;
@@ -28,6 +31,31 @@ pub struct AuditEntry {
     /// The earlier values of the settings that were changed or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<serde_json::Value>,
+}
+
+impl AuditEntry {
+    /// Each member as a line for people. One that was changed or deleted has its earlier value first.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let (given, previous) = (&self.details, self.previous.as_ref().unwrap_or(&Value::Null));
+        let names = [given, previous]
+            .into_iter()
+            .filter_map(Value::as_object)
+            .flat_map(|members| members.keys());
+        let short = |value: &Value| {
+            let text = value.to_string();
+            match text.char_indices().nth(300) {
+                Some((end, _)) => format!("{}…", &text[..end]),
+                None => text,
+            }
+        };
+        let line = |name: &String| match (previous.get(name), given.get(name)) {
+            (Some(before), Some(after)) => format!("{name}: {} → {}", short(before), short(after)),
+            (Some(before), None) => format!("{name}: was {}", short(before)),
+            (None, _) => format!("{name}: {}", short(&given[name])),
+        };
+        names.collect::<BTreeSet<_>>().into_iter().map(line).collect()
+    }
 }
 
 /// The end of a page of the audit. It gets the next page.

@@ -64,6 +64,15 @@ pub trait Snapshots: Send + Sync {
     /// it once.
     async fn read(&self, workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError>;
 
+    /// Lists `limit` snapshots after `after`, or all that are left, the one published last first. Their
+    /// positions are only for this list. There is nothing after a text that is not such a position.
+    async fn newest_first(
+        &self,
+        workspace: &WorkspaceId,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<Archived>, StoreError>;
+
     /// Whether a snapshot is stored some time after its publication, and not in the same transaction.
     fn lags(&self) -> bool {
         false

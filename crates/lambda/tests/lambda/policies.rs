@@ -31,6 +31,7 @@ fn written(on: On) -> &'static str {
         On::ArchiveTable => table!("-archive"),
         On::ArchiveByMessage => table!("-archive/index/by_message"),
         On::ArchiveByStory => table!("-archive/index/by_story"),
+        On::ArchiveByChange => table!("-archive/index/by_change"),
         On::ArchiveByCorrelation => table!("-archive/index/by_correlation"),
         On::SigningKeys => "!GetAtt SigningKeys.Id",
         On::SsoSettings => {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use storybus_json::Value;
 
 /// The start of a snapshot's headline and slug, and its phase. A store writes it with every
-/// snapshot, so it is short.
+/// snapshot, so it is short. A text that was cut ends in an ellipsis.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Title {
     /// At most 160 bytes of `headline`.
@@ -21,9 +21,13 @@ pub struct Title {
 impl Title {
     /// The title in a snapshot's payload.
     pub fn of(payload: Value<'_>) -> Self {
-        let start = |value: Option<Value<'_>>, bytes| {
+        let start = |value: Option<Value<'_>>, bytes: usize| {
             let text = value?.as_str()?;
-            Some(text[..text.floor_char_boundary(bytes)].to_owned())
+            if text.len() <= bytes {
+                return Some(text.to_owned());
+            }
+            let end = text.floor_char_boundary(bytes - '…'.len_utf8());
+            Some(format!("{}…", text[..end].trim_end()))
         };
         Self {
             headline: start(payload.get("headline"), 160),

@@ -29,6 +29,20 @@ impl<P: Snapshots + ?Sized + 'static> Snapshots for Faulty<P> {
             .read(&workspace, &query))
     }
 
+    async fn newest_first(
+        &self,
+        workspace: &WorkspaceId,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<Archived>, StoreError> {
+        let after = after.cloned();
+        through!(self, SnapshotRead, |inner, workspace| inner.newest_first(
+            &workspace,
+            after.as_ref(),
+            limit
+        ))
+    }
+
     fn lags(&self) -> bool {
         self.inner.lags()
     }

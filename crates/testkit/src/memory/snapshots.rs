@@ -10,7 +10,7 @@ use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::{Snapshots, StoreError};
 use storybus_protocol::id::WorkspaceId;
 
-use super::{Memory, State};
+use super::{Memory, State, number};
 
 impl Memory {
     /// From now on it stores a snapshot so long after its publication, and delivers what a job has read
@@ -61,6 +61,27 @@ impl Snapshots for Memory {
             }
         }
         Ok(part)
+    }
+
+    async fn newest_first(
+        &self,
+        workspace: &WorkspaceId,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<Archived>, StoreError> {
+        let place = |position: &Position| number(&Position(position.0.split_once('/')?.1.to_owned()));
+        let state = self.lock();
+        let stories = state
+            .snapshots
+            .keys()
+            .filter(|story| story.workspace == *workspace);
+        let mut all: Vec<_> = stories
+            .filter_map(|story| state.snapshot(story, self.clock.now()))
+            .collect();
+        all.retain(|it| after.is_none_or(|after| place(&it.head.position) < place(after)));
+        all.sort_by_key(|it| std::cmp::Reverse(place(&it.head.position)));
+        all.truncate(limit);
+        Ok(all)
     }
 
     fn lags(&self) -> bool {

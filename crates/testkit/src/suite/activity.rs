@@ -32,6 +32,7 @@ const MS: Duration = Duration::from_millis(1);
 fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish {
     RefusedPublish {
         paths: Vec::new(),
+        violations: Vec::new(),
         at,
         workspace: workspace.clone(),
         producer: "p1".parse().unwrap(),

@@ -20,6 +20,7 @@ super::behaviours_both_ways![
     other_messages_and_workspaces_do_not_count,
     a_walk_meets_each_story_once_within_its_limits,
     a_walk_can_choose_stories,
+    they_are_listed_by_their_last_change,
     a_job_delivers_one_once,
     a_replaced_one_is_not_delivered needs Claims,
     one_outlives_the_archive_if_the_workspace_says_so needs Time,
@@ -43,6 +44,35 @@ pub(super) async fn last(world: &World, workspace: &WorkspaceId, story_id: &str)
         .get(&key(workspace, story_id))
         .await
         .unwrap()
+}
+
+async fn they_are_listed_by_their_last_change(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    for (n, story) in (1..).zip(["a", "b", "c", "a", "d", "b"]) {
+        publish(world, &workspace, story, n).await;
+        world.file().await;
+        world.clock.advance(Duration::from_secs(1));
+    }
+    let (snapshots, mut after, mut pages) = (world.ports().snapshots, None, Vec::new());
+    for _ in 0..3 {
+        let page = snapshots
+            .newest_first(&workspace, after.as_ref(), 3)
+            .await
+            .unwrap();
+        after = page.last().map(|last| last.head.position.clone());
+        pages.push(String::from_iter(
+            page.into_iter().filter_map(|it| it.head.about.story_id),
+        ));
+    }
+    assert_eq!(pages, ["bda", "c", ""]);
+    let nowhere = storybus_core::domain::archived::Position("nowhere".to_owned());
+    assert_eq!(
+        snapshots
+            .newest_first(&workspace, Some(&nowhere), 3)
+            .await
+            .unwrap(),
+        []
+    );
 }
 
 fn all() -> SnapshotQuery {

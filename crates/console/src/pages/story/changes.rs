@@ -92,13 +92,28 @@ impl Changes {
         }
     }
 
-    fn members<'a>(&mut self, entry: Entry<'_>, path: &mut Vec<&'a str>, before: &'a Value, after: &'a Value) {
+    fn members<'a>(
+        &mut self,
+        entry: Entry<'_>,
+        path: &mut Vec<&'a str>,
+        before: &'a Value,
+        after: &'a Value,
+    ) {
         let names = |value: &'a Value| value.as_object().into_iter().flat_map(|members| members.keys());
         let gone = names(before).filter(|name| after.get(name).is_none());
-        let mut names: Vec<_> = names(after).chain(gone).filter(|name| !is_bookkeeping(name)).collect();
+        let mut names: Vec<_> = names(after)
+            .chain(gone)
+            .filter(|name| !is_bookkeeping(name))
+            .collect();
         names.sort_by_key(|name| {
             let is_minor = !matches!(name.as_str(), "summary" | "status" | "level" | "phase");
-            (FIRST.iter().position(|first| first == name).unwrap_or(FIRST.len()), is_minor)
+            (
+                FIRST
+                    .iter()
+                    .position(|first| first == name)
+                    .unwrap_or(FIRST.len()),
+                is_minor,
+            )
         });
         for name in names {
             path.push(name);
@@ -107,7 +122,13 @@ impl Changes {
         }
     }
 
-    fn compare<'a>(&mut self, entry: Entry<'_>, path: &mut Vec<&'a str>, before: &'a Value, after: &'a Value) {
+    fn compare<'a>(
+        &mut self,
+        entry: Entry<'_>,
+        path: &mut Vec<&'a str>,
+        before: &'a Value,
+        after: &'a Value,
+    ) {
         if self.more || before == after {
             return;
         }
@@ -153,8 +174,16 @@ impl Changes {
         let key = |entry: &Value| entry.get(id).unwrap_or(entry).to_string();
         let mut unmatched: HashMap<_, _> = before.iter().map(|entry| (key(entry), entry)).collect();
         let whole = |entry: &Value, verb: &str| {
-            let details = ["/asset_type", "/severity", "/credibility", "/status", "/review/state"];
-            let details = details.into_iter().filter_map(|pointer| words::text_at(entry, pointer));
+            let details = [
+                "/asset_type",
+                "/severity",
+                "/credibility",
+                "/status",
+                "/review/state",
+            ];
+            let details = details
+                .into_iter()
+                .filter_map(|pointer| words::text_at(entry, pointer));
             let details: Vec<_> = details.map(|term| text::term(term).to_lowercase()).collect();
             Line {
                 label: noun.to_owned(),

@@ -27,7 +27,11 @@ impl<'a> Cast<'a> {
             Some((text_at(link, "/link_id")?, target))
         };
         for asset in entries(snapshot, "assets") {
-            links.extend(entries(asset, "usage").iter().filter_map(|usage| link(asset, usage)));
+            links.extend(
+                entries(asset, "usage")
+                    .iter()
+                    .filter_map(|usage| link(asset, usage)),
+            );
         }
         for payload in payloads {
             links.extend(link(payload, payload));
@@ -49,7 +53,8 @@ impl<'a> Cast<'a> {
     /// The name of the asset that a reference to an asset, a link or a telling is about.
     pub(super) fn asset_of(&self, id: &str) -> String {
         let link = self.tellings.get(id).copied().unwrap_or(id);
-        self.link(link).map_or_else(|| words::asset(self.snapshot, id), |(asset, _)| asset)
+        self.link(link)
+            .map_or_else(|| words::asset(self.snapshot, id), |(asset, _)| asset)
     }
 
     /// Empty for a type that SOM does not define.
@@ -61,8 +66,14 @@ impl<'a> Cast<'a> {
         let asset = text_at(payload, "/asset_id").map(|id| words::asset(self.snapshot, id));
         let link = text_at(payload, "/link_id").and_then(|id| self.link(id));
         let telling = |verb: &str| match link.clone() {
-            Some((asset, destination)) => vec![named("", Some(asset)), named(&format!(" {verb} on "), Some(destination))],
-            None => vec![named("The asset of link ", at("/link_id")), Some(own(&format!(" {verb}")))],
+            Some((asset, destination)) => vec![
+                named("", Some(asset)),
+                named(&format!(" {verb} on "), Some(destination)),
+            ],
+            None => vec![
+                named("The asset of link ", at("/link_id")),
+                Some(own(&format!(" {verb}"))),
+            ],
         };
         let gate = term("/compliance_gate_status");
         let parts = match message_type {

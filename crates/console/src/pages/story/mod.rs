@@ -80,7 +80,9 @@ pub(super) fn label(head: &Head) -> String {
 /// `null` if there is no body.
 fn payload(body: Option<&Bytes>) -> Value {
     let envelope = body.and_then(|body| serde_json::from_slice::<Value>(body).ok());
-    envelope.and_then(|mut it| it.get_mut("payload").map(Value::take)).unwrap_or_default()
+    envelope
+        .and_then(|mut it| it.get_mut("payload").map(Value::take))
+        .unwrap_or_default()
 }
 
 impl<'a> Entry<'a> {
@@ -158,11 +160,21 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let is_first_page = v.cursor().is_none();
     let present = (is_first_page && last.is_some()).then(|| {
         let heads = events.iter().map(|event| &event.head);
-        Present::of(&snapshot, &cast, heads.zip(&payloads), |head| v.zone.short(head.published_at, v.now))
+        Present::of(&snapshot, &cast, heads.zip(&payloads), |head| {
+            v.zone.short(head.published_at, v.now)
+        })
     });
-    let reach = (is_first_page && !events.is_empty())
-        .then(|| Reach::of(events.iter().map(|event| (Some(&event.head), &event.consumers[..]))));
-    let stored = history.story.as_ref().and_then(|story| story.title.headline.as_deref());
+    let reach = (is_first_page && !events.is_empty()).then(|| {
+        Reach::of(
+            events
+                .iter()
+                .map(|event| (Some(&event.head), &event.consumers[..])),
+        )
+    });
+    let stored = history
+        .story
+        .as_ref()
+        .and_then(|story| story.title.headline.as_deref());
     let title = words::text_at(&snapshot, "/headline").or(stored.filter(|it| !it.trim().is_empty()));
     let heads = history.events.entries.iter().map(|event| &event.head);
     page(

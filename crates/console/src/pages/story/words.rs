@@ -21,7 +21,10 @@ const LISTS: [(&str, &str, &str); 8] = [
 
 /// The text at a JSON Pointer, unless it is blank.
 pub(super) fn text_at<'a>(value: &'a Value, pointer: &str) -> Option<&'a str> {
-    value.pointer(pointer)?.as_str().filter(|text| !text.trim().is_empty())
+    value
+        .pointer(pointer)?
+        .as_str()
+        .filter(|text| !text.trim().is_empty())
 }
 
 /// The entries of a list. Anything else has none.
@@ -38,7 +41,13 @@ pub(super) fn list(name: &str) -> Option<(&'static str, &'static str)> {
 /// What people call an entry of a list.
 pub(super) fn name(entry: &Value) -> String {
     let at = |pointer| text_at(entry, pointer);
-    let given = ["/media_refs/0/label", "/label", "/detail", "/provider", "/claim/metric"];
+    let given = [
+        "/media_refs/0/label",
+        "/label",
+        "/detail",
+        "/provider",
+        "/claim/metric",
+    ];
     let kind = || at("/gate_type").or(at("/assertion_type")).map(text::term);
     let id = || LISTS.iter().find_map(|(.., id)| entry[id].as_str());
     let name = match given.into_iter().find_map(at) {
@@ -51,7 +60,9 @@ pub(super) fn name(entry: &Value) -> String {
 
 /// The name of an asset, or its id if the snapshot does not have it.
 pub(super) fn asset(snapshot: &Value, id: &str) -> String {
-    let found = entries(snapshot, "assets").iter().find(|asset| asset["asset_id"] == id);
+    let found = entries(snapshot, "assets")
+        .iter()
+        .find(|asset| asset["asset_id"] == id);
     found.map_or_else(|| text::cut(id, NAME), name)
 }
 

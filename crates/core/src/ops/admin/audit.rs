@@ -1,13 +1,18 @@
 //! The audit: every change, sign-in and download, newest first.
 
+use std::collections::{BTreeSet, HashMap};
+
+use futures::future::join_all;
 use storybus_protocol::rights::OperatorRole::Admin;
 
 use super::Actor;
 use crate::bus::Bus;
 use crate::domain::grants::Grants;
 use crate::domain::refusal::Refusal;
+use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::scan::Scan;
+use crate::ops::search::Words;
 use crate::ports::audit::{AuditCursor, AuditEntry};
 
 /// What the details of a page weigh together, at most, and some more: it ends behind the entries that were read then.
@@ -33,6 +38,28 @@ fn weight(entry: &AuditEntry) -> usize {
         .sum()
 }
 
+fn ids(entry: &AuditEntry) -> impl Iterator<Item = &String> {
+    entry.subject.iter().chain([&entry.actor])
+}
+
+fn has_words(entry: &AuditEntry, words: &Words, names: &HashMap<String, String>, time: String) -> bool {
+    let mut shown = entry.lines();
+    shown.extend(
+        entry
+            .via
+            .iter()
+            .map(|via| format!("via {via}"))
+            .chain([time, "›".to_owned()]),
+    );
+    let named = ids(entry).flat_map(|id| names.get(id).into_iter().chain([id]));
+    let texts = shown
+        .iter()
+        .chain(named)
+        .chain(&entry.person)
+        .chain([&entry.action]);
+    words.are_in(texts.map(String::as_str))
+}
+
 impl Bus {
     /// Records that messages leave the bus. Call it before they do.
     ///
@@ -54,8 +81,8 @@ impl Bus {
     }
 
     /// Like [`audit_list`](Self::audit_list), limited to the workspaces of which the person is an admin,
-    /// and to entries whose action, actor, person or subject contains `search`. A page may be short
-    /// and still have a `next`.
+    /// and to entries that have all words of `search`: in the action, the values, or the ids and names of
+    /// the actor and the subject. A page may be short and still have a `next`.
     ///
     /// # Errors
     ///
@@ -67,20 +94,49 @@ impl Bus {
         before: Option<&str>,
         limit: usize,
     ) -> Result<AuditPage, Refusal> {
-        let sees_all = grants.role_in_all() == Some(Admin);
-        if sees_all && search.is_empty() {
+        self.audit_search_with(grants, search, &Millis::to_rfc3339, before, limit)
+            .await
+    }
+
+    /// The name of a workspace or a client. Empty if there is none, or it cannot be read now.
+    pub(super) async fn name_of(&self, id: &str) -> String {
+        let name = match (id.parse(), id.starts_with('w')) {
+            (_, true) => self.tenant_get(id).await.ok().map(|workspace| workspace.name),
+            (Ok(id), _) => self
+                .ports
+                .connections
+                .get(&id)
+                .await
+                .ok()
+                .flatten()
+                .map(|client| client.name),
+            (Err(_), _) => None,
+        };
+        name.unwrap_or_default()
+    }
+
+    /// Like [`audit_search`](Self::audit_search), where `time` writes a time as the person reads it.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn audit_search_with(
+        &self,
+        grants: &Grants,
+        search: &str,
+        time: &(dyn Fn(Millis) -> String + Sync),
+        before: Option<&str>,
+        limit: usize,
+    ) -> Result<AuditPage, Refusal> {
+        let (sees_all, words) = (grants.role_in_all() == Some(Admin), Words::of(search));
+        if sees_all && words.is_empty() {
             return self.audit_list(before, limit).await;
         }
-        let search = search.to_lowercase();
-        let matches = |entry: &AuditEntry| {
-            let mut texts = [&entry.action, &entry.actor]
-                .into_iter()
-                .chain(&entry.person)
-                .chain(&entry.subject);
+        let is_visible = |entry: &AuditEntry| {
             let workspace = entry.subject.first().filter(|id| id.starts_with('w'));
-            (sees_all || workspace.is_some_and(|id| grants.role_in(id) == Some(Admin)))
-                && texts.any(|text| text.to_lowercase().contains(&search))
+            sees_all || workspace.is_some_and(|id| grants.role_in(id) == Some(Admin))
         };
+        let mut names = HashMap::new();
         let mut found = AuditPage {
             entries: Vec::new(),
             next: before.map(str::to_owned),
@@ -88,8 +144,22 @@ impl Bus {
         let (mut scan, mut bytes) = (Scan::begin(&*self.ports.clock), 0);
         loop {
             let count = CHUNK.min(limit - found.entries.len());
-            let page = self.audit_list(found.next.as_deref(), count).await?;
-            for entry in page.entries.into_iter().filter(matches) {
+            let mut page = self.audit_list(found.next.as_deref(), count).await?;
+            page.entries.retain(is_visible);
+            if !words.is_empty() {
+                let ids = page
+                    .entries
+                    .iter()
+                    .flat_map(ids)
+                    .filter(|id| !names.contains_key(*id));
+                let new: BTreeSet<String> = ids.cloned().collect();
+                let read: Vec<_> = new.iter().map(|id| self.name_of(id)).collect();
+                let read = join_all(read).await;
+                names.extend(new.into_iter().zip(read));
+                page.entries
+                    .retain(|entry| has_words(entry, &words, &names, time(entry.at)));
+            }
+            for entry in page.entries {
                 bytes += weight(&entry);
                 found.entries.push(entry);
             }

@@ -11,7 +11,7 @@ use super::{
     refuse_faults, warnings,
 };
 use crate::bus::Bus;
-use crate::domain::connection::{Connection, Consumer, Role};
+use crate::domain::connection::{Connection, Consumer, Pause, Role};
 use crate::domain::filter::Filter;
 use crate::domain::networks::Networks;
 use crate::domain::push_header::PushHeader;
@@ -192,6 +192,7 @@ impl TryFrom<Connection> for admin::Consumer {
             reader_role_arn,
             reader_renewals: _,
             paused,
+            pause: _,
             former_filters: _,
             push,
             self_service,
@@ -349,6 +350,17 @@ impl Bus {
             part: None,
             details: details(members),
         };
+        let mut pause = None;
+        if members.paused == Some(true) {
+            let by = match &actor.person {
+                Some(person) => person.clone(),
+                None => self.name_of(&actor.id).await,
+            };
+            pause = Some(Box::new(Pause {
+                by: if by.is_empty() { actor.id.clone() } else { by },
+                at: self.ports.clock.now(),
+            }));
+        }
         let filter_changed = AtomicBool::new(false);
         let connection = self
             .connection_change(actor, &path(tenant, id), &write, |connection| {
@@ -361,6 +373,9 @@ impl Bus {
                 if let Role::Consumer(consumer) = &mut connection.role {
                     let mut changed = consumer.clone();
                     apply(members, &mut changed);
+                    if changed.paused != consumer.paused {
+                        changed.pause.clone_from(&pause);
+                    }
                     self.set_push(&mut changed, members, connection.version + 1)?;
                     let filter = std::mem::replace(&mut changed.filter, consumer.filter.clone());
                     filter_changed.store(filter != changed.filter, Ordering::Relaxed);

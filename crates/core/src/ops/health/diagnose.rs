@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storybus_protocol::health::{Depth, Problem};
+use storybus_protocol::health::{Depth, Oldest, Problem, RUNNING_WITHIN};
 use storybus_protocol::push::{PushState, PushStatus};
 
 use super::evidence::{Evidence, RESOLUTION};
@@ -21,6 +21,7 @@ pub(super) fn problems(
     connection: &Connection,
     consumer: &Consumer,
     queue: &QueueStatus,
+    oldest: Option<Oldest>,
     evidence: &Evidence,
     push: Option<(&EndpointState, &PushStatus)>,
     now: Millis,
@@ -40,7 +41,8 @@ pub(super) fn problems(
     if problems.is_empty() {
         problems.extend(match push {
             Some((endpoint, status)) => push_problem(endpoint, status, queue, evidence, now),
-            None => pull_problem(connection, consumer, queue, evidence, reads_sqs, now),
+            None => pull_problem(connection, consumer, queue, evidence, reads_sqs, now)
+                .map(|stall| cause(stall, consumer, oldest, evidence, now)),
         });
     }
     if queue.dead_lettered > 0 {
@@ -106,6 +108,29 @@ fn pull_problem(
         None => silent && longer(not_shrinking, patience),
     };
     (depth > 0 && stalled).then_some(stall)
+}
+
+/// Whether messages are in flight changes by the second, so the consumer's last receive decides between
+/// a program that has stopped and one that fails at a message.
+fn cause(
+    stall: Problem,
+    consumer: &Consumer,
+    oldest: Option<Oldest>,
+    evidence: &Evidence,
+    now: Millis,
+) -> Problem {
+    let Some(quiet) = evidence.received_at.map(|at| at.until(now)) else {
+        return stall;
+    };
+    // A program may work on a message for its whole visibility timeout.
+    let longest = RUNNING_WITHIN + Duration::from_secs(consumer.visibility_seconds.into());
+    if quiet < RUNNING_WITHIN && oldest.is_some_and(|oldest| oldest.receive_count > 1) {
+        Problem::NotAcknowledging
+    } else if quiet >= longest && oldest.is_some() {
+        Problem::NotReading
+    } else {
+        stall
+    }
 }
 
 /// Since when the queue has had messages and has not become shorter.

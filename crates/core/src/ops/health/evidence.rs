@@ -100,7 +100,8 @@ impl Bus {
         })
     }
 
-    /// Samples the depth of all queues, for at most `time`. A host calls it every few minutes.
+    /// Samples the depth of all queues and counts new messages, for at most `time`. A host calls it
+    /// every few minutes.
     ///
     /// # Errors
     ///
@@ -118,15 +119,23 @@ impl Bus {
         }
         // If the time is too short for all, it must not always be the same ones that are left out.
         workspaces.sort_by_cached_key(|_| self.fresh_token().0);
-        for workspace in workspaces {
-            for consumers in self.consumers_of(&workspace).await?.chunks(AT_ONCE) {
+        for workspace in &workspaces {
+            for consumers in self.consumers_of(workspace).await?.chunks(AT_ONCE) {
                 if self.ports.clock.now() >= deadline {
                     return Ok(());
                 }
-                let samples = join_all(consumers.iter().map(|c| self.sample(&workspace, &c.id))).await;
+                let samples = join_all(consumers.iter().map(|c| self.sample(workspace, &c.id))).await;
                 if let Some(error) = samples.into_iter().find_map(Result::err) {
                     tracing::warn!(%workspace, %error, "cannot sample the depth of a queue");
                 }
+            }
+        }
+        for workspace in &workspaces {
+            if self.ports.clock.now() >= deadline {
+                break;
+            }
+            if let Err(error) = self.sample_traffic(workspace).await {
+                tracing::warn!(%workspace, %error, "cannot count the messages of a workspace");
             }
         }
         Ok(())

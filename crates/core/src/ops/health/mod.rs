@@ -1,7 +1,8 @@
-//! HEALTH: which consumers need attention, and why.
+//! HEALTH: which consumers and producers need attention, and why.
 
 mod diagnose;
 mod evidence;
+mod traffic;
 
 use futures::future::try_join_all;
 use storybus_protocol::health::Health;
@@ -15,6 +16,7 @@ use crate::domain::refusal::Refusal;
 
 pub(crate) use evidence::Call;
 pub use evidence::DEPTH_HISTORY;
+pub use traffic::{Rhythm, TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic, TrafficStep};
 
 /// The most consumers of a page: each may have 180 samples.
 const MAX_PAGE: usize = 200;
@@ -66,7 +68,7 @@ impl Bus {
         let push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
         let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports.clock.now());
         Ok(Health {
-            problems: diagnose::problems(connection, consumer, &queue, &evidence, pushed, now),
+            problems: diagnose::problems(connection, consumer, &queue, oldest, &evidence, pushed, now),
             push,
             client_id: key.consumer,
             tenant: key.workspace,

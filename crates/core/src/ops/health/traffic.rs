@@ -69,7 +69,10 @@ impl Rhythm {
     /// Messages before `uncounted_until` may be missing, so a pause begins there at the earliest.
     fn add(&mut self, at: Millis, uncounted_until: Option<Millis>) {
         if let Some(last) = self.accepted_at {
-            let pause = uncounted_until.map_or(last, |until| until.max(last)).until(at).as_secs();
+            let pause = uncounted_until
+                .map_or(last, |until| until.max(last))
+                .until(at)
+                .as_secs();
             if pause >= self.pause_seconds || self.pause_ended_at.until(at) >= MEMORY {
                 (self.pause_seconds, self.pause_ended_at) = (pause, at);
             }
@@ -156,17 +159,25 @@ impl Bus {
     pub(super) async fn sample_traffic(&self, workspace: &WorkspaceId) -> Result<(), StoreError> {
         let (clock, mut traffic) = (&*self.ports.clock, self.sampled_traffic(workspace).await?);
         let (mut scan, now) = (Scan::within(clock, SAMPLED, SAMPLING), clock.now());
-        if !self.count(workspace, &mut traffic, now.minus(LAG), &mut scan).await? {
+        if !self
+            .count(workspace, &mut traffic, now.minus(LAG), &mut scan)
+            .await?
+        {
             return Ok(());
         }
         traffic.forget_old(now);
         let memo = serde_json::json!(traffic).to_string();
-        self.ports.memos.put(&key(workspace), &memo, now.plus(MEMORY)).await
+        self.ports
+            .memos
+            .put(&key(workspace), &memo, now.plus(MEMORY))
+            .await
     }
 
     async fn sampled_traffic(&self, workspace: &WorkspaceId) -> Result<Traffic, StoreError> {
         let memo = self.ports.memos.get(&key(workspace)).await?.pop().flatten();
-        Ok(memo.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
+        Ok(memo
+            .and_then(|text| serde_json::from_str(&text).ok())
+            .unwrap_or_default())
     }
 
     /// Adds what was sent before `to`, and says whether there was anything. It reads the newest first,
@@ -197,11 +208,19 @@ impl Bus {
         scan: &mut Scan<'_>,
     ) -> Result<bool, StoreError> {
         let (archive, mut sent) = (&self.ports.archive, Vec::new());
-        let mut heads = archive.between(workspace, range, Order::NewestFirst, CHUNK).await?;
+        let mut heads = archive
+            .between(workspace, range, Order::NewestFirst, CHUNK)
+            .await?;
         loop {
             heads.retain(|head| head.published_at >= range.from);
-            let last = heads.get(CHUNK - 1).map(|head| (head.position.clone(), head.published_at));
-            sent.extend(heads.into_iter().map(|head| (head.published_at, head.attributes.producer_id)));
+            let last = heads
+                .get(CHUNK - 1)
+                .map(|head| (head.position.clone(), head.published_at));
+            sent.extend(
+                heads
+                    .into_iter()
+                    .map(|head| (head.published_at, head.attributes.producer_id)),
+            );
             let Some((position, at)) = last else { break };
             if !scan.continues_after(CHUNK) {
                 traffic.uncounted_until = traffic.uncounted_until.max(Some(at));
@@ -212,7 +231,11 @@ impl Bus {
         let (any, uncounted_until) = (!sent.is_empty(), traffic.uncounted_until);
         for (at, producer) in sent.into_iter().rev() {
             traffic.step(at).accepted += 1;
-            traffic.producers.entry(producer).or_default().add(at, uncounted_until);
+            traffic
+                .producers
+                .entry(producer)
+                .or_default()
+                .add(at, uncounted_until);
         }
         Ok(any)
     }
@@ -227,8 +250,12 @@ impl Bus {
         let (log, mut any) = (&self.ports.activity, false);
         let mut before = log.seek(range.to).await?;
         loop {
-            let listed = log.list_since(workspace, range.from, before.as_ref(), CHUNK).await?;
-            let last = listed.get(CHUNK - 1).map(|(position, refused)| (position.clone(), refused.at));
+            let listed = log
+                .list_since(workspace, range.from, before.as_ref(), CHUNK)
+                .await?;
+            let last = listed
+                .get(CHUNK - 1)
+                .map(|(position, refused)| (position.clone(), refused.at));
             for (_, refused) in listed {
                 if !(range.from..range.to).contains(&refused.at) {
                     continue;

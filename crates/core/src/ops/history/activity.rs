@@ -20,6 +20,8 @@ pub struct ActivityQuery<'a> {
     pub rule: Option<&'a str>,
     /// What this producer sent alone.
     pub producer: Option<&'a str>,
+    /// Only messages with this message id, correlation id or story id.
+    pub id: Option<&'a str>,
     /// Only messages of these types.
     pub message_type: Option<&'a TypePattern>,
     /// Only accepted messages, or only refused ones.
@@ -51,6 +53,21 @@ impl Activity {
         }
     }
 
+    fn has_id(&self, wanted: &str) -> bool {
+        let is_it = |id: &str| id.eq_ignore_ascii_case(wanted);
+        match self {
+            Self::Published(head) => {
+                head.about.story_id.as_deref() == Some(wanted)
+                    || is_it(&head.attributes.correlation_id)
+                    || wanted.parse().ok() == Some(head.message_id)
+            }
+            Self::Refused(refused) => {
+                let mut ids = refused.message_id.iter().chain(&refused.correlation_id);
+                refused.story_id.as_deref() == Some(wanted) || ids.any(|id| is_it(id))
+            }
+        }
+    }
+
     fn is_wanted(&self, query: &ActivityQuery<'_>) -> bool {
         let (producer, rules): (_, &[String]) = match self {
             Self::Published(head) => (&head.attributes.producer_id, &[]),
@@ -64,6 +81,7 @@ impl Activity {
             && query
                 .message_type
                 .is_none_or(|wanted| message_type.is_some_and(|t| wanted.matches(t)))
+            && query.id.is_none_or(|wanted| self.has_id(wanted))
             && query.producer.is_none_or(|wanted| producer.as_str() == wanted)
             && query
                 .rule
@@ -166,7 +184,7 @@ impl Bus {
             None => Cursor::default(),
             Some(text) => self.cursor(text)?,
         };
-        let filtered = query.rule.is_some() || query.producer.is_some() || query.message_type.is_some();
+        let filtered = query.rule.or(query.producer).or(query.id).is_some() || query.message_type.is_some();
         let wanted = if filtered {
             query.limit.max(CHUNK)
         } else {
@@ -202,7 +220,10 @@ impl Bus {
                 read += published.entries.len();
             }
             if refused.is_dry() {
-                let listed = log.list(&workspace, cursor.refused.as_ref(), wanted).await;
+                let since = query.from.unwrap_or_default();
+                let listed = log
+                    .list_since(&workspace, since, cursor.refused.as_ref(), wanted)
+                    .await;
                 let listed = listed
                     .map_err(failed)?
                     .into_iter()

@@ -59,7 +59,10 @@ impl ChangedStory {
             && filter.priority.is_none_or(|wanted| priority == Some(wanted))
             && words.are_in([id, text("headline"), text("slug"), phase].into_iter().flatten());
         passes.then(|| Self {
-            story_type: payload.get("story_type").and_then(Value::as_str).map(str::to_owned),
+            story_type: payload
+                .get("story_type")
+                .and_then(Value::as_str)
+                .map(str::to_owned),
             priority: priority.map(str::to_owned),
             head: snapshot.head.clone(),
             title,
@@ -91,7 +94,11 @@ impl Bus {
         let (mut entries, mut last) = (Vec::new(), after.map(|text| Position(text.to_owned())));
         let mut scan = Scan::begin(&*self.ports.clock);
         let more = 'read: loop {
-            let found = self.ports.snapshots.newest_first(&workspace.id, last.as_ref(), count).await;
+            let found = self
+                .ports
+                .snapshots
+                .newest_first(&workspace.id, last.as_ref(), count)
+                .await;
             let found = found.map_err(|e| refused_by_store("stories_by_change", &e))?;
             let is_end = found.len() < count;
             for snapshot in found {

@@ -1,6 +1,7 @@
 //! HISTORY: what happened at the bus, for operators. Each view has a file, and only reads.
 
 mod activity;
+mod changed_stories;
 mod dead_letters;
 mod message;
 mod refusals;
@@ -9,6 +10,7 @@ mod story_history;
 mod trace;
 
 pub use activity::{Activity, ActivityPage, ActivityQuery};
+pub use changed_stories::{ChangedStory, StoryFilter};
 pub use dead_letters::DeadLetterPage;
 pub use refusals::{RuleCount, RuleCounts};
 pub use stories::{StoryTimeline, TimelinePage, TitledStory};

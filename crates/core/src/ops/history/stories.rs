@@ -13,6 +13,7 @@ use crate::domain::refusal::Refusal;
 use crate::ops::admin::{Page, PageBuilder, not_a_place};
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
+use crate::ops::search::Words;
 use crate::ops::story::story_not_found;
 use crate::ports::stories::NamedStory;
 
@@ -38,7 +39,7 @@ pub struct TitledStory {
 }
 
 impl TitledStory {
-    fn contains(&self, words: &str) -> bool {
+    fn contains(&self, words: &Words) -> bool {
         let Title {
             headline,
             slug,
@@ -46,8 +47,7 @@ impl TitledStory {
         } = &self.title;
         let texts =
             [&self.named.story_id, headline, slug, phase].map(|text| text.as_deref().unwrap_or_default());
-        let text = texts.join(" ").to_lowercase();
-        words.split_whitespace().all(|word| text.contains(word))
+        words.are_in(texts)
     }
 }
 
@@ -69,7 +69,7 @@ impl Bus {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<TitledStory>, Refusal> {
-        let (workspace, search) = (self.tenant_get(tenant).await?.id, search.trim().to_lowercase());
+        let (workspace, search) = (self.tenant_get(tenant).await?.id, Words::of(search));
         let mut found = Page {
             entries: Vec::new(),
             next: after.map(str::to_owned),

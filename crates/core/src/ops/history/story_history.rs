@@ -1,8 +1,9 @@
 //! A story for an editor: what changed when, and which consumers have it.
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use storybus_json::Document;
-use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 use storybus_protocol::rights::OperatorRole;
 use storybus_som::story::{Change, Title};
 
@@ -17,12 +18,14 @@ use crate::ops::admin::Page;
 use crate::ops::refused_by_store;
 use crate::ops::story::story_not_found;
 
-/// The messages of a page. Each costs a trace, and a snapshot costs a comparison.
+/// The messages of a page. Each costs a trace and a read.
 const PAGE: usize = 20;
-/// How many messages beyond the page are searched for the snapshot before it.
+/// How many messages beyond the page are searched for the snapshot before it, and for trouble.
 const LOOK_BACK: usize = 80;
 /// The most changes that an event lists.
 const CHANGES: usize = 8;
+/// How many messages beyond the page are read, if they are warnings or about links.
+const STILL_OPEN: usize = 20;
 /// How many neighbours a message has on each side.
 const NEIGHBOURS: usize = 3;
 
@@ -33,6 +36,10 @@ pub struct StoryHistory {
     pub story: Option<TitledStory>,
     /// The newest first.
     pub events: Page<StoryEvent>,
+    /// Some messages before those, the newest first. Only the first page in full has their deliveries.
+    pub older: Vec<StoryEvent>,
+    /// Whether the story may have messages before these too.
+    pub is_longer: bool,
 }
 
 /// A message of a story.
@@ -50,6 +57,10 @@ pub struct StoryEvent {
     pub changes: Vec<Change>,
     /// Whether there are more changes.
     pub more_changes: bool,
+    /// Its bytes, in the place of the changes. Not for viewers.
+    pub body: Option<Bytes>,
+    /// Those of the snapshot before it. Not for viewers.
+    pub previous_body: Option<Bytes>,
 }
 
 /// The messages around one message of a story, the oldest first.
@@ -61,24 +72,25 @@ pub struct Neighbours {
     pub after: Vec<Head>,
 }
 
-impl StoryEvent {
-    fn describe(&mut self, snapshot: &Archived, previous: Option<&Archived>, role: OperatorRole) {
-        let document = Document::parse(&snapshot.body).ok();
-        self.phase = document.and_then(|document| Title::of(document.root().get("payload")?).phase);
-        self.previous = previous.map(|previous| previous.head.message_id);
-        let readable = previous.filter(|_| role >= OperatorRole::Reader);
-        self.changes = readable
-            .and_then(|previous| difference(previous, snapshot))
-            .unwrap_or_default()
-            .changes;
-        self.changes.retain(|c| {
-            c.path != ["sequence_number"]
-                && c.path != ["updated_at"]
-                && c.path != ["lifecycle", "phase_entered_at"]
-        });
-        self.more_changes = self.changes.len() > CHANGES;
-        self.changes.truncate(CHANGES);
-    }
+fn changes(previous: &Archived, snapshot: &Archived) -> Vec<Change> {
+    let mut changes = difference(previous, snapshot).unwrap_or_default().changes;
+    changes.retain(|c| {
+        c.path != ["sequence_number"]
+            && c.path != ["updated_at"]
+            && c.path != ["lifecycle", "phase_entered_at"]
+    });
+    changes
+}
+
+fn phase(snapshot: &Archived) -> Option<String> {
+    let document = Document::parse(&snapshot.body).ok()?;
+    Title::of(document.root().get("payload")?).phase
+}
+
+/// Whether a message can say that something is still open.
+fn may_be_open(head: &&Head) -> bool {
+    let message_type = &head.attributes.message_type;
+    message_type == "skill.warning.raised" || message_type.starts_with("link.")
 }
 
 impl Bus {
@@ -93,6 +105,33 @@ impl Bus {
         role: OperatorRole,
         story_id: &str,
         before: Option<&str>,
+    ) -> Result<StoryHistory, Refusal> {
+        self.history(tenant, role, story_id, before, false).await
+    }
+
+    /// Like [`story_history`](Self::story_history), with the bodies of the messages, and with what the
+    /// messages behind the page have left open.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn story_in_full(
+        &self,
+        tenant: &str,
+        role: OperatorRole,
+        story_id: &str,
+        before: Option<&str>,
+    ) -> Result<StoryHistory, Refusal> {
+        self.history(tenant, role, story_id, before, true).await
+    }
+
+    async fn history(
+        &self,
+        tenant: &str,
+        role: OperatorRole,
+        story_id: &str,
+        before: Option<&str>,
+        in_full: bool,
     ) -> Result<StoryHistory, Refusal> {
         let (archive, refused) = (&self.ports.archive, |e| refused_by_store("story_history", &e));
         let key = StoryKey {
@@ -131,57 +170,99 @@ impl Bus {
         let is_snapshot = |head: &&Head| {
             head.attributes.message_type == "story.context" && head.about.story == Some(key.digest)
         };
-        let wanted: Vec<&Head> = shown
+        let may_read = role >= OperatorRole::Reader;
+        let with_bodies = in_full && may_read;
+        let reads: Vec<_> = shown
             .iter()
-            .filter(is_snapshot)
+            .filter(|head| with_bodies || is_snapshot(head))
             .chain(older.iter().find(is_snapshot))
-            .collect();
-        let reads: Vec<_> = wanted
-            .iter()
+            .chain(
+                older
+                    .iter()
+                    .filter(may_be_open)
+                    .take(if with_bodies { STILL_OPEN } else { 0 }),
+            )
             .map(|head| archive.get(&key.workspace, &head.position))
             .collect();
-        let snapshots: Vec<_> = try_join_all(reads)
+        let messages: Vec<_> = try_join_all(reads)
             .await
             .map_err(refused)?
             .into_iter()
             .flatten()
             .collect();
         let audience = self.audience(key.workspace.clone()).await?;
-        let traces = try_join_all(shown.iter().map(|head| {
-            self.deliveries(
-                &audience,
-                head.message_id,
-                std::slice::from_ref(&head.position),
-                Some(head),
-            )
-        }))
-        .await?;
+        let (traced, mut traces) = (
+            if in_full && before.is_none() {
+                &heads[..]
+            } else {
+                shown
+            },
+            Vec::new(),
+        );
+        for heads in traced.chunks(PAGE) {
+            let each = heads.iter().map(|head| {
+                self.deliveries(
+                    &audience,
+                    head.message_id,
+                    std::slice::from_ref(&head.position),
+                    Some(head),
+                )
+            });
+            traces.extend(try_join_all(each).await?);
+        }
 
-        let events = shown.iter().zip(traces).map(|(head, consumers)| {
-            let mut event = StoryEvent {
+        let mut traces = traces.into_iter();
+        let body = |message: &Archived| with_bodies.then(|| message.body.clone());
+        let events = heads.iter().map(|head| {
+            let mut rest = messages.iter().skip_while(|it| it.head.position != head.position);
+            let own = rest.next();
+            let snapshot = own.filter(|_| is_snapshot(&head));
+            let previous = snapshot.and_then(|_| rest.find(|it| is_snapshot(&&it.head)));
+            let compared = previous.zip(snapshot).filter(|_| may_read && !in_full);
+            let mut changes =
+                compared.map_or_else(Vec::new, |(previous, snapshot)| changes(previous, snapshot));
+            let more_changes = changes.len() > CHANGES;
+            changes.truncate(CHANGES);
+            StoryEvent {
+                changes,
+                more_changes,
                 head: head.clone(),
-                consumers,
-                phase: None,
-                previous: None,
-                changes: Vec::new(),
-                more_changes: false,
-            };
-            if let Some(at) = snapshots.iter().position(|s| s.head.position == head.position) {
-                event.describe(&snapshots[at], snapshots.get(at + 1), role);
+                consumers: traces.next().unwrap_or_default(),
+                phase: snapshot.and_then(phase),
+                previous: previous.map(|previous| previous.head.message_id),
+                body: own.and_then(body),
+                previous_body: previous.and_then(body),
             }
-            event
         });
+        let mut entries: Vec<_> = events.collect();
         let next = shown
             .last()
             .filter(|_| !older.is_empty())
             .map(|head| head.position.0.clone());
         Ok(StoryHistory {
             story,
-            events: Page {
-                entries: events.collect(),
-                next,
-            },
+            older: entries.split_off(shown.len()),
+            is_longer: older.len() == LOOK_BACK,
+            events: Page { entries, next },
         })
+    }
+
+    /// The newest `limit` messages with a correlation id, the newest first.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub async fn messages_correlated(
+        &self,
+        workspace: &WorkspaceId,
+        correlation: CorrelationId,
+        limit: usize,
+    ) -> Result<Vec<Head>, Refusal> {
+        let (archive, no_story) = (&self.ports.archive, [0; 16]);
+        let found = archive
+            .latest_about(workspace, &no_story, Some(correlation), None, limit)
+            .await;
+        found.map_err(|e| refused_by_store("messages_correlated", &e))
     }
 
     /// The messages before and after this one that have its story or its correlation id.

@@ -1,9 +1,10 @@
 //! The activity's entry for a refused publish.
 
 use storybus_json::Value;
+use storybus_protocol::Violation;
 use storybus_protocol::admin::RulePath;
 
-use crate::domain::activity::{MAX_PATHS, MAX_RULES, MAX_TEXT, RefusedPublish};
+use crate::domain::activity::{MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::Caller;
@@ -23,7 +24,14 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
             path: violation.path.as_ref()?.chars().take(MAX_TEXT).collect(),
         })
     });
+    let violations = refusal.violations.iter().map(|violation| Violation {
+        source: violation.source,
+        rule: violation.rule.clone(),
+        message: violation.message.chars().take(MAX_SENTENCE).collect(),
+        path: (violation.path.as_ref()).map(|path| path.chars().take(MAX_TEXT).collect()),
+    });
     RefusedPublish {
+        violations: violations.take(MAX_PATHS).collect(),
         at,
         workspace: caller.workspace.id.clone(),
         producer: caller.connection.id.clone(),
