@@ -81,6 +81,12 @@ struct List<'a> {
     is_substitute: bool,
 }
 
+impl List<'_> {
+    fn is_chosen(&self, name: &str, value: &str) -> bool {
+        self.v.query.text(name) == value
+    }
+}
+
 pub(crate) async fn list(v: &Visit) -> Answer {
     let role = v.role().ok_or_else(Refusal::internal)?;
     let mut filter = StoryFilter::default();

@@ -19,6 +19,7 @@ pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
         reader_role_arn,
         reader_renewals: _,
         paused: _,
+        pause: _,
         former_filters: _,
         push,
         self_service,

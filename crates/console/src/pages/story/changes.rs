@@ -1,6 +1,6 @@
 //! What a snapshot has changed, in lines for an editor.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
@@ -169,10 +169,15 @@ impl Changes {
     }
 
     /// Entries are matched by their ids, so their order does not count.
-    fn entries(&mut self, noun: &'static str, id: &str, before: &Value, after: &Value) {
+    fn entries<'a>(&mut self, noun: &'static str, id: &str, before: &'a Value, after: &'a Value) {
         let [before, after] = [before, after].map(|list| list.as_array().map_or(&[][..], Vec::as_slice));
+        let differing = |one: &'a [Value], other: &'a [Value]| {
+            let other: HashSet<_> = other.iter().collect();
+            Vec::from_iter(one.iter().filter(|entry| !other.contains(entry)))
+        };
+        let (before, after) = (differing(before, after), differing(after, before));
         let key = |entry: &Value| entry.get(id).unwrap_or(entry).to_string();
-        let mut unmatched: HashMap<_, _> = before.iter().map(|entry| (key(entry), entry)).collect();
+        let mut unmatched: HashMap<_, _> = before.iter().map(|entry| (key(entry), *entry)).collect();
         let whole = |entry: &Value, verb: &str| {
             let details = [
                 "/asset_type",
@@ -197,11 +202,8 @@ impl Changes {
         };
         for entry in after {
             match unmatched.remove(&key(entry)) {
-                Some(old) if old == entry => {}
                 Some(old) => self.members(Some((noun, &words::name(entry))), &mut Vec::new(), old, entry),
-                // A second entry with the same id is not new if the list had it before.
-                None if !self.more && !before.contains(entry) => self.add(|| whole(entry, "added")),
-                None => {}
+                None => self.add(|| whole(entry, "added")),
             }
         }
         for entry in before.iter().filter(|entry| unmatched.contains_key(&key(entry))) {

@@ -12,7 +12,7 @@ pub(super) type Sentence = Vec<(String, Option<String>)>;
 
 /// What the messages of a story refer to by id.
 pub(super) struct Cast<'a> {
-    snapshot: &'a Value,
+    assets: HashMap<&'a str, &'a Value>,
     /// The asset and the destination of each link.
     links: HashMap<&'a str, (&'a str, &'a str)>,
     /// The link of each telling.
@@ -38,23 +38,30 @@ impl<'a> Cast<'a> {
             tellings.extend(text_at(payload, "/telling_id").zip(text_at(payload, "/link_id")));
         }
         Self {
-            snapshot,
+            assets: (entries(snapshot, "assets").iter())
+                .filter_map(|asset| Some((text_at(asset, "/asset_id")?, asset)))
+                .collect(),
             links,
             tellings,
         }
     }
 
+    /// The name of an asset, or its id if the last snapshot does not have it.
+    fn asset(&self, id: &str) -> String {
+        (self.assets.get(id)).map_or_else(|| text::cut(id, 80), |asset| words::name(asset))
+    }
+
     /// The names of a link's asset and destination.
     fn link(&self, id: &str) -> Option<(String, String)> {
         let (asset, destination) = self.links.get(id)?;
-        Some((words::asset(self.snapshot, asset), text::cut(destination, 80)))
+        Some((self.asset(asset), text::cut(destination, 80)))
     }
 
     /// The name of the asset that a reference to an asset, a link or a telling is about.
     pub(super) fn asset_of(&self, id: &str) -> String {
         let link = self.tellings.get(id).copied().unwrap_or(id);
         self.link(link)
-            .map_or_else(|| words::asset(self.snapshot, id), |(asset, _)| asset)
+            .map_or_else(|| self.asset(id), |(asset, _)| asset)
     }
 
     /// Empty for a type that SOM does not define.
@@ -63,7 +70,7 @@ impl<'a> Cast<'a> {
         let term = |pointer| text::term(text_at(payload, pointer).unwrap_or("unknown")).to_lowercase();
         let own = |words: &str| (words.to_owned(), None);
         let named = |words: &str, name: Option<String>| name.map(|name| (words.to_owned(), Some(name)));
-        let asset = text_at(payload, "/asset_id").map(|id| words::asset(self.snapshot, id));
+        let asset = text_at(payload, "/asset_id").map(|id| self.asset(id));
         let link = text_at(payload, "/link_id").and_then(|id| self.link(id));
         let telling = |verb: &str| match link.clone() {
             Some((asset, destination)) => vec![

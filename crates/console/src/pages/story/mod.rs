@@ -94,7 +94,7 @@ impl<'a> Entry<'a> {
             if !own.is_null() {
                 sentence = cast.sentence(&head.attributes.message_type, own);
             }
-        } else if !previous.is_null() {
+        } else if !previous.is_null() && !own.is_null() {
             changes = Changes::between(&previous, own);
             if changes.lines.is_empty() {
                 sentence.push(("Only its number and times changed".to_owned(), None));
@@ -158,7 +158,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     rows.sort_by_key(|row| Reverse(row.at()));
 
     let is_first_page = v.cursor().is_none();
-    let present = (is_first_page && last.is_some()).then(|| {
+    let present = (is_first_page && !snapshot.is_null()).then(|| {
         let heads = events.iter().map(|event| &event.head);
         Present::of(&snapshot, &cast, heads.zip(&payloads), |head| {
             v.zone.short(head.published_at, v.now)

@@ -58,14 +58,6 @@ pub(super) fn name(entry: &Value) -> String {
     text::cut(&name, NAME)
 }
 
-/// The name of an asset, or its id if the snapshot does not have it.
-pub(super) fn asset(snapshot: &Value, id: &str) -> String {
-    let found = entries(snapshot, "assets")
-        .iter()
-        .find(|asset| asset["asset_id"] == id);
-    found.map_or_else(|| text::cut(id, NAME), name)
-}
-
 /// What a path of members is called, in lower case.
 pub(super) fn member(path: &[&str]) -> String {
     match path {
