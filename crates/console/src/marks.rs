@@ -78,11 +78,19 @@ impl Marked {
 
     /// Moves both texts to the parts.
     fn replace(&mut self, removed: &mut String, added: &mut String) {
+        let ends_with_space = removed.ends_with(' ') && added.ends_with(' ');
+        if ends_with_space {
+            removed.pop();
+            added.pop();
+        }
         if !removed.is_empty() {
             self.parts.push((Mark::Removed, std::mem::take(removed)));
         }
         if !added.is_empty() {
             self.parts.push((Mark::Added, std::mem::take(added)));
+        }
+        if ends_with_space {
+            self.parts.push((Mark::Same, " ".to_owned()));
         }
     }
 }

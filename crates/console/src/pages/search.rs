@@ -120,6 +120,8 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             }
         }
     }
+    // A story's page has its refusals, and no refusal has the id of a client or a job.
+    let may_be_refused = found.hits.iter().all(|hit| hit.noun == "Message");
     if let Ok(correlation) = wanted.parse::<CorrelationId>() {
         let mut heads = bus.messages_correlated(&workspace.id, correlation, MOST).await?;
         heads.retain(|head| own.is_none_or(|own| *own == head.attributes.producer_id));
@@ -142,8 +144,7 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             found.add("Message", &name, "message", head.message_id);
         }
     }
-    // A story's page has its refusals, and no refusal has the id of a client or a job.
-    if found.hits.iter().all(|hit| hit.noun == "Message") {
+    if may_be_refused {
         let query = ActivityQuery {
             id: Some(wanted),
             producer: own.map(|id| id.as_str()),

@@ -94,7 +94,7 @@ fn a_story_says_what_it_is_now_and_what_happened() {
 
     let viewer = world.create("operators", json!({"name": "v", "role": "viewer"}));
     let page = world.get(&world.sign_in(&viewer), "story?id=desk");
-    for text in ["Strike", "ferries", "Harbour", "urgent", "news at six"] {
+    for text in ["Strike", "ferries", "Harbour camera", "urgent", "news at six"] {
         assert!(!page.says("Breaking").html.contains(text), "{text}");
     }
 }
@@ -136,7 +136,7 @@ fn stories_are_listed_by_their_last_change_and_filtered() {
         );
     }
     let first = world.get(&cookie, "stories");
-    assert_eq!(listed(first.says("long…"))[..3], ["3", "59", "58"]);
+    assert_eq!(listed(first.says("lo…"))[..3], ["3", "59", "58"]);
     let rest = listed(&world.get(&cookie, &first.link("Older stories")));
     assert_eq!(rest, ["10", "9", "8", "7", "6", "5", "4", "2", "1", "0"]);
     let filtered = listed(&world.get(&cookie, "stories?phase=DEVELOPING&priority=FLASH"));

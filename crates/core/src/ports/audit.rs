@@ -1,7 +1,5 @@
 //! The audit of changes, sign-ins and downloads.
 
-use std::collections::BTreeSet;
-
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,27 +32,20 @@ pub struct AuditEntry {
 }
 
 impl AuditEntry {
-    /// Each member as a line for people. One that was changed or deleted has its earlier value first.
+    /// The earlier values and the given ones, each member as a line for people.
     #[must_use]
-    pub fn lines(&self) -> Vec<String> {
-        let (given, previous) = (&self.details, self.previous.as_ref().unwrap_or(&Value::Null));
-        let names = [given, previous]
-            .into_iter()
-            .filter_map(Value::as_object)
-            .flat_map(|members| members.keys());
-        let short = |value: &Value| {
+    pub fn lines(&self) -> [Vec<String>; 2] {
+        let line = |(name, value): (&String, &Value)| {
             let text = value.to_string();
             match text.char_indices().nth(300) {
-                Some((end, _)) => format!("{}…", &text[..end]),
-                None => text,
+                Some((end, _)) => format!("{name}: {}…", &text[..end]),
+                None => format!("{name}: {text}"),
             }
         };
-        let line = |name: &String| match (previous.get(name), given.get(name)) {
-            (Some(before), Some(after)) => format!("{name}: {} → {}", short(before), short(after)),
-            (Some(before), None) => format!("{name}: was {}", short(before)),
-            (None, _) => format!("{name}: {}", short(&given[name])),
-        };
-        names.collect::<BTreeSet<_>>().into_iter().map(line).collect()
+        [self.previous.as_ref(), Some(&self.details)].map(|values| {
+            let members = values.and_then(Value::as_object).into_iter().flatten();
+            members.map(line).collect()
+        })
     }
 }
 

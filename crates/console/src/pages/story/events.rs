@@ -60,8 +60,7 @@ impl<'a> Cast<'a> {
     /// The name of the asset that a reference to an asset, a link or a telling is about.
     pub(super) fn asset_of(&self, id: &str) -> String {
         let link = self.tellings.get(id).copied().unwrap_or(id);
-        self.link(link)
-            .map_or_else(|| self.asset(id), |(asset, _)| asset)
+        self.link(link).map_or_else(|| self.asset(id), |(asset, _)| asset)
     }
 
     /// Empty for a type that SOM does not define.

@@ -43,7 +43,7 @@ fn ids(entry: &AuditEntry) -> impl Iterator<Item = &String> {
 }
 
 fn has_words(entry: &AuditEntry, words: &Words, names: &HashMap<String, String>, time: String) -> bool {
-    let mut shown = entry.lines();
+    let mut shown = entry.lines().concat();
     shown.extend(
         entry
             .via

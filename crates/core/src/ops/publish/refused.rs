@@ -1,13 +1,24 @@
 //! The activity's entry for a refused publish.
 
 use storybus_json::Value;
-use storybus_protocol::Violation;
 use storybus_protocol::admin::RulePath;
+use storybus_protocol::{Violation, rule};
 
 use crate::domain::activity::{MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::Caller;
+
+/// A sentence that may be stored and logged. Only these two have a value of a payload.
+fn sentence(violation: &Violation) -> &str {
+    match &*violation.rule {
+        rule::SEQUENCE_NUMBER_NOT_INCREASING => {
+            "the number must be greater than that of the story's last snapshot"
+        }
+        rule::STORY_TYPE_LEFT_TERMINAL => "the story has ended, and does not come back; begin another story",
+        _ => &violation.message,
+    }
+}
 
 /// The entry; `root` is the message, if it could be read.
 pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at: Millis) -> RefusedPublish {
@@ -27,7 +38,7 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
     let violations = refusal.violations.iter().map(|violation| Violation {
         source: violation.source,
         rule: violation.rule.clone(),
-        message: violation.message.chars().take(MAX_SENTENCE).collect(),
+        message: sentence(violation).chars().take(MAX_SENTENCE).collect(),
         path: (violation.path.as_ref()).map(|path| path.chars().take(MAX_TEXT).collect()),
     });
     RefusedPublish {
