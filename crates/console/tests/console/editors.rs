@@ -115,7 +115,7 @@ fn a_dead_letter_is_named_first_among_many_consumers_and_behind_the_first_page()
     }
     world
         .get(&cookie, "story?id=web")
-        .says("Dead letter: web (snapshot 1). Waiting: archive 0 (snapshot 26 and 25 more)")
+        .says("Dead letter: web (snapshot 1). Waiting: archive 0, archive 1")
         .says("and 1 more.");
 }
 

@@ -28,8 +28,9 @@ use crate::visit::Visit;
 /// The changes of a snapshot, and the rows of a list, that show before the rest is opened.
 const OPEN_CHANGES: usize = 3;
 const OPEN_ITEMS: usize = 4;
-/// The consumers of one status that are named.
+/// The consumers of one status that are named, and up to how many are named with what they lack.
 const NAMED: usize = 8;
+const DETAILED: usize = 3;
 /// The most refusals of a page.
 const REFUSALS: usize = 5;
 
