@@ -35,7 +35,7 @@ export class Person {
     await page.getByLabel("Client id").fill(client.client_id);
     await page.getByLabel("Secret").fill(client.client_secret);
     await page.getByLabel("Secret").press("Enter");
-    await page.getByRole("navigation").waitFor();
+    await page.locator("nav").waitFor({ state: "attached" });
     await page.waitForLoadState();
     return this;
   }

@@ -87,6 +87,7 @@ impl World {
             visibility_seconds: 60,
             reader_role_arn: None,
             paused: false,
+            pause: None,
             reader_renewals: 0,
             push: None,
             former_filters: Vec::new(),
