@@ -40,7 +40,7 @@ async function tour(person, room, look) {
   }
   await person.use("Preview");
   await look("replay-preview");
-  await person.use("Try a message");
+  await person.page.goto(room.page("try"));
   await person.page.getByLabel("Envelope").fill(JSON.stringify(room.message("stale-snapshot"), null, 2));
   await person.use("Check");
   await look("try");
