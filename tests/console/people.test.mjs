@@ -22,6 +22,7 @@ for (const [way, options] of Object.entries(ways)) {
     await ada.use(/^story.context: /);
     await ada.sees('"ferry-strike-2026"');
     await ada.use(/^Redrive/);
+    await ada.page.getByRole("checkbox").uncheck(); // It is outdated, and would be left out.
     await ada.use("Redrive 1 dead letter");
     assert(ada.clicks <= 5);
     const [redriven] = await room.settle(room.graphics, 1, "ack");

@@ -21,7 +21,7 @@ test("screenshots", async (t) => {
     await setTimeout(5000);
   }
   await person.signIn(bus.console, await room.operator("Night desk", "operator"));
-  const pages = [["overview", {}, 720], ["dead-letters", { id: room.graphics.client_id }, 680], ["story", { id: "ferry-strike-2026" }, 900]];
+  const pages = [["overview", {}, 860], ["dead-letters", { id: room.graphics.client_id }, 680], ["story", { id: "ferry-strike-2026" }, 900]];
   for (const [name, query, height] of pages) {
     await person.page.setViewportSize({ width: 1280, height });
     await person.page.goto(room.page(name, query));
