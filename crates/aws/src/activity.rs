@@ -197,8 +197,19 @@ impl ActivityLog for DynamoActivity {
         before: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
+        self.list_since(workspace, Millis(0), before, limit).await
+    }
+
+    /// Each day costs a request.
+    async fn list_since(
+        &self,
+        workspace: &WorkspaceId,
+        since: Millis,
+        before: Option<&Position>,
+        limit: usize,
+    ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
         let now = self.clock.now();
-        let oldest = day(now.minus(ACTIVITY_RETENTION));
+        let oldest = day(since.max(now.minus(ACTIVITY_RETENTION)));
         // a function's clock may be ahead of ours
         let newest = before
             .and_then(|before| time_of(&before.0))
