@@ -424,12 +424,25 @@ fn stories_and_own_jobs(compared: &mut Compared) {
     let future = story(1, |payload| payload["updated_at"] = json!("2126-09-11T10:00:00Z"));
     compared.see("updated_at.future", &world.send(publish(&room, &future)));
 
-    let path = room.of_tenant(&format!("stories/{}", future["payload"]["story_id"].as_str().expect("an id")));
+    let path = room.of_tenant(&format!(
+        "stories/{}",
+        future["payload"]["story_id"].as_str().expect("an id")
+    ));
     let heir = json!({"name": "heir", "system_ids": [], "message_types": []});
-    let heir = world.operate("POST", &room.of_tenant("producers"), Some(heir)).text("/client_id");
-    world.operate("POST", &format!("{path}/handover"), Some(json!({"producer_id": heir})));
+    let heir = world
+        .operate("POST", &room.of_tenant("producers"), Some(heir))
+        .text("/client_id");
+    world.operate(
+        "POST",
+        &format!("{path}/handover"),
+        Some(json!({"producer_id": heir})),
+    );
     let owners = json!({"enforce_story_owner": true});
-    world.operate("PATCH", &format!("/v1/admin/tenants/{}", room.tenant), Some(owners));
+    world.operate(
+        "PATCH",
+        &format!("/v1/admin/tenants/{}", room.tenant),
+        Some(owners),
+    );
     let next = || world.send(publish(&room, &story(2, |_| {})));
     compared.see("story.not_owner", &with_id(next(), &heir, "p4k2m9x7q1w8e5r3"));
     world.work(&room, &world.operate("DELETE", &path, None).json);

@@ -144,7 +144,10 @@ fn a_reset_frees_a_story_for_one_first_snapshot() {
     let world = World::new();
     let room = world.room();
     world.accept(&room, &snapshot_of(1, 59));
-    assert_eq!(world.publish_as(&room, &room.producer, &snapshot_of(1, 6)).status, 409);
+    assert_eq!(
+        world.publish_as(&room, &room.producer, &snapshot_of(1, 6)).status,
+        409
+    );
 
     let reset = |story| world.operate("POST", &room.of_tenant(&format!("stories/{story}/reset")), None);
     assert!(reset("story-1").is_ok().text("/note").contains("sequence_number"));

@@ -53,7 +53,9 @@ fn a_rename_keeps_what_others_changed_while_the_form_was_open() {
         assert_eq!(world.manage("GET", &path, Value::Null), expected);
         assert_eq!(world.audit()[0]["details"], json!({"name": "renamed"}));
     }
-    world.get(&cookie, "audit").says("name: \"leaver\" name: \"renamed\"");
+    world
+        .get(&cookie, "audit")
+        .says("name: \"leaver\" name: \"renamed\"");
 }
 
 #[test]

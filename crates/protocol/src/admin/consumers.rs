@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::members::{Warning, members, nullable};
+use super::members::{Warning, members, null_is_empty, nullable};
 use crate::id::{ConnectionId, WorkspaceId};
 use crate::skills::Registration;
 use crate::time::{Millis, rfc3339};
@@ -86,9 +86,9 @@ members! {
         /// Whether it may start replays and redrives of its own queue. The default is `true`.
         self_service: Option<bool> = "nullable",
         /// What it reads at `…/skills`: at most 100, and 32 KiB as JSON.
-        registrations: Vec<Registration>,
+        registrations: Vec<Registration> = "null_is_empty",
         /// Headers of each push, as `Name: value`. A name alone keeps the value that is stored.
-        push_headers: Vec<String>,
+        push_headers: Vec<String> = "null_is_empty",
         /// The most requests at a time to the endpoint: 1 to 50. The default is 16, on AWS 50.
         push_concurrency: Option<i64> = "nullable",
         /// Certificates in PEM: the endpoint's own, or its authority. No other is trusted then.

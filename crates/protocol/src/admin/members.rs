@@ -27,6 +27,13 @@ macro_rules! members {
 }
 pub(super) use members;
 
+/// Reads a list that `null` empties.
+pub(super) fn null_is_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<T>>, D::Error> {
+    null_is_absent(deserializer).map(|list| Some(list.unwrap_or_default()))
+}
+
 /// The newtype tells the bus's reader that `null` is allowed. Other formats ignore it.
 #[derive(Deserialize)]
 struct Nullable<T>(Option<T>);

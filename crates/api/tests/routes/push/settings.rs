@@ -110,7 +110,7 @@ fn headers_are_sent_and_never_shown_again() {
     let moved = json!({"push_url": "https://cms.example:444/", "push_headers": ["X-Key"]});
     pushed.change(moved).is_invalid_at(&["/push_headers"]);
     pushed
-        .change(json!({"push_url": "https://other.example/", "push_headers": []}))
+        .change(json!({"push_url": "https://other.example/", "push_headers": null}))
         .is_ok();
     assert_eq!(sent(3), ["none", "none"]);
 
