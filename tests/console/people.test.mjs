@@ -56,8 +56,14 @@ test("an admin signs in with a ticket, and downloads and deletes a dead letter",
   await admin.use("Delete 1 dead letter");
   await admin.sees("has 1 dead letter now");
 
+  // Another workspace has a message with the same id, so Find lists both.
+  const other = await Newsroom.open(bus, "namesakes");
+  await other.publish(other.message("4-corrected"));
+  await other.archived(message);
   await admin.page.getByLabel("Find by id or name").fill(message.message_id);
   await admin.use("Find");
+  await admin.sees("namesakes");
+  await admin.page.locator(`main a[href^="message?w=${room.id}"]`).click();
   await admin.sees("No longer queued");
   await admin.control("Copy the envelope").click();
   await admin.sees("Copied.");
