@@ -37,9 +37,10 @@ Example:
     #[command(
         after_help = "Example:\n  storybus dead-letters show rundown 0199b3d0-1111-7000-8000-00000000abcd"
     )]
+    #[command(allow_missing_positional = true)]
     Show {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
         /// Message ID
         message_id: String,
     },
@@ -49,7 +50,7 @@ pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
         DeadLettersVerb::List { consumer, paging } => list(&api, consumer.as_deref(), paging, json),
-        DeadLettersVerb::Show { consumer, message_id } => show(&api, consumer, message_id, json),
+        DeadLettersVerb::Show { consumer, message_id } => show(&api, consumer.as_deref(), message_id, json),
     }
 }
 
@@ -59,7 +60,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     if json {
         return output::answer(&api.call(pager.all())?.json());
     }
-    let (mut first, mut again, mut next) = (None, 0, None);
+    let (mut first, mut again, mut next, mut has_outdated) = (None, 0, None, false);
     let mut table = Table::new(&[
         "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "REASON",
     ]);
@@ -67,6 +68,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     while let Some(page) = api.call(pager.next_page())? {
         for letter in &page.entries {
             again += u64::from(was_redriven(letter));
+            has_outdated |= letter.outdated;
             first.get_or_insert(letter.message_id);
             table.row(vec![
                 Cell::value(&letter.message_id),
@@ -95,13 +97,14 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         return Ok(());
     };
     let (id, carried) = (found.id(), &api.carried);
+    let skip = if has_outdated { " --skip-outdated" } else { "" };
     output::next(&[
         (
             format!("storybus dead-letters show {id} {first}{carried}"),
             "show the whole message",
         ),
         (
-            format!("storybus redrive {id} --all --wait{carried}"),
+            format!("storybus redrive {id} --all{skip} --wait{carried}"),
             "move them back to the queue, once the consumer is fixed",
         ),
     ])
@@ -141,8 +144,8 @@ fn find(
     Ok(None)
 }
 
-fn show(api: &Api, consumer: &str, message_id: &str, json: bool) -> Result<(), Failure> {
-    let found = api.queue_of(Some(consumer))?;
+fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Result<(), Failure> {
+    let found = api.queue_of(consumer)?;
     let Some(letter) = find(api, &found, message_id)? else {
         return Err(refused(
             rule::MESSAGE_NOT_FOUND,

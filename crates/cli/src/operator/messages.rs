@@ -111,7 +111,9 @@ fn why_no_consumer(trace: &MessageTrace) -> &'static str {
         (false, MessageState::Superseded) => {
             "delivered to no consumer: a newer snapshot superseded it before it was published"
         }
-        (false, _) => "the consumers are known once the message is archived: try again in a minute",
+        (false, _) => {
+            "the archive does not have it: a new message is there within a minute, one of an erased story never"
+        }
         (true, _) => "delivered to no consumer",
     }
 }

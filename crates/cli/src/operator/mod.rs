@@ -58,7 +58,7 @@ pub enum Verb {
     Queue(queue::QueueArgs),
     /// List or show the messages that a consumer could not process
     DeadLetters(Noun<dead_letters::DeadLettersVerb>),
-    /// Show the attempts at a push endpoint, test it, or free a story that waits for it
+    /// Show the attempts at a push endpoint, test it, or free a story
     Push(Noun<pushes::PushVerb>),
     /// Move dead letters back to the consumer's queue
     #[command(after_help = redeliver::REDRIVE_HELP)]

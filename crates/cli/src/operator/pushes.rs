@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use storybus_client::Named as _;
+use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{PushAttempt, PushResult};
 
 use super::api::Api;
@@ -26,16 +27,17 @@ Examples:
   storybus push attempts web 0199b3d0-1111-7000-8000-00000000abcd"
     )]
     Attempts {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
         /// Only the attempts at this message
         message_id: Option<String>,
     },
     /// Send a waiting message again now, whatever its back-off is
     #[command(after_help = "Example:\n  storybus push retry web 0199b3d0-1111-7000-8000-00000000abcd")]
+    #[command(allow_missing_positional = true)]
     Retry {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
         /// Message ID
         message_id: String,
     },
@@ -46,9 +48,10 @@ Examples:
 Example:
   storybus push dead-letter web 0199b3d0-1111-7000-8000-00000000abcd"
     )]
+    #[command(allow_missing_positional = true)]
     DeadLetter {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
         /// Message ID
         message_id: String,
     },
@@ -61,8 +64,8 @@ Example:
   storybus push test web"
     )]
     Test {
-        /// Consumer ID or name
-        consumer: String,
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
     },
 }
 
@@ -72,9 +75,15 @@ pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
     | PushVerb::Retry { consumer, .. }
     | PushVerb::DeadLetter { consumer, .. }
     | PushVerb::Test { consumer }) = &noun.verb;
-    let queue = api.queue_of(Some(consumer))?;
+    // No consumer has a UUID as its id.
+    let only_message = consumer
+        .as_deref()
+        .filter(|one| api.consumer.is_some() && one.parse::<MessageId>().is_ok());
+    let queue = api.queue_of(consumer.as_deref().filter(|_| only_message.is_none()))?;
     match &noun.verb {
-        PushVerb::Attempts { message_id, .. } => attempts(&api, &queue, message_id.as_deref(), json)?,
+        PushVerb::Attempts { message_id, .. } => {
+            attempts(&api, &queue, message_id.as_deref().or(only_message), json)?
+        }
         PushVerb::Retry { message_id, .. } => {
             match &queue {
                 Operator(operator, it) => {

@@ -270,6 +270,7 @@ fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
             "the bus rejects the token that it has just issued: the client was disabled or deleted, or the signing key is being rotated; in that case try again in a few minutes"
         }
         403 => "an operator has to grant this; until then the message is rejected",
+        409 if is(rule::STORY_ERASED) => "stop publishing this story, or ask an admin to reset it",
         409 if is(rule::MESSAGE_ID_REUSED) => "a changed message needs a new message_id",
         409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: a newer snapshot of the story is published",
         409 if violations.iter().any(|v| v.source == "sequence") => {

@@ -38,6 +38,12 @@ impl Diagnosis {
             .collect();
         if findings.is_empty() {
             let sentence = match health.last_receive_at {
+                _ if health.push.as_ref().is_some_and(|push| push.failures > 0) => {
+                    format!(
+                        "The last push to {} failed. No message has waited for a minute.",
+                        health.name
+                    )
+                }
                 _ if health.push.is_some() => format!("The bus pushes to the endpoint of {}.", health.name),
                 Some(at) => format!(
                     "{} last asked for messages at {}.",

@@ -68,5 +68,24 @@ pub fn fold(text: &str) -> String {
             _ => {}
         }
     }
-    folded
+    // Otherwise ホ would be found in ポ, and 가 in 감.
+    folded.nfc().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_letter_is_found_in_any_form_and_not_in_another_letter() {
+        for (typed, text, is_found) in [
+            ("CO2", "CO₂", true),
+            ("ﾎﾟｰ", "ポーランド", true),
+            ("\u{1100}\u{1161}\u{11B7}", "감사", true),
+            ("ホ", "ポーランド", false),
+            ("가", "감사", false),
+        ] {
+            assert_eq!(Words::of(typed).are_in([text]), is_found, "{typed}");
+        }
+    }
 }

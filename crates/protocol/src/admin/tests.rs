@@ -14,7 +14,8 @@ fn is_kept<T: Serialize + DeserializeOwned>(json: &str) {
 #[test]
 fn answers_are_written_as_they_were_read() {
     is_kept::<Tenant>(
-        r#"{"tenant":"w1","name":"News","strict_message_types":false,"created_at":"2026-09-11T16:41:00.000Z"}"#,
+        r#"{"tenant":"w1","name":"News","strict_message_types":false,"snapshot_days":null,"enforce_story_owner":false,
+        "created_at":"2026-09-11T16:41:00.000Z"}"#,
     );
     is_kept::<Issued<Producer>>(
         r#"{"client_secret":"x","secret_id":"s1","client_id":"p1","tenant":"w1","name":"Planning","system_ids":["ncs-1"],
@@ -36,7 +37,8 @@ fn answers_are_written_as_they_were_read() {
         r#"{"message_id":"0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b07","message_type":"story.updated",
         "correlation_id":"0199A1C4-7A2E-7B31-8C55-4D2F9E6A1B08","topic":"som.story.updated","producer_id":"p1",
         "receive_count":5,"enqueued_at":"2026-09-11T16:41:00.000Z","dead_lettered_at":"2026-09-11T16:46:00.000Z",
-        "cause":"max_receives","reason":"received 5 times and never acknowledged","redelivery":"replay:j1","envelope":{}}"#,
+        "cause":"max_receives","reason":"received 5 times and never acknowledged","redelivery":"replay:j1","outdated":false,
+        "envelope":{}}"#,
     );
     is_kept::<Job>(
         r#"{"job_id":"j1","kind":"redrive","tenant":"w1","consumer":"c1","state":"done","moved":1,"scanned":1,"progress":1.0,

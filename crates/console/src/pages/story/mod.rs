@@ -6,15 +6,18 @@ mod present;
 pub(super) mod words;
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use askama::Template;
 use bytes::Bytes;
 use serde_json::Value;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::Head;
+use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory};
+use storybus_protocol::rule;
 
 use self::changes::Changes;
 use self::events::{Cast, Sentence};
@@ -31,6 +34,8 @@ const OPEN_ITEMS: usize = 4;
 /// The consumers of one status that are named, and up to how many are named with what they lack.
 const NAMED: usize = 8;
 const DETAILED: usize = 3;
+/// Among so many consumers the page looks for those that joined later.
+const CONSUMERS: usize = 1000;
 /// The most refusals of a page.
 const REFUSALS: usize = 5;
 
@@ -66,6 +71,8 @@ struct Story<'a> {
     present: Option<Present>,
     /// Of the newest messages. Only the first page has it.
     reach: Option<Reach<'a>>,
+    /// The consumers that would have got the last snapshot, had they existed.
+    joined_later: Vec<Connection>,
     rows: Vec<Row<'a>>,
     more_refusals: bool,
     snapshots: Vec<&'a Head>,
@@ -133,9 +140,33 @@ async fn refusals(v: &Visit, history: &StoryHistory) -> Result<(Vec<Activity>, b
     Ok((found.entries, found.next.is_some()))
 }
 
+/// A queue forgets a replay's message once it is acknowledged, so the bus cannot say whether these have it.
+async fn joined_later(v: &Visit, snapshot: &Head, reach: &Reach<'_>) -> Result<Vec<Connection>, Refusal> {
+    let routed = reach.routed().into_iter().flat_map(|(_, members)| members);
+    let named: HashSet<_> = routed.map(|member| &member.trace.consumer).collect();
+    let mut consumers = v.bus.consumer_list(v.tenant(), None, CONSUMERS).await?.entries;
+    consumers.retain(|client| {
+        client.created_at > snapshot.published_at
+            && !named.contains(&client.id)
+            && matches!(&client.role, Role::Consumer(consumer) if consumer.filter.matches(&snapshot.attributes))
+    });
+    consumers.sort_by_cached_key(|client| client.name.to_lowercase());
+    Ok(consumers)
+}
+
 pub(crate) async fn show(v: &Visit) -> Answer {
     let role = v.role().ok_or_else(Refusal::internal)?;
-    let history = &v.bus.story_in_full(v.tenant(), role, v.id(), v.cursor()).await?;
+    let history = v.bus.story_in_full(v.tenant(), role, v.id(), v.cursor()).await;
+    let history = &history.map_err(|mut refusal| {
+        for unknown in refusal
+            .violations
+            .iter_mut()
+            .filter(|it| it.rule == rule::STORY_NOT_FOUND)
+        {
+            unknown.message += ". It may have expired, or have been erased: Jobs lists the erasures";
+        }
+        refusal
+    })?;
     let (refused, more_refusals) = refusals(v, history).await?;
     let mut last = None;
     if v.may_read() {
@@ -172,6 +203,14 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 .map(|event| (Some(&event.head), &event.consumers[..])),
         )
     });
+    let newest = events
+        .iter()
+        .map(|event| &event.head)
+        .find(|head| head.attributes.is_snapshot());
+    let joined_later = match (newest, &reach) {
+        (Some(snapshot), Some(reach)) => joined_later(v, snapshot, reach).await?,
+        _ => Vec::new(),
+    };
     let stored = history
         .story
         .as_ref()
@@ -186,6 +225,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             last: last.as_ref().map(|last| &last.head),
             present,
             reach,
+            joined_later,
             rows,
             more_refusals,
             snapshots: heads.filter(|head| head.attributes.is_snapshot()).collect(),
