@@ -34,7 +34,7 @@ class Endpoints:
                 if head.startswith(b"POST /answers"):
                     self.delivered += 1
                     writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
-        except (OSError, asyncio.IncompleteReadError):
+        except (OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
             writer.close()
 
 

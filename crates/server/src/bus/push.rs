@@ -28,7 +28,7 @@ const LAST_REQUESTS: Duration = Duration::from_secs(5);
 /// The most connections to endpoints, if the limit of open files allows them.
 pub(super) const CONNECTIONS: usize = 512;
 /// The most bytes of the messages that are being pushed.
-const BYTES: usize = 48 * 1024 * 1024;
+const BYTES: usize = 32 * 1024 * 1024;
 /// The pause after the consumers could not be listed.
 const PAUSE: Duration = Duration::from_secs(1);
 

@@ -108,6 +108,14 @@ impl Process<'_> {
     /// Takes one message from the queue, and returns it if it is to be sent now.
     async fn next(&self) -> Option<Ready> {
         let (message, timeout, reserved) = self.receive().await?;
+        // Before anything else is awaited: a publish may just have woken hundreds of pushers.
+        let bytes = message.body.len();
+        let reserved = reserved.map(|permit| permit.resized(bytes));
+        let Some(permit) = reserved.or_else(|| self.budget.try_take(&self.claim(bytes))) else {
+            // The message waits in the queue, not in memory.
+            locked(&self.state).short_of = Some(bytes);
+            return self.put_back(message, Duration::ZERO).await;
+        };
         // The settings may have changed while the receive waited.
         let mut target = match self.pusher.target().await {
             Ok(target) => target,
@@ -123,13 +131,6 @@ impl Process<'_> {
                 (earlier, Some((turn, probe)))
             }
             Next::Retry { .. } => return self.put_back(message, self.pusher.until_next_turn()).await,
-        };
-        let bytes = message.body.len();
-        let reserved = reserved.map(|permit| permit.resized(bytes));
-        let Some(permit) = reserved.or_else(|| self.budget.try_take(&self.claim(bytes))) else {
-            // The message waits in the queue, not in memory.
-            locked(&self.state).short_of = Some(bytes);
-            return self.put_back(message, Duration::ZERO).await;
         };
         if let Some((turn, probe)) = turn {
             let (mut state, now) = (locked(&self.state), self.pusher.now());
