@@ -1213,7 +1213,7 @@ Resources:
       ArchiveQueuePolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
       TokenRoute, KeysRoute, PullRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
       ProducerActivityRoute, OwnQueueRoute, OwnDeadLettersRoute, OwnRedrivesRoute, OwnRedrivePreviewsRoute, OwnReplaysRoute,
-      OwnJobsRoute, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]
+      OwnJobsRoute, OwnPushAttemptsRoute, OwnPushTestsRoute, OwnPushesRoute, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]
     Properties:
       ServiceToken: !GetAtt SetupFunction.Arn
       ServiceTimeout: 60

@@ -69,7 +69,7 @@ class Workspace:
         return self.connect("consumers", topic_prefixes=[], sources=[])
 
     def publish(self, count: int, is_one_story: bool = True) -> list[Json]:
-        """Publishes messages with one correlation id, so that they have one order, or with one each."""
+        """Publishes messages of one story, which have one order, or of a story each."""
         system_id = unique_name()
         producer = self.connect("producers", system_ids=[system_id])
         common = {

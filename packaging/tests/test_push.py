@@ -258,7 +258,7 @@ def recording(answer=lambda body: 204, certificate=None):
 
 def test_an_endpoint_is_trusted_by_its_own_certificate_or_its_authority(desk):
     own = desk.folder / "own.pem"
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=cms".split()
+    request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=cms"]
     run(*request, "-out", own, "-keyout", own.with_suffix(".key"))
     issued, authority = TLS / "server.pem", TLS / "ca.pem"
     with desk.bus():
