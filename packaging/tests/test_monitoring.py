@@ -65,6 +65,9 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
                 queries += re.findall(r"label_values\((.*), \w+\)", variable["query"])
             queries += re.findall(r"storybus_\w+", RULES.read_text())
             values = {"instance": instance, "workspace": ".*", "__rate_interval": "5m"}
+            # A rate needs two scrapes.
+            for counter in ["storybus_publications_total", "storybus_push_requests_total"]:
+                wait_for(lambda counter=counter: has_data(f"rate({counter}[5m]) > 0"))
             assert [q for q in queries if not has_data(Template(q).substitute(values))] == []
             health = [rule["health"] for rule in api("rules")["groups"][0]["rules"]]
             assert health == ["ok"] * RULES.read_text().count("- alert:")

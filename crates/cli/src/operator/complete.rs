@@ -51,6 +51,16 @@ pub(crate) fn names(line: &str, command: Command) -> Result<u8, Failure> {
     Ok(exit::DONE)
 }
 
+/// The line is not finished, so its first word is the consumer also where that may be left out.
+fn in_order(mut command: Command) -> Command {
+    if command.is_allow_missing_positional_set() {
+        command = command
+            .allow_missing_positional(false)
+            .mut_args(|argument| argument.required(false));
+    }
+    command.mut_subcommands(in_order)
+}
+
 fn at_cursor(line: &str, command: Command) -> Option<(&'static [Kind], String, Common)> {
     let mut words = ["", "'", "\""]
         .iter()
@@ -60,7 +70,10 @@ fn at_cursor(line: &str, command: Command) -> Option<(&'static [Kind], String, C
             *word = home.join(rest).display().to_string();
         }
     }
-    let mut matches = &command.ignore_errors(true).try_get_matches_from(words).ok()?;
+    let mut matches = &in_order(command)
+        .ignore_errors(true)
+        .try_get_matches_from(words)
+        .ok()?;
     while let Some((_, below)) = matches.subcommand() {
         matches = below;
     }

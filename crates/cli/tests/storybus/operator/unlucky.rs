@@ -332,7 +332,7 @@ fn what_is_not_known_of_a_way_is_told_so() {
         (out, notes)
     };
     for told in [
-        "once the message is archived",
+        "a new message is there within a minute",
         "delivered to no consumer: a newer snapshot",
         "delivered to no consumer\n",
     ] {
