@@ -7,7 +7,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from .bus import Workspace
+from .bus import Client, Workspace
 from .checks import check, wait_for
 from .stack import Json, Stack, verifier
 
@@ -58,9 +58,9 @@ class Handler(BaseHTTPRequestHandler):
         """The drill reports by itself."""
 
 
-def pass_failing_messages(workspace: Workspace, endpoint: Endpoint, path: str) -> None:
+def pass_failing_messages(workspace: Workspace, endpoint: Endpoint, consumer: Client) -> None:
     """Good stories pass 30 messages that always fail, and an operator gives one of those up."""
-    endpoint.is_broken = True
+    path, endpoint.is_broken = f"consumers/{consumer.id}", True
     failing = workspace.publish(30, is_one_story=False)
     wait_for("30 failures", lambda: len(endpoint.always_fails) == 30, 60)
     endpoint.is_broken, before = False, len(endpoint.handled)
@@ -70,8 +70,10 @@ def pass_failing_messages(workspace: Workspace, endpoint: Endpoint, path: str) -
     given_up = failing[0]["message_id"]
     attempts = workspace.admin(f"{path}/push-attempts?message_id={given_up}")["attempts"]
     check(attempts[0]["status"] == 500 and attempts[0]["waiting"], f"the attempts are {attempts}")
-    check(workspace.admin(f"{path}/push-tests", {})["status"] == 204, "the test request failed")
-    workspace.admin(f"{path}/pushes/{given_up}/dead-letter", {})
+    # The consumer's own routes, which the gateway has to pass on.
+    own = f"tenants/{workspace.id}/{path}"
+    check(consumer.call(f"{own}/push-tests", data=b"{}")["status"] == 204, "the test failed")
+    consumer.call(f"{own}/pushes/{given_up}/dead-letter", data=b"{}")
     letters = f"{path}/dead-letters?message_id={given_up}"
     wait_for("the dead letter", lambda: workspace.admin(letters)["messages"], 90)
 
@@ -115,7 +117,7 @@ def run(stack: Stack, away_seconds: int, stories: int) -> str:
         total = sum(map(len, sent))
         wait_for("all messages", lambda: len(endpoint.handled) >= total, 900)
         dead = workspace.admin(f"{path}/dead-letters")["messages"]
-        pass_failing_messages(workspace, endpoint, path)
+        pass_failing_messages(workspace, endpoint, consumer)
         endpoint.shutdown()
     for story in sent:
         got = [e for e in endpoint.handled if e["correlation_id"] == story[0]["correlation_id"]]
