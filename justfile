@@ -131,7 +131,7 @@ bench-batches *ARGS:
     cargo build --profile dist --no-default-features
     bench/batches.py target/dist/storybus {{ ARGS }}
 
-# What docs/benchmarks.md reports of push: many consumers, of which a fifth hang
+# Push with many consumers, of which a fifth hang
 bench-push *ARGS:
     cargo build --profile dist --no-default-features
     bench/push.py target/dist/storybus {{ ARGS }}
