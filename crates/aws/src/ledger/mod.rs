@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use aws_sdk_dynamodb::operation::transact_get_items::TransactGetItemsError;
 use aws_sdk_dynamodb::types::{Get, TransactGetItem};
-use storybus_core::domain::record::{RecordKey, RecordState, StoryKey};
+use storybus_core::domain::record::{RecordKey, RecordState, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
@@ -158,6 +158,19 @@ impl Ledger for DynamoLedger {
             _ => None,
         };
         Ok(Reading { record, story, head })
+    }
+
+    async fn read_story(
+        &self,
+        _: &RecordKey,
+        story: &StoryKey,
+        _: Millis,
+    ) -> Result<Option<Story>, StoreError> {
+        self.get(keys::story(story))
+            .await?
+            .as_ref()
+            .map(story::read)
+            .transpose()
     }
 
     async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {

@@ -185,6 +185,17 @@ pub trait Ledger: Send + Sync {
         now: Millis,
     ) -> Result<Reading, StoreError>;
 
+    /// Reads the story of a message, as [`read`](Self::read) does. An engine that pays for each
+    /// item leaves out the records.
+    async fn read_story(
+        &self,
+        key: &RecordKey,
+        story: &StoryKey,
+        now: Millis,
+    ) -> Result<Option<Story>, StoreError> {
+        Ok(self.read(key, Some(story), now).await?.story)
+    }
+
     /// Writes the record if the message is unknown. The same write changes the story, if it still
     /// has the version that was read, and the record of its head is absent, published, superseded
     /// or past its window.

@@ -74,33 +74,21 @@ async fn an_event_takes_three_requests_and_its_duplicate_one() {
 }
 
 #[tokio::test]
-async fn a_snapshot_takes_five_requests_and_its_duplicate_one() {
+async fn a_snapshot_takes_four_requests_and_its_duplicate_two() {
     let wire = Wire::new().await;
     let producer = Producer::new(&wire).await;
-    producer.accepted(&Message::snapshot(1)).await;
-    assert_eq!(
-        wire.proxy.seen(),
-        ["TransactGetItems", "TransactWriteItems", "Publish", "UpdateItem"],
-        "a story's first has no head to look at"
-    );
-    for n in 2..4 {
+    for n in 1..4 {
         producer.accepted(&Message::snapshot(n)).await;
         assert_eq!(
             wire.proxy.seen(),
-            [
-                "TransactGetItems",
-                "GetItem",
-                "TransactWriteItems",
-                "Publish",
-                "UpdateItem"
-            ]
+            ["GetItem", "TransactWriteItems", "Publish", "UpdateItem"]
         );
     }
     for n in [1, 3] {
         producer.duplicate(&Message::snapshot(n)).await;
         assert_eq!(
             wire.proxy.seen(),
-            ["TransactGetItems"],
+            ["GetItem", "TransactGetItems"],
             "also one that is not the head any more"
         );
     }

@@ -32,6 +32,8 @@ use crate::ports::topic::{DEDUPLICATION, PublishError, PublishTransaction};
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The longest.
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// How long a call to the topic may take until one has gone unanswered, so that a whole second call still fits.
+const FIRST_CALL: Duration = Duration::from_secs(2);
 
 /// A claim in our hands.
 struct Held {
@@ -164,26 +166,41 @@ impl Bus {
         }
     }
 
-    /// Saves the read before most snapshots. A guess never refuses one: `None` leaves it to a read.
+    /// Saves reads before most snapshots: it guesses that the message is new and that the story's head is not in
+    /// flight, and RECORD checks both. A guess never refuses a snapshot: `None` leaves it to a whole read.
     async fn commit_on_a_guess(
         &self,
         message: &Message<'_>,
         deadline: Millis,
     ) -> Result<Option<Published>, Refusal> {
-        let Some((engine, snapshot)) = self.ports.topic.transaction().zip(message.snapshot.as_ref()) else {
+        let Some(snapshot) = &message.snapshot else {
             return Ok(None);
         };
-        let now = self.ports.clock.now();
+        let (engine, now) = (self.ports.topic.transaction(), self.ports.clock.now());
+        let story = match engine {
+            Some(engine) => engine.guess(&snapshot.story),
+            None => {
+                let story = self.ports.ledger.read_story(&message.key, &snapshot.story, now);
+                story.await.map_err(|error| refused_by_store("read", &error))?
+            }
+        };
         let guess = Reading {
-            story: engine.guess(&snapshot.story),
+            story,
             ..Reading::default()
         };
         let Step::Record { story, tolerated } = decide(message, &guess, now, self.settings.window) else {
             return Ok(None);
         };
         let new = self.new_record(message, story, now);
-        let outcome = self.record_and_publish(engine, message, new, deadline).await?;
-        Ok(matches!(outcome, Outcome::Published).then(|| accepted(message, tolerated, false)))
+        let outcome = match engine {
+            Some(engine) => self.record_and_publish(engine, message, new, deadline).await?,
+            None => self.record(message, &guess, &new).await?,
+        };
+        match outcome {
+            Outcome::Published => Ok(Some(accepted(message, tolerated, false))),
+            Outcome::Held(held) => self.deliver(message, held, tolerated, deadline).await.map(Some),
+            Outcome::Known(_) | Outcome::StoryMoved => Ok(None),
+        }
     }
 
     /// What a publish would answer now.
@@ -367,12 +384,11 @@ impl Bus {
             if began.plus(self.settings.publish_timeout) > end {
                 break;
             }
-            match self
-                .ports
-                .topic
-                .publish(&publication, self.settings.publish_timeout)
-                .await
-            {
+            let timeout = match may_be_published {
+                None => self.settings.publish_timeout.min(FIRST_CALL),
+                Some(_) => self.settings.publish_timeout,
+            };
+            match self.ports.topic.publish(&publication, timeout).await {
                 Ok(()) => {
                     let published_at = held.published_at(may_be_published.unwrap_or(began));
                     self.mark(message, &held, published_at).await;
