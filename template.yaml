@@ -21,7 +21,7 @@ Metadata:
       - Label: {default: Monitoring}
         Parameters: [LogRetentionDays, AlarmEmail, AlarmTopicArn, Tracing]
       - Label: {default: Security}
-        Parameters: [PermissionsBoundary, SingleSignOn, PushAllow, Push]
+        Parameters: [KmsKeyArn, PermissionsBoundary, SingleSignOn, PushAllow, Push]
       - Label: {default: Addresses}
         Parameters: [DomainName, CertificateArn, TruststoreUri, BaseUrl, EndpointUrl]
 
@@ -33,9 +33,9 @@ Parameters:
     Description: The architecture that the functions were built for (STORYBUS_ARCHITECTURE of sam build).
   Release:
     Type: String
-    Default: Canary10Percent10Minutes
+    Default: AllAtOnce
     AllowedValues: [Canary10Percent10Minutes, Canary10Percent30Minutes, Linear10PercentEvery3Minutes, AllAtOnce]
-    Description: How requests move to a new version. An alarm rolls the update back. AllAtOnce ignores alarms, so it can deploy a fix during one.
+    Description: How requests move to a new version. The gradual ways need CodeDeploy, and an alarm rolls them back. AllAtOnce ignores alarms.
   ArchiveDays:
     Type: Number
     Default: 30
@@ -77,13 +77,13 @@ Parameters:
   ThrottleRate:
     Type: Number
     Default: 500
-    MinValue: 1
-    Description: The requests per second that the API accepts from all clients together. Further requests get status 429.
+    MinValue: 0
+    Description: The requests per second that each route of the API accepts from all clients together. Further requests get status 429.
   ThrottleBurst:
     Type: Number
     Default: 1000
-    MinValue: 1
-    Description: The number of requests that the API accepts in a burst.
+    MinValue: 0
+    Description: The number of requests that each route accepts in a burst. With both values 0, the API refuses every request.
   PublishConcurrency:
     Type: Number
     Default: 0
@@ -119,6 +119,12 @@ Parameters:
     Default: PassThrough
     AllowedValues: [PassThrough, Active]
     Description: Active sends traces of the functions to AWS X-Ray.
+  KmsKeyArn:
+    Type: String
+    Default: ""
+    AllowedPattern: "|arn:[a-z-]+:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+"
+    ConstraintDescription: must be the ARN of a key, not an alias
+    Description: Your KMS key for the tables, queues, topics, logs and the secret. Check its policy with storybus deploy-preflight. Empty for AWS's keys.
   PermissionsBoundary:
     Type: String
     Default: ""
@@ -132,7 +138,7 @@ Parameters:
     Type: String
     Default: ""
     AllowedPattern: "[0-9A-Fa-f:./, ]*"
-    Description: Networks that push endpoints may be in besides the public internet, also without TLS, separated by commas. Empty for none.
+    Description: Networks in which push endpoints need no TLS, separated by commas. The function is in no VPC, so it reaches no private network.
   Push:
     Type: String
     Default: "true"
@@ -191,6 +197,7 @@ Conditions:
   HasDomain: !Not [!Equals [!Ref DomainName, ""]]
   HasTruststore: !Not [!Equals [!Ref TruststoreUri, ""]]
   HasBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
+  HasKey: !Not [!Equals [!Ref KmsKeyArn, ""]]
   CreatesTables: !Equals [!Ref ExistingTables, "false"]
   Traces: !Equals [!Ref Tracing, Active]
   IsLocal: !Not [!Equals [!Ref EndpointUrl, ""]]
@@ -223,6 +230,7 @@ Globals:
         STORYBUS_SIGNING_KEYS: !Sub ${AWS::StackName}-signing-keys
         STORYBUS_ISSUER: !If [HasBaseUrl, !Ref BaseUrl, !If [HasDomain, !Sub "https://${DomainName}/v1/", !Sub "https://${Api}.execute-api.${AWS::Region}.${AWS::URLSuffix}/v1/"]]
         STORYBUS_ALARM_TOPIC: !If [HasAlarmTopic, !Ref AlarmTopicArn, !If [MakesAlarmTopic, !Ref AlarmTopic, !Ref AWS::NoValue]]
+        STORYBUS_KMS_KEY: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
         STORYBUS_QUEUE_ENDPOINT: !If [IsLocal, !Ref EndpointUrl, !Ref AWS::NoValue]
         AWS_ENDPOINT_URL: !If [IsLocal, !Ref EndpointUrl, !Ref AWS::NoValue]
 
@@ -246,6 +254,8 @@ Resources:
         PointInTimeRecoveryEnabled: !Ref PointInTimeRecovery
       SSESpecification:
         SSEEnabled: true
+        SSEType: !If [HasKey, KMS, !Ref AWS::NoValue]
+        KMSMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       TimeToLiveSpecification:
         AttributeName: expires_at
         Enabled: true
@@ -279,6 +289,8 @@ Resources:
         PointInTimeRecoveryEnabled: !Ref PointInTimeRecovery
       SSESpecification:
         SSEEnabled: true
+        SSEType: !If [HasKey, KMS, !Ref AWS::NoValue]
+        KMSMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       TimeToLiveSpecification:
         AttributeName: expires_at
         Enabled: true
@@ -320,6 +332,7 @@ Resources:
     Properties:
       Name: !Sub ${AWS::StackName}-signing-keys
       Description: The keys that sign the tokens of the bus
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   # --- Queues ---
   # A queue waits at least as long as its function may run before it gives a message out again.
@@ -333,7 +346,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       # Also what the archive's watermark moves on by when the queue is never empty: three minutes at least.
       VisibilityTimeout: 180
       RedrivePolicy:
@@ -348,7 +362,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   # What a topic could not deliver to the queue above.
   ArchiveUndelivered:
@@ -359,7 +374,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   # What consumers received too often: the way into the table of dead letters.
   DeadLetters:
@@ -370,7 +386,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
       RedrivePolicy:
         deadLetterTargetArn: !GetAtt DeadLettersFailed.Arn
@@ -384,7 +401,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   # What drives the jobs: a message says that a job has something to do.
   ReplayQueue:
@@ -395,7 +413,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
       RedrivePolicy:
         deadLetterTargetArn: !GetAtt ReplayFailed.Arn
@@ -409,7 +428,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   RedriveQueue:
     Type: AWS::SQS::Queue
@@ -419,7 +439,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
       RedrivePolicy:
         deadLetterTargetArn: !GetAtt RedriveFailed.Arn
@@ -433,7 +454,8 @@ Resources:
       DeduplicationScope: messageGroup
       FifoThroughputLimit: perMessageGroupId
       MessageRetentionPeriod: 1209600
-      SqsManagedSseEnabled: true
+      SqsManagedSseEnabled: !If [HasKey, false, true]
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   # Only topics of this bus may send.
   ArchiveQueuePolicy:
@@ -459,6 +481,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-publish
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   PublishRole:
     Type: AWS::IAM::Role
@@ -499,14 +522,14 @@ Resources:
         Variables:
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
-            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl} ${PublishConcurrency}
+            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl} ${PublishConcurrency}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
       DeploymentPreference:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: [!Ref ErrorsPublish, !Ref ServerErrors, !Ref ErrorsArchive, !Ref PanicsArchive]
+        Alarms: !If [IsGradual, [!Ref ReleasePublish, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
 
   # A receive waits up to 20 s.
   PullLogs:
@@ -514,6 +537,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-pull
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   PullRole:
     Type: AWS::IAM::Role
@@ -560,14 +584,14 @@ Resources:
         Variables:
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
-            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl} ${PullConcurrency}
+            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl} ${PullConcurrency}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
       DeploymentPreference:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: [!Ref ErrorsPull, !Ref ServerErrors, !Ref ErrorsArchive, !Ref PanicsArchive]
+        Alarms: !If [IsGradual, [!Ref ReleasePull, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
 
   # Posts webhooks. The bus creates an event source mapping for the queue of each push consumer (crates/aws/src/push_sources.rs).
   PushLogs:
@@ -575,6 +599,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-push
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   PushRole:
     Type: AWS::IAM::Role
@@ -622,12 +647,13 @@ Resources:
           STORYBUS_PUSH: !Ref Push
           STORYBUS_PUSH_ALLOW: !Ref PushAllow
 
-  # A secret is checked by a slow hash of 19 MiB, hence the memory, which is also processor time.
+  # A secret is checked by a slow hash of 19 MiB, hence the memory, which is also processor time. New accounts allow no more.
   TokenLogs:
     Type: AWS::Logs::LogGroup
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-token
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   TokenRole:
     Type: AWS::IAM::Role
@@ -664,7 +690,7 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-token
       Role: !GetAtt TokenRole.Arn
-      MemorySize: 1024
+      MemorySize: 512
       Timeout: 15
       LoggingConfig: {LogGroup: !Ref TokenLogs}
       Environment:
@@ -672,14 +698,14 @@ Resources:
           STORYBUS_SINGLE_SIGN_ON: !Ref SingleSignOn
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
-            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl}
+            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
       DeploymentPreference:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: [!Ref ErrorsToken, !Ref ServerErrors, !Ref ErrorsArchive, !Ref PanicsArchive]
+        Alarms: !If [IsGradual, [!Ref ReleaseToken, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
 
   # The operator API: it makes the topics of workspaces and the queues of consumers.
   AdminLogs:
@@ -687,6 +713,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-admin
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   AdminRole:
     Type: AWS::IAM::Role
@@ -733,10 +760,12 @@ Resources:
               - Effect: Allow
                 Action: [sns:CreateTopic, sns:DeleteTopic, sns:Subscribe, sns:ListSubscriptionsByTopic, sns:TagResource, sns:Publish]
                 Resource: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
-              # SNS has no subscription among its resources that a policy could name.
+              # AWS documents the topic as their resource, and their requests name the subscription.
               - Effect: Allow
                 Action: [sns:SetSubscriptionAttributes, sns:Unsubscribe]
-                Resource: "*"
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
+                  - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo:*"
               - Effect: Allow
                 Action: [cloudwatch:PutMetricAlarm, cloudwatch:DeleteAlarms, cloudwatch:TagResource]
                 Resource: !Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:alarm:${AWS::StackName}-c*"
@@ -775,14 +804,14 @@ Resources:
           STORYBUS_PUSH_ALLOW: !Ref PushAllow
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
-            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl}
+            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
       DeploymentPreference:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: [!Ref ErrorsAdmin, !Ref ServerErrors, !Ref ErrorsArchive, !Ref PanicsArchive]
+        Alarms: !If [IsGradual, [!Ref ReleaseAdmin, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
 
   # A job steps until its time is nearly over, then asks itself to go on.
   ReplayLogs:
@@ -790,6 +819,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-replay
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   ReplayRole:
     Type: AWS::IAM::Role
@@ -870,6 +900,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-redrive
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   RedriveRole:
     Type: AWS::IAM::Role
@@ -925,6 +956,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-archive
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   ArchiveRole:
     Type: AWS::IAM::Role
@@ -978,6 +1010,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-dead-letters
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   DeadLettersRole:
     Type: AWS::IAM::Role
@@ -1028,6 +1061,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-activity
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   ActivityRole:
     Type: AWS::IAM::Role
@@ -1103,6 +1137,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/lambda/${AWS::StackName}-setup
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   SetupRole:
     Type: AWS::IAM::Role
@@ -1145,14 +1180,20 @@ Resources:
                 Action: [secretsmanager:GetSecretValue, secretsmanager:PutSecretValue, secretsmanager:DescribeSecret]
                 Resource: !GetAtt SigningKeys.Id
               - Effect: Allow
-                Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:TagQueue, sqs:UntagQueue]
+                Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:TagQueue, sqs:UntagQueue, sqs:ListQueueTags]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
               - Effect: Allow
-                Action: [sns:CreateTopic, sns:DeleteTopic, sns:SetTopicAttributes, sns:Subscribe, sns:ListSubscriptionsByTopic, sns:TagResource, sns:UntagResource]
+                Action: [sns:CreateTopic, sns:DeleteTopic, sns:SetTopicAttributes, sns:Subscribe, sns:ListSubscriptionsByTopic, sns:TagResource, sns:UntagResource, sns:ListTagsForResource]
                 Resource: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
-              # None of them can be narrowed: SNS has no subscription, CloudWatch no metric, and a list no queue or alarm for a policy to name.
+              # AWS documents the topic as their resource, and their requests name the subscription.
               - Effect: Allow
-                Action: [sns:SetSubscriptionAttributes, sns:Unsubscribe, sqs:ListQueues, cloudwatch:GetMetricStatistics, cloudwatch:DescribeAlarms]
+                Action: [sns:SetSubscriptionAttributes, sns:Unsubscribe]
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
+                  - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo:*"
+              # None of them can be narrowed: CloudWatch has no metric, and a list no topic, queue or alarm for a policy to name.
+              - Effect: Allow
+                Action: [sns:ListTopics, sqs:ListQueues, cloudwatch:GetMetricStatistics, cloudwatch:DescribeAlarms]
                 Resource: "*"
               - Effect: Allow
                 Action: [cloudwatch:PutMetricAlarm, cloudwatch:DeleteAlarms, cloudwatch:TagResource, cloudwatch:UntagResource]
@@ -1188,9 +1229,31 @@ Resources:
         Variables:
           STACK_PARAMETERS: !Sub >-
             ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
-            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${EndpointUrl}
+            ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
+
+  # The services use the operator's key in the name of their callers.
+  KeyUse:
+    Type: AWS::IAM::Policy
+    Condition: HasKey
+    Properties:
+      PolicyName: key
+      Roles: [!Ref PublishRole, !Ref PullRole, !Ref PushRole, !Ref TokenRole, !Ref AdminRole, !Ref ReplayRole, !Ref RedriveRole,
+        !Ref ArchiveRole, !Ref DeadLettersRole, !Ref ActivityRole, !Ref SetupRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Action: [kms:Decrypt, kms:GenerateDataKey]
+            Resource: !Ref KmsKeyArn
+            Condition:
+              StringEquals:
+                kms:ViaService:
+                  - !Sub dynamodb.${AWS::Region}.amazonaws.com
+                  - !Sub secretsmanager.${AWS::Region}.amazonaws.com
+                  - !Sub sns.${AWS::Region}.amazonaws.com
+                  - !Sub sqs.${AWS::Region}.amazonaws.com
 
   # Calls each new version of setup before any other function changes. A build for the wrong architecture cannot answer, so the
   # update rolls back while the bus still runs the old code. Retained for the same reason as Start.
@@ -1202,6 +1265,7 @@ Resources:
       ServiceToken: !Ref SetupFunction.Alias
       ServiceTimeout: 60
       Version: !GetAtt SetupFunction.Version.Version
+      After: !If [HasKey, [!Ref KeyUse], []]
 
   # The tables wait for this resource, which waits for everything that may fail. It is never asked to delete anything:
   # after a return to release 0.1, the older function would take that for the end of the stack, and remove every queue.
@@ -1261,6 +1325,203 @@ Resources:
                 Action: [cloudwatch:DescribeAlarms]
                 Resource: "*"
 
+  # Each judges the new version alone. A 503 is no error here: the contract uses it to ask for a retry.
+  ReleasePublish:
+    Type: AWS::CloudWatch::Alarm
+    Condition: IsGradual
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-release-publish
+      AlarmDescription: The newest version of publish crashed or answered 500 in more than 1% of its calls. Its log says why.
+      Metrics:
+        - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
+        - Id: calls
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Invocations
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}
+        - Id: crashes
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}
+        - Id: errors
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: StoryBus
+              MetricName: InternalErrors
+              Dimensions:
+                - {Name: Deployment, Value: !Ref AWS::StackName}
+                - {Name: Function, Value: publish}
+                - {Name: Version, Value: !GetAtt PublishFunction.Version.Version}
+      EvaluationPeriods: 1
+      Threshold: 0.01
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+
+  ReleasePull:
+    Type: AWS::CloudWatch::Alarm
+    Condition: IsGradual
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-release-pull
+      AlarmDescription: The newest version of pull crashed or answered 500 in more than 1% of its calls. Its log says why.
+      Metrics:
+        - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
+        - Id: calls
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Invocations
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}
+        - Id: crashes
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}
+        - Id: errors
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: StoryBus
+              MetricName: InternalErrors
+              Dimensions:
+                - {Name: Deployment, Value: !Ref AWS::StackName}
+                - {Name: Function, Value: pull}
+                - {Name: Version, Value: !GetAtt PullFunction.Version.Version}
+      EvaluationPeriods: 1
+      Threshold: 0.01
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+
+  ReleaseToken:
+    Type: AWS::CloudWatch::Alarm
+    Condition: IsGradual
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-release-token
+      AlarmDescription: The newest version of token crashed or answered 500 in more than 1% of its calls. Its log says why.
+      Metrics:
+        - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
+        - Id: calls
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Invocations
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}
+        - Id: crashes
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}
+        - Id: errors
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: StoryBus
+              MetricName: InternalErrors
+              Dimensions:
+                - {Name: Deployment, Value: !Ref AWS::StackName}
+                - {Name: Function, Value: token}
+                - {Name: Version, Value: !GetAtt TokenFunction.Version.Version}
+      EvaluationPeriods: 1
+      Threshold: 0.01
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+
+  ReleaseAdmin:
+    Type: AWS::CloudWatch::Alarm
+    Condition: IsGradual
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-release-admin
+      AlarmDescription: The newest version of admin crashed or answered 500 in more than 1% of its calls. Its log says why.
+      Metrics:
+        - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
+        - Id: calls
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Invocations
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}
+        - Id: crashes
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: AWS/Lambda
+              MetricName: Errors
+              Dimensions:
+                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}
+                - {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"}
+                - {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}
+        - Id: errors
+          ReturnData: false
+          MetricStat:
+            Stat: Sum
+            Period: 300
+            Metric:
+              Namespace: StoryBus
+              MetricName: InternalErrors
+              Dimensions:
+                - {Name: Deployment, Value: !Ref AWS::StackName}
+                - {Name: Function, Value: admin}
+                - {Name: Version, Value: !GetAtt AdminFunction.Version.Version}
+      EvaluationPeriods: 1
+      Threshold: 0.01
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+
   # --- HTTP API ---
   Api:
     Type: AWS::ApiGatewayV2::Api
@@ -1293,6 +1554,7 @@ Resources:
     Properties:
       LogGroupName: !Sub /aws/vendedlogs/${AWS::StackName}-access
       RetentionInDays: !Ref LogRetentionDays
+      KmsKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
   Stage:
     Type: AWS::ApiGatewayV2::Stage
@@ -2135,6 +2397,54 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
 
+  RecordsLeft:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-records-left
+      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished until its producer retries. The log of publish names it.
+      Namespace: StoryBus
+      MetricName: RecordsLeft
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
+  MessagesDamaged:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-messages-damaged
+      AlarmDescription: A stored message does not match its checksum, and was not delivered. Search the logs for storybus::damaged.
+      Namespace: StoryBus
+      MetricName: MessagesDamaged
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
+  Orphans:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-orphans
+      AlarmDescription: Queues or topics belong to no consumer or workspace, as after a restore. storybus orphans lists and removes them.
+      Namespace: StoryBus
+      MetricName: Orphans
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+
   JobsStuck:
     Type: AWS::CloudWatch::Alarm
     Properties:
@@ -2200,7 +2510,7 @@ Resources:
             ["AWS/Lambda", "ConcurrentExecutions", "FunctionName", "${AWS::StackName}-publish"], ["...", "${AWS::StackName}-pull"], ["...", "${AWS::StackName}-push"], ["...", "${AWS::StackName}-archive"], ["...", "${AWS::StackName}-replay"], ["...", "${AWS::StackName}-redrive"]]}},
           {"type": "metric", "x": 0, "y": 12, "width": 12, "height": 6, "properties": {"title": "Oldest message, seconds", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
             ["AWS/SQS", "ApproximateAgeOfOldestMessage", "QueueName", "${AWS::StackName}-archive.fifo"], ["...", "${AWS::StackName}-dead-letters.fifo"], ["...", "${AWS::StackName}-replay.fifo"], ["...", "${AWS::StackName}-redrive.fifo"],
-            [{"expression": "SEARCH('{AWS/SQS,QueueName} MetricName=\"ApproximateAgeOfOldestMessage\" ${AWS::StackName} NOT undelivered NOT failed NOT \"${AWS::StackName}-archive.fifo\" NOT \"${AWS::StackName}-dead-letters.fifo\" NOT \"${AWS::StackName}-replay.fifo\" NOT \"${AWS::StackName}-redrive.fifo\"', 'Maximum', 300)", "id": "consumers"}]]}},
+            [{"expression": "SEARCH('{AWS/SQS,QueueName} MetricName=\"ApproximateAgeOfOldestMessage\" ${AWS::StackName} NOT undelivered NOT failed NOT ${AWS::StackName}-sandbox NOT ${AWS::StackName}-preview NOT ${AWS::StackName}-staging NOT \"${AWS::StackName}-archive.fifo\" NOT \"${AWS::StackName}-dead-letters.fifo\" NOT \"${AWS::StackName}-replay.fifo\" NOT \"${AWS::StackName}-redrive.fifo\"', 'Maximum', 300)", "id": "consumers"}]]}},
           {"type": "metric", "x": 12, "y": 12, "width": 12, "height": 6, "properties": {"title": "Set aside", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
             ["AWS/SQS", "ApproximateNumberOfMessagesVisible", "QueueName", "${AWS::StackName}-archive-failed.fifo"], ["...", "${AWS::StackName}-archive-undelivered.fifo"], ["...", "${AWS::StackName}-dead-letters-failed.fifo"], ["...", "${AWS::StackName}-replay-failed.fifo"], ["...", "${AWS::StackName}-redrive-failed.fifo"]]}},
           {"type": "metric", "x": 0, "y": 18, "width": 12, "height": 6, "properties": {"title": "Tables: throttled", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [

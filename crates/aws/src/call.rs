@@ -242,6 +242,11 @@ impl Caller {
         patience: IN_BACKGROUND,
     };
 
+    /// For calls on a table that was just created: its backups become available after minutes.
+    pub(crate) const RESTORE: Self = Self {
+        patience: Duration::from_secs(600),
+    };
+
     /// The same for a call that creates or deletes an alarm.
     pub(crate) fn for_alarm(self) -> Self {
         Self {

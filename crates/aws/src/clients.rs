@@ -16,6 +16,8 @@ pub struct Aws {
     pub(crate) sqs: aws_sdk_sqs::Client,
     pub(crate) caller: Caller,
     pub(crate) shared: SdkConfig,
+    /// The ARN of the operator's KMS key.
+    pub(crate) kms_key: Option<Arc<str>>,
 }
 
 impl Aws {
@@ -35,6 +37,16 @@ impl Aws {
             sqs: aws_sdk_sqs::Client::new(&shared),
             caller: Caller::REQUEST,
             shared,
+            kms_key: None,
+        }
+    }
+
+    /// The same, with the ARN of a KMS key for the topics, queues and tables that it creates.
+    #[must_use]
+    pub fn with_kms_key(self, key: Option<String>) -> Self {
+        Self {
+            kms_key: key.map(Arc::from),
+            ..self
         }
     }
 

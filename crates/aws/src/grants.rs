@@ -41,6 +41,8 @@ pub enum On {
     RedriveQueue,
     /// The topics of all workspaces.
     Topics,
+    /// Their subscriptions, whose ARNs begin with that of the topic.
+    Subscriptions,
     /// The alarms of all consumers.
     ConsumerAlarms,
     /// The event source mappings of the function that pushes.
@@ -284,6 +286,14 @@ pub const REPLAY_ONWARD: Grants = &[(On::ReplayQueue, &["sqs:SendMessage"])];
 /// A redrive's next message.
 pub const REDRIVE_ONWARD: Grants = &[(On::RedriveQueue, &["sqs:SendMessage"])];
 
+/// AWS documents the topic as their resource, and their requests name the subscription: policies have both.
+const SUBSCRIPTION_CHANGES: &[&str] = &["sns:SetSubscriptionAttributes", "sns:Unsubscribe"];
+/// Topics and queues that the registry does not know.
+pub const ORPHANS: Grants = &[
+    (On::Everything, &["sns:ListTopics", "sqs:ListQueues"]),
+    (On::Topics, &["sns:ListTagsForResource"]),
+    (On::ConsumerQueues, &["sqs:ListQueueTags"]),
+];
 /// The registry with what its entries have on AWS: topics, queues, subscriptions, alarms.
 pub const REGISTRY: Grants = &[
     (
@@ -307,10 +317,8 @@ pub const REGISTRY: Grants = &[
             "sns:ListSubscriptionsByTopic",
         ],
     ),
-    (
-        On::Everything,
-        &["sns:SetSubscriptionAttributes", "sns:Unsubscribe"],
-    ),
+    (On::Topics, SUBSCRIPTION_CHANGES),
+    (On::Subscriptions, SUBSCRIPTION_CHANGES),
     (
         On::ConsumerQueues,
         &["sqs:CreateQueue", "sqs:DeleteQueue", "sqs:SetQueueAttributes"],
@@ -345,15 +353,9 @@ pub const SWEEPER: Grants = &[
             "sns:ListSubscriptionsByTopic",
         ],
     ),
-    (
-        On::Everything,
-        &[
-            "sns:SetSubscriptionAttributes",
-            "sns:Unsubscribe",
-            "sqs:ListQueues",
-            "cloudwatch:DescribeAlarms",
-        ],
-    ),
+    (On::Topics, SUBSCRIPTION_CHANGES),
+    (On::Subscriptions, SUBSCRIPTION_CHANGES),
+    (On::Everything, &["sqs:ListQueues", "cloudwatch:DescribeAlarms"]),
     (
         On::ConsumerQueues,
         &["sqs:CreateQueue", "sqs:DeleteQueue", "sqs:SetQueueAttributes"],

@@ -27,7 +27,8 @@
 //! | memo | `MEMO#<key>` | `-` | | `memos` |
 //! | public keys | `KEYS` | `-` | | `signing_keys` |
 //! | the key that seals receipt handles | `SEAL` | `-` | | `queues` |
-//! | how far resources have the tags of the stack | `TAGS` | `-` | | `retag` |
+//! | how far resources have the tags and settings of the stack | `TAGS` | `-` | | `retag` |
+//! | what the table was restored from (in both tables) | `#restored` | `-` | | `restore` |
 //! | that the stack is being deleted | `CLOSING` | `-` | | `teardown` |
 //!
 //! The table of the archive (`archive`). A message should cost one write unit of 1 kB, names included, so they are short. Its
@@ -35,10 +36,10 @@
 //!
 //! | item | pk | sk | attributes |
 //! |---|---|---|---|
-//! | publication | `<workspace>#<hour since 1970, 7 digits>#<shard>` | its place: `<time, ms>-<shard>-<sequence>-<message id>` | `b` body, `h` head without keys, `t` trace context, `m`, `s`, `c` |
+//! | publication | `<workspace>#<hour since 1970, 7 digits>#<shard>` | its place: `<time, ms>-<shard>-<sequence>-<message id>` | `b` body, `h` head without keys, `t` trace context, `x` checksums, `m`, `s`, `c` |
 //! | that a partition exists | `<workspace>#buckets` | `<hour>#<shard>` | |
 //! | up to when all is archived | `#watermark` | `-` | `until` |
-//! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`; `p` its place, `k` its `c` |
+//! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`, `x`; `p` its place, `k` its `c` |
 //! | how far older stories got theirs | `<workspace>#snapshots` | `fill` | `after`, `done` |
 //! | how far they have the workspace's retention | `<workspace>#snapshots` | `retention` | `seconds`, `after`, `done` |
 //!
@@ -229,6 +230,11 @@ pub(crate) fn purged(queue: &QueueKey) -> Item {
 /// How many operators can log in.
 pub(crate) fn operators() -> Item {
     key("OPERATORS", ONLY)
+}
+
+/// What a table was restored from.
+pub(crate) fn restored() -> Item {
+    key("#restored", ONLY)
 }
 
 /// The note of what is done with the resources of a workspace or a consumer. Their ids differ: the first letter is the kind's.

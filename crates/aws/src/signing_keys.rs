@@ -183,6 +183,22 @@ impl SecretKeys {
         table.write(&public, &new, version.as_deref()).await
     }
 
+    /// Makes the public keys those of the secret. A restored table lacks the keys of later rotations,
+    /// and has those that were dropped since.
+    ///
+    /// # Errors
+    ///
+    /// As those of [`rotate`](Self::rotate).
+    pub async fn mend(&self, now: Millis) -> Result<(), StoreError> {
+        self.make_first(now).await?;
+        let secret = self.stored().await?;
+        let table = self.aws.public_keys();
+        let (_, version) = table.stored().await?;
+        let keys = secret.keys.iter().map(StoredKey::without_private).collect();
+        let name = format!("{}-mended", secret.signing()?.kid);
+        table.write(&StoredKeys { keys }, &name, version.as_deref()).await
+    }
+
     /// Makes a new key that signs from now on; gives its `kid`. Those before it stay, to check the tokens that they signed, and go
     /// with a rotation after these have expired.
     ///

@@ -135,6 +135,15 @@ impl Sweeper {
         Ok(swept)
     }
 
+    /// Gives the stack's tags, alarm topic and key to the next resources that may lack them.
+    ///
+    /// # Errors
+    ///
+    /// As those of [`Aws::follow_stack`].
+    pub async fn follow_stack(&self) -> Result<bool, StoreError> {
+        self.aws.follow_stack(&self.connections).await
+    }
+
     /// Gives older stories their last snapshots, and applies a changed `snapshot_days`.
     async fn keep_up_snapshots(&self) -> Result<(), StoreError> {
         let (archive, deadline) = (

@@ -1,15 +1,12 @@
 //! Removes what the bus has created besides its stack, when the stack is deleted.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use futures::StreamExt as _;
 use storybus_core::ports::StoreError;
-use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 
-use crate::item::Attributes as _;
-use crate::pending::Whose;
-use crate::query::Range;
+use crate::call::Failed;
+use crate::orphans::Known;
 use crate::writes::Action;
 use crate::{Aws, keys};
 
@@ -17,8 +14,8 @@ use crate::{Aws, keys};
 const AT_ONCE: usize = 8;
 
 impl Aws {
-    /// Removes the topics of all workspaces with their subscriptions, and the queues and alarms of all consumers, registered or half
-    /// created. The registry stays: the tables are deleted with the stack, or kept for a next one. Sweeps re-create nothing
+    /// Removes the topics of all workspaces with their subscriptions, and the queues and alarms of all consumers, registered, half
+    /// created or orphaned. A missing table counts as empty. The registry stays: the tables are deleted with the stack, or kept for a next one. Sweeps re-create nothing
     /// from it until [`reopen`](Self::reopen). May be called again, and continues where it failed.
     ///
     /// # Errors
@@ -26,10 +23,24 @@ impl Aws {
     /// Something could not be removed; the rest was.
     pub async fn teardown(&self) -> Result<(), StoreError> {
         let aws = &self.in_background();
-        // First, so that a running sweep that misses a resource also finds the reason.
-        aws.write_closing(Action::put(keys::closing())).await?;
-        let (workspaces, consumers) = aws.all_with_resources().await?;
+        let mut known = Known::default();
+        if aws.has_table().await? {
+            // First, so that a running sweep that misses a resource also finds the reason.
+            aws.write_closing(Action::put(keys::closing())).await?;
+            known = aws.known().await?;
+        }
         let mut left = Left::default();
+        match async { aws.orphans_among(aws.candidates().await?, &known).await }.await {
+            Ok(orphans) => {
+                known.workspaces.extend(orphans.workspaces);
+                known.consumers.extend(orphans.consumers.into_keys());
+            }
+            Err(error) => left.add("orphans", vec![("the stack".to_owned(), Err(error))]),
+        }
+        let Known {
+            workspaces,
+            consumers,
+        } = known;
 
         // With its topic, a consumer loses its subscription, so no consumer needs a call for that.
         let topics = futures::stream::iter(workspaces)
@@ -68,25 +79,21 @@ impl Aws {
         Ok(self.item(keys::closing()).await?.is_some())
     }
 
-    async fn all_with_resources(
-        &self,
-    ) -> Result<(BTreeSet<WorkspaceId>, BTreeSet<ConnectionId>), StoreError> {
-        let (mut workspaces, mut consumers) = (BTreeSet::new(), BTreeSet::new());
-        for item in self.range(Range::of(keys::WORKSPACES)).await? {
-            let workspace: WorkspaceId = item.need_parsed("sk")?;
-            let members = Range::of(keys::connections_of(Some(&workspace), ConnectionKind::Consumer));
-            for item in self.range(members).await? {
-                consumers.insert(item.need_parsed("sk")?);
+    async fn has_table(&self) -> Result<bool, StoreError> {
+        let get = self.dynamodb.get_item().table_name(&self.config.table);
+        let call = || async {
+            match get
+                .clone()
+                .set_key(Some(keys::closing()))
+                .send()
+                .await
+                .map_err(Failed::from)
+            {
+                Err(failed) if failed.is_absent() => Ok(false),
+                answer => answer.map(|_| true),
             }
-            workspaces.insert(workspace);
-        }
-        for pending in self.pending().await? {
-            match pending.whose {
-                Whose::Workspace(id) => drop(workspaces.insert(id)),
-                Whose::Consumer(_, id) => drop(consumers.insert(id)),
-            }
-        }
-        Ok((workspaces, consumers))
+        };
+        self.caller.read(call).await
     }
 }
 

@@ -27,6 +27,6 @@ pub mod wiring;
 pub use functions::{QueueHandler, Worker, refusals};
 pub use invocation::Invocation;
 pub use push::Push;
-pub use runtime::{Deployment, Handler, run};
+pub use runtime::{Deployment, Handler, own_name, run, unknown_function};
 pub use settings::{Settings, SettingsError};
 pub use setup::Setup;

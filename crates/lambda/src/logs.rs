@@ -7,7 +7,7 @@
 //! Payloads, secrets and tokens are never logged. What other crates say at their most talkative would hold what clients send, so
 //! of them only warnings and errors are taken, whatever the level.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
@@ -50,6 +50,12 @@ pub struct Request {
 
 thread_local! {
     static CURRENT: RefCell<Option<Request>> = const { RefCell::new(None) };
+    static DAMAGED: Cell<usize> = const { Cell::new(0) };
+}
+
+/// How many damaged messages were logged since the last call.
+pub(crate) fn take_damaged() -> usize {
+    DAMAGED.take()
 }
 
 /// The request that is worked on from now on.
@@ -111,6 +117,9 @@ impl Subscriber for JsonLines {
     fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
 
     fn event(&self, event: &Event<'_>) {
+        if event.metadata().target() == storybus_aws::damage::LOG_TARGET {
+            DAMAGED.set(DAMAGED.get() + 1);
+        }
         let line = CURRENT.with_borrow(|request| {
             serde_json::to_string(&Line {
                 level: event.metadata().level().as_str(),

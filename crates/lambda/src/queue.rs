@@ -8,7 +8,7 @@ use std::collections::HashSet;
 
 use aws_lambda_events::event::sqs::{SqsEvent, SqsMessage};
 use serde::Serialize;
-use storybus_aws::Arrived;
+use storybus_aws::{Arrived, damage};
 use storybus_core::domain::time::Millis;
 
 /// The answer to a batch.
@@ -41,6 +41,7 @@ pub struct Batch {
 impl From<SqsEvent> for Batch {
     fn from(event: SqsEvent) -> Self {
         let mut batch = Self::default();
+        let mut held_back = HashSet::new();
         for message in event.records {
             let id = message.message_id.clone().unwrap_or_default();
             let group = message
@@ -48,7 +49,14 @@ impl From<SqsEvent> for Batch {
                 .get("MessageGroupId")
                 .cloned()
                 .unwrap_or_default();
-            batch.all.push((id.clone(), group));
+            batch.all.push((id.clone(), group.clone()));
+            let (body, md5) = (message.body.as_deref(), message.md5_of_body.as_deref());
+            // A push of the later messages of its group would overtake a damaged one.
+            if held_back.contains(&group) || !damage::is_sound_in_queue(&id, body, md5) {
+                held_back.insert(group);
+                batch.unreadable.push(id);
+                continue;
+            }
             match read(message) {
                 Ok(message) => batch.messages.push(message),
                 Err(missing) => {

@@ -2,12 +2,15 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
+use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::{BehaviorVersion, Region};
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
+use futures::future::LocalBoxFuture;
 use lambda_runtime::{Error, LambdaEvent, Runtime, service_fn};
 use serde::Serialize;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use storybus_aws::Aws;
 use storybus_core::ports::{Clock, Random};
 use tracing::level_filters::LevelFilter;
@@ -17,6 +20,10 @@ use crate::logs::{self, Lines};
 use crate::metrics::Meter;
 use crate::ports::{OsRandom, WallClock};
 use crate::settings::Settings;
+
+/// How long an unused connection to AWS is kept. A frozen instance misses that the other side has
+/// closed one, and a request on it hangs. <https://github.com/awslabs/aws-sdk-rust/issues/1417>
+const IDLE_CONNECTION: Duration = Duration::from_secs(20);
 
 /// What the ports of a function are made from.
 pub struct Deployment {
@@ -45,8 +52,54 @@ pub trait Handler {
     ) -> impl Future<Output = Result<Self::Answer, Error>> + Send;
 }
 
+/// A [`Handler`] without its type, so that the runtime is compiled once for all programs.
+trait AnyHandler {
+    fn answer<'a>(
+        &'a self,
+        event: &'a RawValue,
+        invocation: &'a Invocation,
+    ) -> LocalBoxFuture<'a, Result<Box<RawValue>, Error>>;
+}
+
+impl<H: Handler> AnyHandler for H {
+    fn answer<'a>(
+        &'a self,
+        event: &'a RawValue,
+        invocation: &'a Invocation,
+    ) -> LocalBoxFuture<'a, Result<Box<RawValue>, Error>> {
+        Box::pin(async move { Ok(to_raw_value(&self.handle(event, invocation).await?)?) })
+    }
+}
+
+type Wire<'a> = Box<dyn FnOnce(&Deployment) -> Box<dyn AnyHandler> + 'a>;
+
+/// The function's name without the prefix of its deployment, such as `admin`.
+///
+/// A variable of our own would not do: CloudFormation changes variables and code one after the other.
+#[must_use]
+pub fn own_name() -> String {
+    let variable = |name| std::env::var(name).unwrap_or_default();
+    let (name, prefix) = (variable("AWS_LAMBDA_FUNCTION_NAME"), variable("STORYBUS_PREFIX"));
+    name.strip_prefix(&format!("{prefix}-"))
+        .unwrap_or(&name)
+        .to_owned()
+}
+
+/// Logs that the program has no function of this name.
+#[must_use]
+pub fn unknown_function(function: &str) -> ExitCode {
+    logs::start(LevelFilter::INFO, logs::stdout());
+    let error = "this program has no such function; name it as template.yaml does";
+    tracing::error!(function, error, "the function cannot start");
+    ExitCode::FAILURE
+}
+
 /// Runs a function until Lambda ends it. On one thread: it works on one request at a time.
-pub fn run<H: Handler>(function: &'static str, wire: impl FnOnce(&Deployment) -> H) -> ExitCode {
+pub fn run<H: Handler + 'static>(function: &'static str, wire: impl FnOnce(&Deployment) -> H) -> ExitCode {
+    run_any(function, Box::new(|deployment| Box::new(wire(deployment))))
+}
+
+fn run_any(function: &'static str, wire: Wire<'_>) -> ExitCode {
     let lines = logs::stdout();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let ended = match (Settings::from_env(), runtime) {
@@ -72,29 +125,37 @@ pub fn run<H: Handler>(function: &'static str, wire: impl FnOnce(&Deployment) ->
     }
 }
 
-async fn serve<H: Handler>(
+async fn serve(
     function: &'static str,
     settings: Settings,
     lines: Lines,
-    wire: impl FnOnce(&Deployment) -> H,
+    wire: Wire<'_>,
 ) -> Result<(), Error> {
+    let http = aws_smithy_http_client::Builder::new()
+        .pool_idle_timeout(IDLE_CONNECTION)
+        .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
+        .build_https();
     let shared = aws_config::defaults(BehaviorVersion::latest())
         .region(Region::new(settings.config.region.clone()))
+        // Lambda gives them in the environment. To set up the other sources would slow every start.
+        .credentials_provider(EnvironmentVariableCredentialsProvider::new())
+        .http_client(http)
         .load()
         .await;
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let version = variable("AWS_LAMBDA_FUNCTION_VERSION").unwrap_or_default();
     let deployment = Deployment {
-        aws: Aws::new(&shared, settings.config.clone()),
+        aws: Aws::new(&shared, settings.config.clone()).with_kms_key(variable("STORYBUS_KMS_KEY")),
         clock: Arc::new(WallClock::default()),
         random: Arc::new(OsRandom),
-        meter: Meter::new(settings.config.prefix.clone(), function, lines),
+        meter: Meter::of_version(settings.config.prefix.clone(), function, version, lines),
         settings,
     };
     let handler = wire(&deployment);
-    let handler = &handler;
+    let handler = &*handler;
     let service = service_fn(async |event: LambdaEvent<Box<RawValue>>| {
         let invocation = Invocation::from(&event.context);
-        // on the heap: futures within futures become a type too deep for the compiler
-        Box::pin(handler.handle(&event.payload, &invocation)).await
+        handler.answer(&event.payload, &invocation).await
     });
     Runtime::new(service).run().await
 }

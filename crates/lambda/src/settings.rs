@@ -15,6 +15,7 @@
 //! | `STORYBUS_AUDIENCE` | whom they are for: `aud` | the issuer |
 //! | `STORYBUS_QUEUE_ENDPOINT` | what queue URLs begin with | by the region |
 //! | `STORYBUS_ALARM_TOPIC` | ARN of the SNS topic that a consumer's alarms tell | none |
+//! | `STORYBUS_KMS_KEY` | ARN of the KMS key of the topics and queues that the bus creates | none |
 //! | `STORYBUS_GRANTS_SECONDS` | how long publishing and pulling go by grants that they have read, 0–60 | 60 |
 //! | `STORYBUS_IN_FLIGHT_SECONDS` | the window of the publish protocol, 3–60; for tests alone, the template does not set it | 30 |
 //! | `STORYBUS_SINGLE_SIGN_ON` | `true`: the console offers single sign-on | `false` |

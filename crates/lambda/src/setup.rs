@@ -97,11 +97,12 @@ impl Setup {
     async fn sweep(&self) -> Result<(), StoreError> {
         // The samples are only for charts and hints, and the core has logged a failure.
         let _ = self.bus.sample_queues(SAMPLING).await;
-        let swept = self
+        // A table that was restored by hand may lack the key that signs.
+        let keys = self.aws.secret_keys().make_first(self.clock.now()).await;
+        let sweeper = self
             .aws
-            .sweeper(Arc::clone(&self.clock), Arc::clone(&self.random))
-            .sweep()
-            .await?;
+            .sweeper(Arc::clone(&self.clock), Arc::clone(&self.random));
+        let swept = sweeper.sweep().await?;
         for job in &swept.stuck {
             tracing::error!(job_id = %job, "a job does not get on");
         }
@@ -125,7 +126,22 @@ impl Setup {
         self.aws.make_seal(&*self.random).await?;
         // so that a replay has something to go on from when the archive's queue is never seen empty
         self.aws.archive(Arc::clone(&self.clock)).advance().await?;
-        self.aws.retag().await.map(drop)
+        sweeper.follow_stack().await?;
+        self.report_orphans().await.and(keys)
+    }
+
+    async fn report_orphans(&self) -> Result<(), StoreError> {
+        let orphans = self.aws.orphans().await?;
+        for workspace in &orphans.workspaces {
+            tracing::warn!(%workspace, "a topic belongs to no workspace; `storybus orphans` removes it");
+        }
+        for consumer in orphans.consumers.keys() {
+            tracing::warn!(%consumer, "a queue belongs to no consumer; `storybus orphans` removes it");
+        }
+        if orphans.count() > 0 {
+            self.meter.count("Orphans", orphans.count());
+        }
+        Ok(())
     }
 
     async fn work(&self, asked: RequestType) -> Result<(), StoreError> {

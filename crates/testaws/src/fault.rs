@@ -17,6 +17,8 @@ pub enum Fault {
     AnswerLost,
     /// The call arrives, and its answer comes so much later.
     LateAnswer(Duration),
+    /// The call arrives, and in its answer the first text becomes the second, of the same length.
+    AnswerChanged(&'static str, &'static str),
     /// The call arrives so much later.
     LateRequest(Duration),
     /// The call arrives, and is never answered.

@@ -242,6 +242,14 @@ impl State {
                 tokio::time::sleep(by).await;
                 answer.write(&mut client).await
             }
+            Fault::AnswerChanged(from, to) => {
+                let mut answer = self.forward(request).await?;
+                answer.body = String::from_utf8_lossy(&answer.body)
+                    .replacen(from, to, 1)
+                    .into_bytes();
+                struck();
+                answer.write(&mut client).await
+            }
             Fault::LateRequest(by) => {
                 struck();
                 tokio::time::sleep(by).await;

@@ -7,25 +7,34 @@ use aws_sdk_dynamodb::types::{
     ProjectionType, ScalarAttributeType,
 };
 
+const TEMPLATE: &str = include_str!("../../../template.yaml");
+
 /// Index, its partition key, its sort key.
 type Index = (&'static str, &'static str, &'static str);
 
 /// Creates the table of the bus.
 pub async fn bus(shared: &SdkConfig, name: &str) {
-    let client = Client::new(shared);
-    table(&client, name, &[("by_list", "list_pk", "list_sk")]).await;
+    table(&Client::new(shared), name, &indexes("BusTable")).await;
 }
 
 /// Creates the table of the archive.
 pub async fn archive(shared: &SdkConfig, name: &str) {
-    let client = Client::new(shared);
-    let of_archive = [
-        ("by_message", "m", "sk"),
-        ("by_story", "s", "sk"),
-        ("by_correlation", "c", "sk"),
-        ("by_change", "pk", "p"),
-    ];
-    table(&client, name, &of_archive).await;
+    table(&Client::new(shared), name, &indexes("ArchiveTable")).await;
+}
+
+/// The indexes of a table of the template. All have keys only.
+fn indexes(resource: &str) -> Vec<Index> {
+    let (_, rest) = TEMPLATE.split_once(&format!("\n  {resource}:\n")).unwrap();
+    let (table, _) = rest.split_once("\n\n").unwrap();
+    let indexes = table.split("IndexName: ").skip(1).map(|index| {
+        assert!(index.contains("KEYS_ONLY"), "{index}");
+        let mut names = index
+            .split("AttributeName: ")
+            .map(|text| text.split([',', '\n']).next().unwrap());
+        let mut next = || names.next().unwrap();
+        (next(), next(), next())
+    });
+    indexes.collect()
 }
 
 async fn table(client: &Client, name: &str, indexes: &[Index]) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use storybus_core::ops::admin::{Actor, ConsumerMembers, ProducerMembers};
-use storybus_tests::{Answer, Ended, Fault, Function, Plan, Stack, queue};
+use storybus_tests::{Answer, Ended, Fault, Function, Plan, Stack, Where, queue};
 
 const PUBLISH: &str = env!("CARGO_BIN_EXE_fn-publish");
 const LIMIT: Duration = Duration::from_secs(15);
@@ -46,6 +46,7 @@ async fn what_is_broken_is_told_apart() {
     an_environment(&stack).await;
     a_table(&stack).await;
     a_topic(&stack).await;
+    a_connection(&stack).await;
     a_job(&stack).await;
     a_role(&stack).await;
     itself(&stack).await;
@@ -145,6 +146,49 @@ async fn a_topic(stack: &Stack) {
         function.plan(Plan::default());
         is(&publish(stack, &function, &body).await, 202, "-");
     }
+}
+
+/// One call to SNS that hangs is repeated in time. If all fail so, the record stays, and is counted.
+async fn a_connection(stack: &Stack) {
+    let function = stack
+        .function(PUBLISH, Plan::at(Where::Named("Publish"), Fault::Hang))
+        .await;
+    is(
+        &publish(stack, &function, &message(900, "asset.note")).await,
+        202,
+        "-",
+    );
+    assert_eq!(
+        function.calls().iter().filter(|call| *call == "Publish").count(),
+        2
+    );
+    assert!(!function.log().contains("RecordsLeft"), "{}", function.log());
+
+    function.plan(Plan {
+        always: Some(("Publish", Fault::Answered(403, "AuthorizationError"))),
+        ..Plan::at(Where::Named("Publish"), Fault::AnswerLost)
+    });
+    is(
+        &publish(stack, &function, &message(901, "asset.note")).await,
+        503,
+        "bus.publish_failed",
+    );
+    let log = function.log();
+    assert!(
+        log.contains(r#""RecordsLeft":1"#) && !log.contains("InternalErrors"),
+        "{log}"
+    );
+
+    function.plan(always("PutItem", 400, "AccessDeniedException"));
+    assert_eq!(
+        publish(stack, &function, &message(902, "asset.note"))
+            .await
+            .status,
+        500
+    );
+    let log = function.log();
+    assert!(log.contains(r#"["Deployment","Function","Version"]"#), "{log}");
+    assert_eq!(log.matches(r#""RecordsLeft":"#).count(), 1, "{log}");
 }
 
 /// A role lies in the account of the bus; one of another account, or another partition, could never be used.

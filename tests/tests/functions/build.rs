@@ -9,7 +9,7 @@ const FUNCTIONS: [&str; 4] = ["Publish", "Pull", "DeadLetters", "Setup"];
 const CARGO: &str = r#"#!/bin/sh
 while [ "$1" != --lambda-dir ]; do shift; done
 case "$*" in *aarch64*) machine='\267' ;; *) machine='\076' ;; esac
-for name in publish pull dead-letters setup; do
+for name in publish pull support; do
   rm -rf "$2/$name"
   mkdir -p "$2/$name"
   printf 'ELF ELF ELF ELF ..' > "$2/$name/bootstrap"
@@ -68,7 +68,7 @@ fn functions_are_built_in_parallel() {
             });
         }
     });
-    for (function, name) in FUNCTIONS.iter().zip(["publish", "pull", "dead-letters", "setup"]) {
+    for (function, name) in FUNCTIONS.iter().zip(["publish", "pull", "support", "support"]) {
         let program = std::fs::read(sam.folder(function).join("bootstrap")).unwrap();
         assert!(program.ends_with(format!(" {name}").as_bytes()), "{function}");
     }

@@ -12,7 +12,10 @@ use storybus_core::ports::StoreError;
 use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
 use super::place::{Place, behind, end_of, hour, shard, sixteen, time};
-use super::{BODY, CORRELATION, HEAD, MESSAGE, STORY, TRACE, item_place, pack, sixteen_of, snapshot_item};
+use super::{
+    BODY, CHECKSUMS, CORRELATION, HEAD, MESSAGE, STORY, TRACE, body_checksum, head_checksum, item_place,
+    pack, sixteen_of, snapshot_item,
+};
 use crate::arrived::Arrived;
 use crate::clients::Aws;
 use crate::item::{Item, b, key, n, s, unreadable};
@@ -129,6 +132,11 @@ impl Archiver {
             item.insert(TRACE.to_owned(), s(trace.stored()));
         }
         item.insert(BODY.to_owned(), b(pack::pack(message.body.as_bytes())?));
+        let checksums = [
+            head_checksum(&item),
+            body_checksum(&item, message.body.as_bytes()),
+        ];
+        item.insert(CHECKSUMS.to_owned(), b(checksums.concat()));
         item.insert("expires_at".to_owned(), n(seconds(gone)));
         Ok(Ready {
             story: about.story.filter(|_| attributes.is_snapshot()),

@@ -85,6 +85,14 @@ impl DynamoArchive {
         let value = keys::archive_index(workspace.as_str(), &sixteen(id));
         let places = self.index(index, &value, first, Order::OldestFirst, PAGE).await?;
         let mut heads = self.heads(workspace, &places).await?;
+        // A damaged head cannot say whether it is of the story, and its message can never be delivered.
+        for place in &places {
+            if heads.iter().all(|head| head.position != place.position()) {
+                self.aws
+                    .write_one(table, Action::delete(Self::key(workspace, place)))
+                    .await?;
+            }
+        }
         heads.retain(|head| scope.covers(&head.attributes, &head.about));
         let erase = async |head: &Head| {
             let record = RecordKey {

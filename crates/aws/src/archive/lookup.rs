@@ -131,7 +131,7 @@ impl DynamoArchive {
         Ok(places)
     }
 
-    /// The heads at these places, in their order; what is gone meanwhile is left out.
+    /// The heads at these places, in their order; what is damaged or gone meanwhile is left out.
     pub(super) async fn heads(
         &self,
         workspace: &WorkspaceId,
@@ -143,8 +143,7 @@ impl DynamoArchive {
             let mut wanted: Vec<Item> = keys.collect();
             while !wanted.is_empty() {
                 let (items, rest) = self.batch(&wanted).await?;
-                for item in items {
-                    let head = item_head(&item)?;
+                for head in items.iter().filter_map(|item| item_head(item).ok()) {
                     found.insert(head.position.clone(), head);
                 }
                 wanted = rest;
@@ -162,7 +161,7 @@ impl DynamoArchive {
         let call = || async {
             let keys = KeysAndAttributes::builder()
                 .set_keys(Some(wanted.to_vec()))
-                .projection_expression("sk, h, t, s, c")
+                .projection_expression("sk, h, t, s, c, x")
                 .consistent_read(true)
                 .build();
             let keys = keys.map_err(|error| Failed::new(Outcome::NotSent, error.to_string()))?;

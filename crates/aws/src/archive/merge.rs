@@ -27,9 +27,9 @@ pub(super) struct Between {
 impl Between {
     fn projection(&self) -> &'static str {
         if self.bodies {
-            "sk, h, t, s, c, b"
+            "sk, h, t, s, c, x, b"
         } else {
-            "sk, h, t, s, c"
+            "sk, h, t, s, c, x"
         }
     }
 }

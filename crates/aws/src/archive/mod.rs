@@ -36,6 +36,7 @@ pub use self::archiver::Archiver;
 use self::place::Place;
 use self::watermark::Watermark;
 use crate::clients::Aws;
+use crate::damage::{self, Checksum};
 use crate::item::{Attributes as _, Item, unreadable};
 
 /// The attribute of a body.
@@ -44,6 +45,8 @@ const BODY: &str = "b";
 const HEAD: &str = "h";
 /// The attribute of a trace context. It is not in the head, which release 0.1 must still be able to read.
 const TRACE: &str = "t";
+/// The attribute of two checksums: of the head, then of the body. Releases 0.1 and 0.2 wrote none.
+const CHECKSUMS: &str = "x";
 /// The partition key of `by_message`.
 const MESSAGE: &str = "m";
 /// The partition key of `by_story`.
@@ -118,8 +121,40 @@ fn sixteen_of(item: &Item, name: &'static str) -> Result<Option<[u8; 16]>, Store
     id.map(Some).ok_or_else(|| unreadable(name))
 }
 
-/// The head of an item.
+/// The checksum of all that a head is made of. A snapshot's copy has the same.
+fn head_checksum(item: &Item) -> Checksum {
+    let text = |name| item.text(name).unwrap_or_default().as_bytes();
+    let story = item.text(STORY).and_then(|key| key.rsplit('#').next());
+    damage::checksum(&[
+        text("sk"),
+        item.bytes(HEAD).unwrap_or_default(),
+        text(TRACE),
+        text(CORRELATION),
+        story.unwrap_or_default().as_bytes(),
+    ])
+}
+
+/// The checksum of a body as it was published, so that it covers the compression too.
+fn body_checksum(item: &Item, body: &[u8]) -> Checksum {
+    damage::checksum(&[item.text("sk").unwrap_or_default().as_bytes(), body])
+}
+
+fn damaged(item: &Item, what: &str) -> StoreError {
+    damage::report("archived message", item.text("sk").unwrap_or_default(), what)
+}
+
+/// The head of an item. Every error means damage, and is logged.
 fn item_head(item: &Item) -> Result<Head, StoreError> {
+    if item
+        .bytes(CHECKSUMS)
+        .is_some_and(|sums| !sums.starts_with(&head_checksum(item)))
+    {
+        return Err(damaged(item, "its head does not match its checksum"));
+    }
+    unchecked_head(item).map_err(|_| damaged(item, "its head cannot be read"))
+}
+
+fn unchecked_head(item: &Item) -> Result<Head, StoreError> {
     let place = item_place(item)?;
     let story = sixteen_of(item, STORY)?;
     let correlation = sixteen_of(item, CORRELATION)?.ok_or_else(|| unreadable(CORRELATION))?;
@@ -135,9 +170,26 @@ fn item_head(item: &Item) -> Result<Head, StoreError> {
     })
 }
 
-/// The body of an item.
+/// The body of an item. Every error means damage, and is logged.
 fn item_body(item: &Item) -> Result<Vec<u8>, StoreError> {
-    pack::unpack(item.bytes(BODY).ok_or_else(|| unreadable(BODY))?)
+    let body = pack::unpack(item.bytes(BODY).unwrap_or_default());
+    let body = body.map_err(|_| damaged(item, "its body cannot be read"))?;
+    if item
+        .bytes(CHECKSUMS)
+        .is_some_and(|sums| !sums.ends_with(&body_checksum(item, &body)))
+    {
+        return Err(damaged(item, "its body does not match its checksum"));
+    }
+    Ok(body)
+}
+
+/// Whether an item of the archive's table is sound, if it is a message or a snapshot.
+pub(crate) fn is_sound(item: Item) -> Option<bool> {
+    if item.contains_key(snapshot_item::PLACE) {
+        return Some(snapshot_item::read(item).is_ok());
+    }
+    item.contains_key(BODY)
+        .then(|| item_head(&item).is_ok() && item_body(&item).is_ok())
 }
 
 #[async_trait]

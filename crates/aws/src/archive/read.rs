@@ -124,7 +124,7 @@ impl DynamoArchive {
                 && let Some(item) = merge.next().await?
             {
                 if Some(item_place(&item)?) != before {
-                    heads.push(item_head(&item)?);
+                    heads.extend(item_head(&item).ok());
                 }
             }
         }
@@ -147,23 +147,22 @@ impl Reading<'_> {
         if part.messages.len() >= limits.messages || part.scanned >= limits.scanned as u64 {
             return Ok(false);
         }
-        let head = item_head(item)?;
-        let body = if self.selection.matches(&head.attributes, &head.about) {
-            let body = Bytes::from(item_body(item)?);
+        // A damaged message counts as scanned, so that a replay gets past it.
+        let wanted = item_head(item).ok();
+        let wanted = wanted.filter(|head| self.selection.matches(&head.attributes, &head.about));
+        if let Some(head) = wanted
+            && let Ok(body) = item_body(item).map(Bytes::from)
+        {
             if !part.messages.is_empty() && self.bytes + body.len() > limits.bytes {
                 return Ok(false);
             }
-            Some(body)
-        } else {
-            None
-        };
-        part.scanned += 1;
-        part.last = Some(head.position.clone());
-        part.last_at = Some(head.published_at);
-        if let Some(body) = body {
             self.bytes += body.len();
             part.messages.push(Archived { head, body });
         }
+        let place = item_place(item)?;
+        part.scanned += 1;
+        part.last = Some(place.position());
+        part.last_at = Some(place.at);
         Ok(true)
     }
 }

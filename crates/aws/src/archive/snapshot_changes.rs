@@ -44,7 +44,7 @@ impl DynamoArchive {
                 try_join_all(listed.iter().map(|(_, at)| self.aws.item_of(table, at.clone()))).await?;
             for ((place, _), item) in listed.iter().zip(items) {
                 before = place.text();
-                if let Some(mut snapshot) = item.map(snapshot_item::read).transpose()? {
+                if let Some(Ok(mut snapshot)) = item.map(snapshot_item::read) {
                     snapshot.head.position = place.position();
                     snapshots.push(snapshot);
                 }

@@ -105,7 +105,9 @@ impl DynamoArchive {
             .aws
             .item_of(&self.aws.config.archive_table, Self::key(workspace, &place));
         let Some(item) = item.await? else { return Ok(None) };
-        let head = item_head(&item)?;
+        let Ok(head) = item_head(&item) else {
+            return Ok(None);
+        };
         let digest = head.about.story.filter(|_| head.attributes.is_snapshot());
         Ok(digest.map(|digest| {
             (

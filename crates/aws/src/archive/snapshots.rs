@@ -12,6 +12,7 @@ use storybus_protocol::id::WorkspaceId;
 
 use super::DynamoArchive;
 use super::snapshot_item::{self, SHARDS, slot, slot_of};
+use crate::item::Attributes as _;
 use crate::keys;
 use crate::query::Range;
 
@@ -56,7 +57,10 @@ impl Snapshots for DynamoArchive {
                     workspace: workspace.clone(),
                     digest,
                 };
-                if let Some(snapshot) = self.stored_snapshot(&story).await?
+                let item = self
+                    .aws
+                    .item_of(&self.aws.config.archive_table, snapshot_item::key(&story));
+                if let Some(Ok(snapshot)) = item.await?.map(snapshot_item::read)
                     && !part.add(snapshot, query)
                 {
                     break;
@@ -66,10 +70,21 @@ impl Snapshots for DynamoArchive {
         }
         let (first, mut behind) = after.map_or((0, None), |(shard, sort)| (shard, Some(sort)));
         for shard in first..SHARDS {
-            let range = Range::of(keys::snapshots(workspace, shard)).after(behind.take());
-            let range = range.limit(query.limit.max(1)).one_page();
-            for item in self.aws.range_of(&self.aws.config.archive_table, range).await? {
-                if !part.add(snapshot_item::read(item)?, query) {
+            // A page of damaged snapshots is not the end of the shard.
+            loop {
+                let range = Range::of(keys::snapshots(workspace, shard)).after(behind.take());
+                let range = range.limit(query.limit.max(1)).one_page();
+                let items = self.aws.range_of(&self.aws.config.archive_table, range).await?;
+                behind = items.last().and_then(|item| item.text("sk")).map(str::to_owned);
+                for snapshot in items
+                    .into_iter()
+                    .filter_map(|item| snapshot_item::read(item).ok())
+                {
+                    if !part.add(snapshot, query) {
+                        break;
+                    }
+                }
+                if behind.is_none() || !part.snapshots.is_empty() {
                     break;
                 }
             }

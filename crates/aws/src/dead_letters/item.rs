@@ -12,8 +12,12 @@ use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::MessageId;
 
 use super::millis;
+use crate::damage::{self, Checksum};
 use crate::item::{Attributes as _, Item, b, json, key, n, s, unreadable};
 use crate::keys::{self, hex};
+
+/// The attribute of the checksum. Releases 0.1 and 0.2 wrote none.
+const CHECKSUM: &str = "checksum";
 
 /// A message that dies.
 pub(crate) struct Letter {
@@ -55,6 +59,7 @@ impl Letter {
         if let Some(mark) = &self.redelivery {
             item.insert("redelivery".to_owned(), s(mark));
         }
+        item.insert(CHECKSUM.to_owned(), b(checksum(&item, &self.body)));
         Ok(item)
     }
 }
@@ -91,8 +96,31 @@ pub(super) fn is_over(item: &Item, now_seconds: i64) -> bool {
         .is_some_and(|at| at <= now_seconds)
 }
 
-/// The letter of an item.
+/// The checksum of what a consumer gets of a letter.
+fn checksum(item: &Item, body: &[u8]) -> Checksum {
+    let text = |name| item.text(name).unwrap_or_default().as_bytes();
+    damage::checksum(&[text("message_id"), text("attributes"), body])
+}
+
+/// The letter of an item. Every error means damage, and is logged.
 pub(super) fn letter(item: &Item) -> Result<DeadLetter, StoreError> {
+    let damaged = |what| damage::report("dead letter", item.text("sk").unwrap_or_default(), what);
+    let letter = unchecked_letter(item).map_err(|_| damaged("it cannot be read"))?;
+    if item
+        .bytes(CHECKSUM)
+        .is_some_and(|sum| sum != checksum(item, &letter.body))
+    {
+        return Err(damaged("it does not match its checksum"));
+    }
+    Ok(letter)
+}
+
+/// The letters of items that are not damaged.
+pub(super) fn sound_letters(items: &[Item]) -> Vec<DeadLetter> {
+    items.iter().filter_map(|item| letter(item).ok()).collect()
+}
+
+fn unchecked_letter(item: &Item) -> Result<DeadLetter, StoreError> {
     let body = item.bytes("body").ok_or_else(|| unreadable("body"))?;
     Ok(DeadLetter {
         position: Position(item.need_text("sk")?.to_owned()),

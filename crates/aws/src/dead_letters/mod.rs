@@ -268,8 +268,8 @@ impl DeadLetters for DynamoDeadLetters {
         let mut after = after.map(|position| position.0.clone());
         loop {
             let page = self.page(&queue.consumer, after.as_deref()).await?;
-            for item in &page.items {
-                if !batch.add(item::letter(item)?) {
+            for letter in item::sound_letters(&page.items) {
+                if !batch.add(letter) {
                     return Ok((batch.letters, true));
                 }
             }
@@ -329,15 +329,19 @@ pub(crate) async fn erase(
         .range(Range::of(&pk).after(after).limit(200).one_page())
         .await?
     {
-        let letter = item::letter(&item)?;
-        if scope.covers(
-            &letter.attributes,
-            &About::of_message(&letter.body, &letter.attributes),
-        ) {
-            aws.write_one(&aws.config.table, Action::delete(key(&pk, &letter.position.0)))
+        let position = item.need_text("sk")?.to_owned();
+        // A damaged letter may be of the story, and can never be delivered.
+        let is_covered = item::letter(&item).ok().is_none_or(|letter| {
+            scope.covers(
+                &letter.attributes,
+                &About::of_message(&letter.body, &letter.attributes),
+            )
+        });
+        if is_covered {
+            aws.write_one(&aws.config.table, Action::delete(key(&pk, &position)))
                 .await?;
         }
-        last = Some(letter.position.0);
+        last = Some(position);
     }
     Ok(last)
 }

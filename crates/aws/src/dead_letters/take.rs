@@ -84,8 +84,7 @@ impl DynamoDeadLetters {
         let (mut held, mut free) = (Batch::new(limits), Batch::new(limits));
         loop {
             let page = self.page(&queue.consumer, after.as_deref()).await?;
-            for item in &page.items {
-                let letter = item::letter(item)?;
+            for letter in item::sound_letters(&page.items) {
                 match &letter.taken_by {
                     Some(holder) if holder == job => {
                         held.add(letter);
@@ -217,10 +216,7 @@ impl DynamoDeadLetters {
         let mut after: Option<String> = None;
         loop {
             let page = self.page(&queue.consumer, after.as_deref()).await?;
-            let mut letters = Vec::new();
-            for item in &page.items {
-                letters.push(item::letter(item)?);
-            }
+            let mut letters = item::sound_letters(&page.items);
             letters.retain(|letter| letter.taken_by.as_ref() == Some(job));
             iter(letters)
                 .map(|letter| self.release_one(queue, job, letter))

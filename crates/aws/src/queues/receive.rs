@@ -1,5 +1,6 @@
 //! Receiving.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use storybus_core::ports::queues::{RECEIVE_ATTEMPT_LIFETIME, Receive};
 use super::{Handle, Seal, SqsQueues};
 use crate::arrived::Arrived;
 use crate::call::{Failed, Outcome};
+use crate::damage::is_sound_in_queue;
 use crate::item::unreadable;
 use crate::keys::hex;
 
@@ -72,8 +74,7 @@ impl SqsQueues {
         }
         let seal = self.seal().await?;
         let messages = self.receive_message(queue, receive, left).await?;
-        let deliveries: Vec<Delivery> = messages
-            .into_iter()
+        let deliveries: Vec<Delivery> = sound(messages)
             .filter_map(|message| ours(queue, message, hidden_since, seal))
             .collect();
         if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open) {
@@ -197,6 +198,22 @@ impl SqsQueues {
         crate::pace::rest(wait.saturating_sub(took)).await;
         Ok(Vec::new())
     }
+}
+
+/// Leaves out a damaged message and the later ones of its group. They come again after their visibility.
+fn sound(messages: Vec<Message>) -> impl Iterator<Item = Message> {
+    let mut held_back = HashSet::new();
+    messages.into_iter().filter(move |message| {
+        let group = message
+            .attributes()
+            .and_then(|all| all.get(&System::MessageGroupId))
+            .cloned();
+        let id = message.message_id().unwrap_or_default();
+        if !is_sound_in_queue(id, message.body(), message.md5_of_body()) {
+            held_back.insert(group.clone());
+        }
+        !held_back.contains(&group)
+    })
 }
 
 /// The delivery of a message of the bus. Whoever may send to the queue can put in what is none: it is left out, so that it does not keep

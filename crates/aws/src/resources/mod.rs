@@ -118,6 +118,16 @@ impl Aws {
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await
     }
 
+    /// Gives a workspace's topic the deployment's encryption.
+    pub(crate) async fn encrypt_topic(&self, workspace: &WorkspaceId) -> Result<(), StoreError> {
+        topic::encrypt(self, workspace).await
+    }
+
+    /// Gives a consumer's queues the deployment's encryption.
+    pub(crate) async fn encrypt_queues(&self, consumer: &ConnectionId) -> Result<(), StoreError> {
+        Ok(queue::encrypt(self, consumer).await?)
+    }
+
     /// Creates a consumer's alarms.
     pub(crate) async fn make_alarms(&self, connection: &Connection) -> Result<(), StoreError> {
         let workspace = workspace_of(connection)?;

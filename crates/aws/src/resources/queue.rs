@@ -32,8 +32,24 @@ fn fixed() -> HashMap<Name, String> {
         (Name::DeduplicationScope, "messageGroup".to_owned()),
         (Name::FifoThroughputLimit, "perMessageGroupId".to_owned()),
         (Name::MessageRetentionPeriod, RETENTION.as_secs().to_string()),
-        (Name::SqsManagedSseEnabled, "true".to_owned()),
     ])
+}
+
+/// A queue has the operator's key or SQS's own. An empty key removes the one that it has.
+fn encryption(aws: &Aws) -> HashMap<Name, String> {
+    let key = aws.kms_key.as_deref();
+    HashMap::from([
+        (Name::KmsMasterKeyId, key.unwrap_or_default().to_owned()),
+        (Name::SqsManagedSseEnabled, key.is_none().to_string()),
+    ])
+}
+
+/// Gives both queues of a consumer the deployment's encryption. A missing one gets it when it is created again.
+pub(super) async fn encrypt(aws: &Aws, id: &ConnectionId) -> Result<(), ResourceError> {
+    for name in [aws.config.queue_name(id), aws.config.undelivered_name(id)] {
+        set(aws, &name, encryption(aws)).await?;
+    }
+    Ok(())
 }
 
 /// What follows from a consumer's settings.
@@ -160,7 +176,8 @@ async fn create(
     tags: &Tags,
 ) -> Result<Made, StoreError> {
     let mut attributes = fixed();
-    attributes.extend(variable.into_iter().filter(|(_, value)| !value.is_empty()));
+    attributes.extend(variable.into_iter().chain(encryption(aws)));
+    attributes.retain(|_, value| !value.is_empty());
     aws.caller
         .write(|| async {
             let create = aws.sqs.create_queue().queue_name(name).set_tags(tags.for_sqs());

@@ -12,8 +12,8 @@ use storybus_protocol::id::{ConnectionId, WorkspaceId};
 use crate::Aws;
 use crate::call::Failed;
 
-const WORKSPACE: &str = "storybus:workspace";
-const CONSUMER: &str = "storybus:consumer";
+pub(crate) const WORKSPACE: &str = "storybus:workspace";
+pub(crate) const CONSUMER: &str = "storybus:consumer";
 /// A resource can have 50 tags, and two are the bus's own.
 const MOST_OF_STACK: usize = 48;
 

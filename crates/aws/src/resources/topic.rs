@@ -10,6 +10,7 @@ use crate::call::Failed;
 
 /// The attribute of a topic's policy.
 const POLICY: &str = "Policy";
+const KMS_KEY: &str = "KmsMasterKeyId";
 
 /// Makes it: a topic that is there with the same attributes is the same topic.
 /// <https://docs.aws.amazon.com/sns/latest/api/API_CreateTopic.html>
@@ -69,6 +70,9 @@ async fn make_with(aws: &Aws, workspace: &WorkspaceId, policy: Option<&str>) -> 
             if let Some(policy) = policy {
                 create = create.attributes(POLICY, policy);
             }
+            if let Some(key) = aws.kms_key.as_deref() {
+                create = create.attributes(KMS_KEY, key);
+            }
             match create.send().await.map_err(Failed::from) {
                 Err(failed) if policy.is_some() && failed.says_it_exists() => Ok(()),
                 made => made.map(|_| ()),
@@ -84,6 +88,23 @@ async fn set_policy(aws: &Aws, workspace: &WorkspaceId, policy: &str) -> Result<
             let set = aws.sns.set_topic_attributes().topic_arn(&arn);
             let set = set.attribute_name(POLICY).attribute_value(policy);
             set.send().await.map(|_| ()).map_err(Failed::from)
+        })
+        .await
+}
+
+/// Gives it the deployment's key, or none. A missing one gets it when it is created again.
+pub(super) async fn encrypt(aws: &Aws, workspace: &WorkspaceId) -> Result<(), StoreError> {
+    let (arn, key) = (aws.config.topic_arn(workspace), aws.kms_key.as_deref());
+    aws.caller
+        .write(|| async {
+            let set = aws.sns.set_topic_attributes().topic_arn(&arn);
+            let set = set
+                .attribute_name(KMS_KEY)
+                .attribute_value(key.unwrap_or_default());
+            set.send()
+                .await
+                .map(drop)
+                .or_else(|error| gone_is_done(error.into()))
         })
         .await
 }

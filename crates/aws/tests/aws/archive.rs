@@ -1,5 +1,7 @@
 //! The archive on DynamoDB, fed as the function `archive` feeds it.
 
+mod damage;
+
 use crate::engine;
 use std::sync::Arc;
 use std::time::Duration;

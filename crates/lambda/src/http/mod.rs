@@ -23,7 +23,7 @@ use storybus_protocol::rule::{self, SCHEMAS};
 
 use crate::invocation::Invocation;
 use crate::logs;
-use crate::metrics::{Directive, Meter, Property};
+use crate::metrics::{Directive, INTERNAL_ERRORS, Meter, Property};
 use crate::panics::caught;
 use crate::ports::Stopwatch;
 use crate::runtime::Handler;
@@ -139,6 +139,9 @@ impl Front {
         self.meter.count("Requests", requests);
         if rule == Some(rule::COMMIT_CONTENTION) {
             self.meter.count("Contention", requests);
+        }
+        if status == 500 {
+            self.meter.count(INTERNAL_ERRORS, requests);
         }
         if status >= 500 {
             self.meter.count("Failures", requests);

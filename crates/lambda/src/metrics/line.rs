@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value, json};
 use storybus_core::domain::time::Millis;
 
-use super::{Meter, Metric, NAMESPACE, Unit};
+use super::{DAMAGED, INTERNAL_ERRORS, Meter, Metric, NAMESPACE, Unit};
 
 /// A set of dimensions, beside the deployment, by which `Requests` alone are counted too. All are properties of the line.
 pub type Directive = &'static [&'static str];
@@ -36,6 +36,21 @@ pub(super) fn write(
         }));
     }
     let mut line = Map::new();
+    for metric in metrics {
+        let dimensions: &[&str] = match metric.name {
+            DAMAGED => &["Deployment"],
+            INTERNAL_ERRORS => {
+                line.insert("Version".to_owned(), json!(meter.version));
+                &["Deployment", "Function", "Version"]
+            }
+            _ => continue,
+        };
+        definitions.push(json!({
+            "Namespace": NAMESPACE,
+            "Dimensions": [dimensions],
+            "Metrics": [described(metric)],
+        }));
+    }
     line.insert(
         "_aws".to_owned(),
         json!({"Timestamp": now.0, "CloudWatchMetrics": definitions}),

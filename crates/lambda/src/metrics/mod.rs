@@ -9,6 +9,7 @@
 mod line;
 mod timed;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use storybus_core::domain::time::Millis;
@@ -20,6 +21,10 @@ use crate::logs::Lines;
 
 /// The namespace of every metric.
 pub const NAMESPACE: &str = "StoryBus";
+/// Also counted for the whole deployment, so that one alarm watches all functions.
+const DAMAGED: &str = "MessagesDamaged";
+/// Also counted for the function's version, so that a gradual release judges the new one alone.
+pub(crate) const INTERNAL_ERRORS: &str = "InternalErrors";
 /// The most values of one metric in a line.
 const MOST_VALUES: usize = 100;
 
@@ -44,20 +49,48 @@ struct Metric {
 pub struct Meter {
     deployment: String,
     function: &'static str,
+    version: String,
     lines: Lines,
     metrics: Mutex<Vec<Metric>>,
+    /// Records that this invocation has written or claimed, and neither marked nor taken back.
+    held: AtomicUsize,
 }
 
 impl Meter {
     /// A meter of a function.
     #[must_use]
     pub fn new(deployment: impl Into<String>, function: &'static str, lines: Lines) -> Arc<Self> {
+        Self::of_version(deployment.into(), function, "$LATEST".to_owned(), lines)
+    }
+
+    /// A meter of one of Lambda's versions of a function.
+    pub(crate) fn of_version(
+        deployment: String,
+        function: &'static str,
+        version: String,
+        lines: Lines,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            deployment: deployment.into(),
+            deployment,
             function,
+            version,
             lines,
             metrics: Mutex::default(),
+            held: AtomicUsize::new(0),
         })
+    }
+
+    /// The invocation may have written or claimed a record.
+    fn hold(&self) {
+        self.held.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A record is not in flight any more, or is another attempt's.
+    fn release(&self) {
+        let one_less = |held: usize| held.checked_sub(1);
+        let _ = self
+            .held
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
     }
 
     /// So many more of something.
@@ -91,6 +124,14 @@ impl Meter {
 
     /// Writes the line of the invocation, and begins anew.
     pub fn finish(&self, now: Millis, directives: &[Directive], properties: &[Property<'_>]) {
+        for (name, number) in [
+            ("RecordsLeft", self.held.swap(0, Ordering::Relaxed)),
+            (DAMAGED, crate::logs::take_damaged()),
+        ] {
+            if number > 0 {
+                self.count(name, number);
+            }
+        }
         let metrics = std::mem::take(&mut *self.metrics());
         let line = line::write(self, now, &metrics, directives, properties);
         (self.lines)(&line);

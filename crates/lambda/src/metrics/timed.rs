@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{RecordKey, StoryKey};
+use storybus_core::domain::record::{RecordKey, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
@@ -59,6 +59,15 @@ impl TimedLedger {
         self.meter.time(name, watch.millis());
         result
     }
+
+    /// A step after which the attempt holds no record, unless it fails.
+    async fn ending(
+        &self,
+        name: &'static str,
+        call: impl Future<Output = Result<Written, StoreError>>,
+    ) -> Result<Written, StoreError> {
+        self.measured(name, call).await.inspect(|_| self.meter.release())
+    }
 }
 
 #[async_trait]
@@ -73,15 +82,32 @@ impl Ledger for TimedLedger {
             .await
     }
 
+    async fn read_story(
+        &self,
+        key: &RecordKey,
+        story: &StoryKey,
+        now: Millis,
+    ) -> Result<Option<Story>, StoreError> {
+        self.measured("LedgerRead", self.inner.read_story(key, story, now))
+            .await
+    }
+
     async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {
         self.claimed.store(false, Ordering::Relaxed);
-        self.measured("LedgerRecord", self.inner.record(new)).await
+        let recorded = self.measured("LedgerRecord", self.inner.record(new)).await;
+        if matches!(recorded, Ok(Recorded::Done) | Err(StoreError::Unknown { .. })) {
+            self.meter.hold();
+        }
+        recorded
     }
 
     async fn claim(&self, claim: &NewClaim) -> Result<Written, StoreError> {
         let written = self.measured("LedgerClaim", self.inner.claim(claim)).await;
         let done = matches!(written, Ok(Written::Done));
         self.claimed.store(done, Ordering::Relaxed);
+        if done || matches!(written, Err(StoreError::Unknown { .. })) {
+            self.meter.hold();
+        }
         match written {
             Ok(Written::Done) => self.meter.count("Claims", 1),
             Ok(Written::Lost) => self.meter.count("ClaimsLost", 1),
@@ -96,16 +122,16 @@ impl Ledger for TimedLedger {
     }
 
     async fn remove(&self, removal: &Removal) -> Result<Written, StoreError> {
-        self.measured("LedgerRemove", self.inner.remove(removal)).await
+        self.ending("LedgerRemove", self.inner.remove(removal)).await
     }
 
     async fn give_back(&self, give_back: &GiveBack) -> Result<Written, StoreError> {
-        self.measured("LedgerGiveBack", self.inner.give_back(give_back))
+        self.ending("LedgerGiveBack", self.inner.give_back(give_back))
             .await
     }
 
     async fn mark(&self, marking: &Marking) -> Result<Written, StoreError> {
-        self.measured("LedgerMark", self.inner.mark(marking)).await
+        self.ending("LedgerMark", self.inner.mark(marking)).await
     }
 }
 

@@ -47,6 +47,9 @@ fn written(on: On) -> &'static str {
         On::Topics => {
             r#"!Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo""#
         }
+        On::Subscriptions => {
+            r#"!Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo:*""#
+        }
         On::ConsumerAlarms => {
             r#"!Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:alarm:${AWS::StackName}-c*""#
         }

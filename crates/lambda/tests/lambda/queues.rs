@@ -149,3 +149,34 @@ fn no_event_is_left_out() {
     let named: BTreeSet<String> = named.iter().map(|name| (*name).to_owned()).collect();
     assert_eq!(files("queues"), named);
 }
+
+#[tokio::test]
+async fn a_damaged_message_and_the_rest_of_its_group_are_counted_and_come_again() {
+    storybus_lambda::logs::start(tracing::level_filters::LevelFilter::ERROR, Arc::new(|_: &str| {}));
+    // The log's hook would hide why a test fails.
+    drop(std::panic::take_hook());
+    let mut event: serde_json::Value = serde_json::from_str(event!("archive")).unwrap();
+    let records = event["Records"].as_array_mut().unwrap();
+    records[0]["body"] = records[0]["body"].as_str().unwrap().replacen('1', "2", 1).into();
+    records[1]["attributes"]["MessageGroupId"] = "w-demo.another".into();
+    records[2]["attributes"]["MessageGroupId"] = records[0]["attributes"]["MessageGroupId"].clone();
+    let id = |n: usize| event["Records"][n]["messageId"].clone();
+
+    let script = Script::default();
+    let got = Arc::clone(&script.got);
+    let (answer, line) = work(&event.to_string(), script).await;
+    let again = [0, 2].map(|n| json!({"itemIdentifier": id(n)}));
+    assert_eq!(answer, json!({"batchItemFailures": again}));
+    let got: Vec<_> = got
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|m| m.sqs_message_id.clone())
+        .collect();
+    assert_eq!(got, [id(1)]);
+    assert_eq!(line["MessagesDamaged"].as_f64(), Some(1.0));
+    assert_eq!(
+        line["_aws"]["CloudWatchMetrics"][1]["Dimensions"],
+        json!([["Deployment"]])
+    );
+}

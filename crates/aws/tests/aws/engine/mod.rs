@@ -62,8 +62,13 @@ pub(crate) fn shared_as(key: &str, endpoint: &str) -> SdkConfig {
 pub(crate) async fn deployment() -> Aws {
     let aws = ledger().await;
     tables::archive(&shared(), &aws.config().archive_table).await;
-    queues::create(&shared(), aws.config()).await;
+    create_queues(aws.config()).await;
     aws
+}
+
+/// Creates the queues that the template has.
+pub(crate) async fn create_queues(config: &Config) {
+    queues::create(&shared(), config).await;
 }
 
 /// One that has the bus's table alone.

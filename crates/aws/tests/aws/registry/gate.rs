@@ -23,6 +23,8 @@ pub(crate) enum Fate {
 struct State {
     calls: AtomicUsize,
     at: usize,
+    /// Only calls with this text in their request are counted.
+    action: &'static str,
     fate: Fate,
     died: Notify,
     /// Host and port of the emulator.
@@ -46,9 +48,19 @@ impl Drop for Gate {
 impl Gate {
     /// Stops at call `at`, counted from 0.
     pub(crate) async fn new(target: &str, at: usize, fate: Fate) -> Self {
+        Self::counting("", target, at, fate).await
+    }
+
+    /// Refuses the first call of an action.
+    pub(crate) async fn refusing(target: &str, action: &'static str) -> Self {
+        Self::counting(action, target, 0, Fate::Refused).await
+    }
+
+    async fn counting(action: &'static str, target: &str, at: usize, fate: Fate) -> Self {
         let state = Arc::new(State {
             calls: AtomicUsize::new(0),
             at,
+            action,
             fate,
             died: Notify::new(),
             target: target.trim_start_matches("http://").to_owned(),
@@ -86,7 +98,8 @@ async fn serve(mut stream: TcpStream, state: Arc<State>) {
     let Some((head, body)) = request(&mut stream).await else {
         return;
     };
-    let fate = (state.calls.fetch_add(1, Ordering::SeqCst) == state.at).then_some(state.fate);
+    let is_counted = head.contains(state.action) || String::from_utf8_lossy(&body).contains(state.action);
+    let fate = (is_counted && state.calls.fetch_add(1, Ordering::SeqCst) == state.at).then_some(state.fate);
     if fate == Some(Fate::Refused) {
         let body = r#"{"__type":"AccessDeniedException","message":"on purpose"}"#;
         let head = format!(

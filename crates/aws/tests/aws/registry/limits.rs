@@ -9,7 +9,7 @@ use storybus_core::domain::delivery::{QueueKey, Settled};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock, Queues as _};
 
-use super::gate::{Fate, Gate};
+use super::gate::Gate;
 use super::{World, engine};
 
 /// More than one call deletes, and more than CloudWatch would delete one by one in a minute.
@@ -59,16 +59,12 @@ async fn a_deployment_with_many_consumers_can_be_removed() {
     assert!(world.resources("w").await.is_empty());
 }
 
-/// A teardown's calls before the first removal: it marks the stack as closing, and reads the
-/// workspaces, the consumers of the only one, and the pending changes.
-const BEFORE_REMOVALS: usize = 4;
-
 #[tokio::test]
 async fn a_teardown_continues_after_a_topic_that_it_cannot_remove() {
     let world = World::new().await;
     world.make_workspace(&world.aws, "1").await.unwrap();
     world.make_consumer(&world.aws, "1").await.unwrap();
-    let gate = Gate::new(&world.aws.config().queue_endpoint, BEFORE_REMOVALS, Fate::Refused).await;
+    let gate = Gate::refusing(&world.aws.config().queue_endpoint, "DeleteTopic").await;
     let error = world.gated(&gate).teardown().await.unwrap_err();
     assert!(error.to_string().contains("topic of w1"), "{error}");
     assert_eq!(world.alarms().await, 0);
@@ -91,9 +87,7 @@ async fn a_teardown_continues_after_alarms_that_it_cannot_remove() {
         }
     });
     consumers.buffer_unordered(8).collect::<()>().await;
-    // After the topic, two queues for each consumer, and two pages of alarms.
-    let first_batch = BEFORE_REMOVALS + 1 + 2 * CONSUMERS + 2;
-    let gate = Gate::new(&world.aws.config().queue_endpoint, first_batch, Fate::Refused).await;
+    let gate = Gate::refusing(&world.aws.config().queue_endpoint, "DeleteAlarms").await;
     let error = world.gated(&gate).teardown().await.unwrap_err();
     assert!(error.to_string().contains("alarms of all consumers"), "{error}");
     let left = aws_sdk_cloudwatch::Client::new(&engine::shared())

@@ -4,6 +4,7 @@
 mod gate;
 mod limits;
 mod mended;
+mod orphans;
 mod tags;
 
 use crate::engine;

@@ -1,6 +1,9 @@
-//! The tags of the stack reach the topics, queues and alarms that the bus creates.
+//! The tags, the alarm topic and the KMS key of the stack reach the topics, queues and alarms that the bus creates.
 
 use aws_sdk_secretsmanager::types::Tag;
+use aws_sdk_sqs::types::QueueAttributeName;
+use storybus_aws::{Aws, Config};
+use storybus_core::ports::StoreError;
 
 use super::{World, engine};
 
@@ -12,6 +15,43 @@ fn listed<'a>(tags: impl Iterator<Item = (&'a str, &'a str)>) -> String {
 }
 
 impl World {
+    async fn follow_stack(&self) -> Result<bool, StoreError> {
+        self.aws.follow_stack(&self.connections(&self.aws)).await
+    }
+
+    /// Of both alarms.
+    async fn alarm_actions(&self) -> Vec<String> {
+        let alarms = aws_sdk_cloudwatch::Client::new(&engine::shared()).describe_alarms();
+        let alarms = alarms.alarm_name_prefix(format!("{}-c", self.aws.config().prefix));
+        let alarms = alarms.send().await.unwrap();
+        alarms
+            .metric_alarms()
+            .iter()
+            .map(|alarm| alarm.alarm_actions().concat())
+            .collect()
+    }
+
+    /// The KMS keys of the topic and both queues.
+    async fn keys(&self, n: &str) -> Vec<String> {
+        let (config, id) = (self.aws.config(), self.consumer(n).id);
+        let topic = aws_sdk_sns::Client::new(&engine::shared()).get_topic_attributes();
+        let topic = topic
+            .topic_arn(config.topic_arn(&self.workspace(n).id))
+            .send()
+            .await
+            .unwrap();
+        let mut keys = vec![topic.attributes.unwrap().remove("KmsMasterKeyId")];
+        for name in [config.queue_name(&id), config.undelivered_name(&id)] {
+            let queue = aws_sdk_sqs::Client::new(&engine::shared()).get_queue_attributes();
+            let queue = queue
+                .queue_url(config.queue_url(&name))
+                .attribute_names(QueueAttributeName::All);
+            let mut attributes = queue.send().await.unwrap().attributes.unwrap();
+            keys.push(attributes.remove(&QueueAttributeName::KmsMasterKeyId));
+        }
+        keys.into_iter().map(Option::unwrap_or_default).collect()
+    }
+
     /// Does to the secret what CloudFormation does when a stack gets these tags.
     async fn tag_stack(&self, tags: &[(&str, &str)]) {
         let secrets = aws_sdk_secretsmanager::Client::new(&engine::shared());
@@ -71,7 +111,7 @@ impl World {
 async fn resources_have_the_tags_of_the_stack_and_follow_them() {
     let world = World::new().await;
     world.tag_stack(&[("desk", "news"), ("project", "trial")]).await;
-    assert!(world.aws.retag().await.unwrap());
+    assert!(world.follow_stack().await.unwrap());
     world.make_workspace(&world.aws, "1").await.unwrap();
     world.make_consumer(&world.aws, "1").await.unwrap();
     assert_eq!(
@@ -82,7 +122,9 @@ async fn resources_have_the_tags_of_the_stack_and_follow_them() {
     assert_eq!(world.consumer_tags("1").await, [first; 4]);
 
     world.tag_stack(&[("desk", "sport"), ("owner", "ada")]).await;
-    assert!(world.limited().aws.retag().await.unwrap());
+    #[expect(deprecated, reason = "release 0.2 has it")]
+    let is_done = world.limited().aws.retag().await;
+    assert!(is_done.unwrap());
     assert_eq!(
         world.topic_tags("1").await,
         "desk=sport owner=ada storybus:workspace=w1"
@@ -98,15 +140,55 @@ async fn a_large_bus_takes_several_sweeps_and_starts_again_at_a_change() {
         world.make_workspace(&world.aws, &n.to_string()).await.unwrap();
     }
     world.tag_stack(&[("first", "1")]).await;
-    assert!(!world.aws.retag().await.unwrap());
+    assert!(!world.follow_stack().await.unwrap());
     assert_eq!(world.topic_tags("200").await, "storybus:workspace=w200");
     world.tag_stack(&[("second", "2")]).await;
-    assert!(!world.aws.retag().await.unwrap());
-    assert!(world.aws.retag().await.unwrap());
+    assert!(!world.follow_stack().await.unwrap());
+    assert!(world.follow_stack().await.unwrap());
     for n in ["100", "200"] {
         assert_eq!(
             world.topic_tags(n).await,
             format!("second=2 storybus:workspace=w{n}")
         );
     }
+}
+
+#[tokio::test]
+async fn alarms_follow_a_changed_topic() {
+    let mut world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    assert!(world.follow_stack().await.unwrap());
+    for topic in [
+        "arn:aws:sns:us-east-1:000000000000:first",
+        "arn:aws:sns:us-east-1:000000000000:second",
+        "",
+    ] {
+        let config = Config {
+            alarm_topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()),
+            ..world.aws.config().clone()
+        };
+        world.aws = Aws::new(&engine::shared(), config);
+        assert!(world.follow_stack().await.unwrap());
+        assert_eq!(world.alarm_actions().await, [topic; 2]);
+    }
+}
+
+#[tokio::test]
+async fn topics_and_queues_get_the_key_and_follow_it() {
+    let mut world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    let key = "arn:aws:kms:us-east-1:000000000000:key/1";
+    world.aws = world.aws.with_kms_key(Some(key.to_owned()));
+    world.make_workspace(&world.aws, "2").await.unwrap();
+    world.make_consumer(&world.aws, "2").await.unwrap();
+    assert_eq!(world.keys("2").await, [key; 3]);
+    assert_eq!(world.keys("1").await, [""; 3]);
+    assert!(world.follow_stack().await.unwrap());
+    assert_eq!(world.keys("1").await, [key; 3]);
+
+    world.aws = world.aws.with_kms_key(None);
+    assert!(world.follow_stack().await.unwrap());
+    assert_eq!(world.keys("2").await, [""; 3]);
 }
