@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use serde_json::json;
 
-use crate::aws::{DeployCheckArgs, RotateSigningKeyArgs};
+use crate::aws::{DeployCheckArgs, DeployPreflightArgs, OrphansArgs, RestoreStackArgs, RotateSigningKeyArgs};
 use crate::data::{BackupArgs, CheckArgs, RestoreArgs};
 use crate::env::EnvArgs;
 use crate::example::ExampleArgs;
@@ -71,10 +71,16 @@ pub enum Command {
     Restore(RestoreArgs),
     /// Check the integrity of a data directory
     Check(CheckArgs),
+    /// Check that an AWS account can take a first deployment
+    DeployPreflight(DeployPreflightArgs),
     /// Create the first operator of a deployed stack, and test the bus end to end
     DeployCheck(DeployCheckArgs),
     /// Create a new key for signing tokens
     RotateSigningKey(RotateSigningKeyArgs),
+    /// Restore the tables of a deployed stack to an earlier time
+    RestoreStack(RestoreStackArgs),
+    /// List or remove the queues and topics that a deployed stack no longer knows
+    Orphans(OrphansArgs),
     /// The operator's commands.
     #[command(flatten)]
     Operator(Verb),
@@ -83,7 +89,16 @@ pub enum Command {
 /// The commands in the order of `--help`, by task. One that is in no group comes last.
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Bus", &["serve", "ping", "backup", "restore", "check"]),
-    ("The bus on AWS", &["deploy-check", "rotate-signing-key"]),
+    (
+        "The bus on AWS",
+        &[
+            "deploy-preflight",
+            "deploy-check",
+            "rotate-signing-key",
+            "restore-stack",
+            "orphans",
+        ],
+    ),
     ("Messages", &["publish", "pull", "listen", "example", "validate"]),
     ("Reliable sending", &["send", "outbox", "relay"]),
     ("EDI", &["partners", "receive"]),

@@ -5,7 +5,7 @@
 //! - [`sender`]: the idempotent sender: `send`, `outbox`, `relay`.
 //! - [`data`]: the data directory: `backup`, `restore`, `check`.
 //! - [`operator`]: the operator's verbs.
-//! - [`aws`]: `deploy-check`, `rotate-signing-key`.
+//! - [`aws`]: the commands for a stack on AWS, such as `deploy-check`.
 //! - [`args`], [`exit`], [`logging`], `settings`, `output`: what a command line tool needs.
 
 pub mod args;
@@ -61,6 +61,9 @@ pub fn run() -> Result<u8, Failure> {
         Command::Restore(args) => data::restore(&args),
         Command::Check(args) => data::check(&args),
         Command::DeployCheck(args) => aws::deploy_check(&args),
+        Command::DeployPreflight(args) => aws::deploy_preflight(&args),
+        Command::RestoreStack(args) => aws::restore_stack(&args),
+        Command::Orphans(args) => aws::orphans(&args),
         Command::RotateSigningKey(args) => aws::rotate_signing_key(&args),
         Command::Operator(verb) => operator::run(&verb, args::command),
     }

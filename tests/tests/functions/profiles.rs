@@ -165,7 +165,7 @@ fn an_operator_logs_in_with_an_aws_profile() {
     }
 }
 
-/// Plays a deployed stack in an account with this quota. Its bus rejects every login.
+/// Plays a deployed stack in an account with this quota. Its bus rejects every login, and `pull` cannot run.
 fn account_with_quota(quota: u32) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -192,6 +192,10 @@ fn account_with_quota(quota: u32) -> String {
             match request(&stream).0.as_str() {
                 "/" => answer(&stream, "200 OK", &stack),
                 "/2016-08-19/account-settings/" => answer(&stream, "200 OK", &settings),
+                "/2019-09-30/functions/bus-pull/concurrency" => {
+                    answer(&stream, "200 OK", r#"{"ReservedConcurrentExecutions": 0}"#);
+                }
+                path if path.ends_with("/concurrency") => answer(&stream, "200 OK", "{}"),
                 _ => answer(&stream, "401 Unauthorized", r#"{"error": "invalid_client"}"#),
             }
         }
@@ -200,7 +204,7 @@ fn account_with_quota(quota: u32) -> String {
 }
 
 #[test]
-fn deploy_check_warns_of_a_low_quota() {
+fn deploy_check_warns_of_a_low_quota_and_of_a_reserved_zero() {
     let home = home_with_profiles();
     for (quota, warns) in [(10, true), (1_000, false)] {
         let address = account_with_quota(quota);
@@ -222,6 +226,13 @@ fn deploy_check_warns_of_a_low_quota() {
         let printed = String::from_utf8_lossy(&output.stdout);
         let warning = format!("warning: this account runs at most {quota} functions");
         assert_eq!(printed.contains(&warning), warns, "{output:?}");
+        assert_eq!(printed.contains("push endpoint"), warns, "{output:?}");
+        assert_eq!(
+            printed.matches("has a reserved concurrency of 0").count(),
+            1,
+            "{output:?}"
+        );
+        assert!(printed.contains("bus-pull has a reserved"), "{output:?}");
         assert!(!printed.contains("not checked"), "{output:?}");
     }
 }

@@ -1,5 +1,5 @@
-//! `deploy-check` and `rotate-signing-key`: commands that use the caller's AWS credentials, since
-//! they work before the bus has an operator who could log in.
+//! The commands for a stack on AWS. They use the caller's AWS credentials, since they work when no
+//! operator can log in.
 //!
 //! The arguments are part of every build. The commands themselves need the feature `aws`: without
 //! it, they say how to install a build that has them.
@@ -9,12 +9,12 @@ mod commands;
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args, ValueEnum};
 
 #[cfg(feature = "aws")]
 pub(crate) use commands::identity::signer;
 #[cfg(feature = "aws")]
-pub use commands::{deploy_check, rotate_signing_key};
+pub use commands::{deploy_check, deploy_preflight, orphans, restore_stack, rotate_signing_key};
 
 #[cfg(not(feature = "aws"))]
 use crate::exit::Failure;
@@ -96,25 +96,135 @@ Examples:
 Exit codes: 0 done; 1 a step failed, see the message; 2 nothing was started: no such stack, no AWS credentials; 4 a signal ended the
 wait, and no key was removed.";
 
-/// Says how to get the command.
-///
-/// # Errors
-///
-/// Always: this build does not have it.
-#[cfg(not(feature = "aws"))]
-pub fn deploy_check(_: &DeployCheckArgs) -> Result<u8, Failure> {
-    Err(Failure::unusable(MISSING))
+/// `storybus deploy-preflight`.
+#[derive(Debug, Args)]
+#[command(after_help = help(PREFLIGHT_HELP))]
+#[non_exhaustive]
+pub struct DeployPreflightArgs {
+    /// Which stack.
+    #[command(flatten)]
+    pub stack: StackArgs,
+    /// The parameters that you will give to sam deploy
+    #[arg(value_name = "NAME=VALUE", value_parser = parameter)]
+    pub parameters: Vec<(String, String)>,
 }
 
-/// Says how to get the command.
-///
-/// # Errors
-///
-/// Always: this build does not have it.
-#[cfg(not(feature = "aws"))]
-pub fn rotate_signing_key(_: &RotateSigningKeyArgs) -> Result<u8, Failure> {
-    Err(Failure::unusable(MISSING))
+fn parameter(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("give NAME=VALUE, such as PullConcurrency=50")?;
+    Ok((name.to_owned(), value.trim_matches('"').to_owned()))
 }
+
+const PREFLIGHT_HELP: &str =
+    "Reads the account's quotas with your AWS credentials, and says what would fail. It changes nothing.
+It checks the stack's name, Lambda's quotas, tables that an earlier stack left, CodeDeploy for a
+gradual Release, and the policy of a KmsKeyArn.
+
+Examples:
+  storybus deploy-preflight storybus
+  storybus deploy-preflight storybus PullConcurrency=50 Release=Canary10Percent10Minutes
+
+Exit codes: 0 no obstacle was found; 1 the deployment would fail; 2 no AWS credentials or region.";
+
+/// `storybus restore-stack`.
+#[derive(Debug, Args)]
+#[command(after_help = help(RESTORE_HELP), group(ArgGroup::new("what").required(true)))]
+#[non_exhaustive]
+pub struct RestoreStackArgs {
+    /// Which stack.
+    #[command(flatten)]
+    pub stack: StackArgs,
+    /// Restore to this time, such as 2026-09-11T10:30:00Z; without an offset it is UTC
+    #[arg(long, value_name = "TIME", group = "what")]
+    pub to: Option<String>,
+    /// Restore one table from this DynamoDB backup
+    #[arg(long, value_name = "ARN", group = "what")]
+    pub backup: Option<String>,
+    /// Give up an interrupted restore, and start the traffic again
+    #[arg(long, group = "what")]
+    pub abort: bool,
+    /// Which table
+    #[arg(long, value_enum, default_value = "bus", conflicts_with = "abort")]
+    pub table: RestoredTables,
+    /// Only make and check the copy, while the bus runs
+    #[arg(long, conflicts_with = "abort")]
+    pub prepare: bool,
+    /// Skip the confirmation; required without a terminal
+    #[arg(long, short = 'y')]
+    pub yes: bool,
+}
+
+/// The tables of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum RestoredTables {
+    /// Clients, message ids, stories, jobs and dead letters
+    Bus,
+    /// The published messages
+    Archive,
+    /// Both tables
+    Both,
+}
+
+const RESTORE_HELP: &str =
+    "Stops the traffic, restores into a copy and checks it. It backs up the copy and the present table
+before it replaces the table. Then it mends the signing keys, starts the traffic, and lists
+orphaned queues. After an interruption, run the same command again.
+
+Examples:
+  storybus restore-stack storybus --to 2026-09-11T10:30:00Z --prepare
+  storybus restore-stack storybus --to 2026-09-11T10:30:00Z --table both
+
+Exit codes: 0 done; 1 a step failed, and the traffic may be stopped; 2 the tables are unchanged.";
+
+/// `storybus orphans`.
+#[derive(Debug, Args)]
+#[command(after_help = help(ORPHANS_HELP))]
+#[non_exhaustive]
+pub struct OrphansArgs {
+    /// Which stack.
+    #[command(flatten)]
+    pub stack: StackArgs,
+    /// Remove them, with the messages in the queues
+    #[arg(long)]
+    pub remove: bool,
+    /// Skip the confirmation; required without a terminal
+    #[arg(long, short = 'y', requires = "remove")]
+    pub yes: bool,
+}
+
+const ORPHANS_HELP: &str =
+    "A restore forgets the workspaces and consumers that were created after its time. Their topics and
+queues stay, and a role that may read such a queue still gets messages.
+
+Examples:
+  storybus orphans storybus
+  storybus orphans storybus --remove";
+
+/// The commands of a build that lacks them.
+#[cfg(not(feature = "aws"))]
+macro_rules! missing {
+    ($($command:ident($args:ty)),*) => {$(
+        /// Says how to get the command.
+        ///
+        /// # Errors
+        ///
+        /// Always: this build does not have it.
+        pub fn $command(_: &$args) -> Result<u8, Failure> {
+            Err(Failure::unusable(MISSING))
+        }
+    )*};
+}
+
+#[cfg(not(feature = "aws"))]
+missing!(
+    deploy_check(DeployCheckArgs),
+    deploy_preflight(DeployPreflightArgs),
+    orphans(OrphansArgs),
+    restore_stack(RestoreStackArgs),
+    rotate_signing_key(RotateSigningKeyArgs)
+);
 
 /// Says how to get a build that can log in with an AWS identity.
 #[cfg(not(feature = "aws"))]

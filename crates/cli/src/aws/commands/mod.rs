@@ -1,19 +1,23 @@
-//! The two commands.
+//! The commands.
 //!
 //! - `stack`: finds a deployed bus by the outputs of its stack. `requests`: requests to AWS services
 //!   that need no SDK. `first_operator`: creates its first operator. `smoke_test`: sends a message
 //!   through it. `keys`: rotates the keys that sign tokens. `identity`: logs an operator in.
+//! - `preflight`: what an account would refuse. `restore`: restores tables, while `traffic` is stopped.
 
 mod first_operator;
 pub(super) mod identity;
 mod keys;
+mod preflight;
 mod requests;
+mod restore;
 mod smoke_test;
 mod stack;
+mod traffic;
 
 use anyhow::Context;
 
-use super::{DeployCheckArgs, RotateSigningKeyArgs};
+use super::{DeployCheckArgs, DeployPreflightArgs, OrphansArgs, RestoreStackArgs, RotateSigningKeyArgs};
 use crate::exit::{self, Failure};
 use crate::output;
 
@@ -26,7 +30,7 @@ pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
     let (stack, operator) = runtime()?.block_on(async {
         let stack = stack::find(&args.stack).await?;
         let operator = first_operator::of(&stack, args).await?;
-        stack.check_quota().await?;
+        preflight::check_deployed(&stack).await?;
         Ok::<_, Failure>((stack, operator))
     })?;
     smoke_test::run(args.url.as_ref().unwrap_or(&stack.base_url), operator)?;
@@ -42,6 +46,46 @@ pub fn rotate_signing_key(args: &RotateSigningKeyArgs) -> Result<u8, Failure> {
     runtime()?.block_on(async {
         let stack = stack::find(&args.stack).await?;
         keys::rotate(&stack, args.drop_old).await
+    })?;
+    Ok(exit::DONE)
+}
+
+/// Runs `storybus deploy-preflight`.
+///
+/// # Errors
+///
+/// The deployment would fail, or the account cannot be asked.
+pub fn deploy_preflight(args: &DeployPreflightArgs) -> Result<u8, Failure> {
+    runtime()?.block_on(preflight::run(args))?;
+    Ok(exit::DONE)
+}
+
+/// Runs `storybus restore-stack`.
+///
+/// # Errors
+///
+/// No such stack or time, or a step failed.
+pub fn restore_stack(args: &RestoreStackArgs) -> Result<u8, Failure> {
+    runtime()?.block_on(restore::run(args))?;
+    Ok(exit::DONE)
+}
+
+/// Runs `storybus orphans`.
+///
+/// # Errors
+///
+/// No such stack, or a call to AWS failed.
+pub fn orphans(args: &OrphansArgs) -> Result<u8, Failure> {
+    runtime()?.block_on(async {
+        let stack = stack::find(&args.stack).await?;
+        let orphans = restore::list_orphans(&stack).await?;
+        if !args.remove || orphans.count() == 0 {
+            return Ok(());
+        }
+        output::confirm("remove them, with the messages in the queues", args.yes)?;
+        let removed = stack.aws.remove_orphans(&orphans).await;
+        removed.context("cannot remove all orphans; run the command again")?;
+        say("removed")
     })?;
     Ok(exit::DONE)
 }

@@ -1,5 +1,5 @@
-//! Requests to AWS without an SDK: `DescribeStacks` of CloudFormation, whose SDK has 159,000 lines to
-//! compile, and `GetAccountSettings` of Lambda.
+//! Requests to AWS without an SDK. The commands make a few calls to each of seven services, and the SDK
+//! of CloudFormation alone has 159,000 lines to compile.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use aws_credential_types::provider::ProvideCredentials as _;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4;
 use aws_types::service_config::ServiceConfigKey;
-use http::{Method, header};
+use http::Method;
 use roxmltree::{Document, Node};
-use serde::Deserialize;
+use serde_json::Value;
 use storybus_client::http::{Http, Options, Request};
 use storybus_client::ports::SystemClock;
 use storybus_core::ports::Clock;
@@ -22,7 +22,9 @@ use storybus_core::ports::Clock;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Description {
     pub(super) stack_id: String,
+    pub(super) status: String,
     pub(super) outputs: HashMap<String, String>,
+    pub(super) parameters: HashMap<String, String>,
 }
 
 const TRIES: u32 = 3;
@@ -38,13 +40,55 @@ pub(super) struct Caller<'a> {
     pub(super) clock: &'a dyn Clock,
 }
 
-/// A request to a service. `name` is how signatures call it, `id` how configuration files do.
+/// A service: `name` is how signatures and host names call it, `id` how configuration files do.
+#[derive(Clone, Copy)]
+pub(super) struct Service {
+    name: &'static str,
+    id: &'static str,
+}
+
+const fn service(name: &'static str, id: &'static str) -> Service {
+    Service { name, id }
+}
+
+const CLOUDFORMATION: Service = service("cloudformation", "CloudFormation");
+pub(super) const API_GATEWAY: Service = service("apigateway", "ApiGatewayV2");
+pub(super) const CODE_DEPLOY: Service = service("codedeploy", "CodeDeploy");
+pub(super) const DYNAMODB: Service = service("dynamodb", "DynamoDB");
+pub(super) const KMS: Service = service("kms", "KMS");
+pub(super) const LAMBDA: Service = service("lambda", "Lambda");
+pub(super) const SCHEDULER: Service = service("scheduler", "Scheduler");
+
+/// A service's answer that repeating the request will not change.
+#[derive(Debug)]
+pub(super) struct Refused {
+    /// The kind of error, such as `AccessDeniedException`; empty if the answer has none.
+    pub(super) code: String,
+    reason: String,
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+impl std::error::Error for Refused {}
+
+/// Whether a service refused a request with this code.
+pub(super) fn is_code(error: &anyhow::Error, code: &str) -> bool {
+    error
+        .downcast_ref::<Refused>()
+        .is_some_and(|refused| refused.code == code)
+}
+
 struct Ask<'a> {
-    name: &'a str,
-    id: &'a str,
+    service: Service,
     method: Method,
     path: &'a str,
+    headers: &'a [(&'static str, &'a str)],
     body: String,
+    timeout: Duration,
 }
 
 /// Describes a stack.
@@ -58,47 +102,110 @@ pub(super) async fn describe_stack(caller: &Caller<'_>, stack: &str) -> anyhow::
         .finish();
     let text = caller
         .ask(&Ask {
-            name: "cloudformation",
-            id: "CloudFormation",
+            service: CLOUDFORMATION,
             method: Method::POST,
             path: "/",
+            headers: &[("content-type", FORM)],
             body,
+            timeout: TIMEOUT,
         })
         .await?;
     description(&text)
 }
 
-/// How many functions the account may run at the same time.
-/// <https://docs.aws.amazon.com/lambda/latest/api/API_GetAccountSettings.html>
-pub(super) async fn concurrent_functions(caller: &Caller<'_>) -> anyhow::Result<u64> {
-    let text = caller
-        .ask(&Ask {
-            name: "lambda",
-            id: "Lambda",
-            method: Method::GET,
-            path: "/2016-08-19/account-settings/",
-            body: String::new(),
-        })
-        .await?;
-    concurrency(&text)
-}
-
 impl Caller<'_> {
+    /// A request to a REST API. `Value::Null` sends no body.
+    pub(super) async fn rest(
+        &self,
+        service: Service,
+        method: Method,
+        path: &str,
+        body: Value,
+    ) -> anyhow::Result<Value> {
+        self.json(
+            service,
+            method,
+            path,
+            &[("content-type", "application/json")],
+            body,
+            TIMEOUT,
+        )
+        .await
+    }
+
+    /// A request in AWS's JSON protocol, with a target such as `TrentService.GetKeyPolicy`.
+    pub(super) async fn rpc(&self, service: Service, target: &str, body: Value) -> anyhow::Result<Value> {
+        let version = match service.name {
+            "dynamodb" => "application/x-amz-json-1.0",
+            _ => "application/x-amz-json-1.1",
+        };
+        let headers = [("content-type", version), ("x-amz-target", target)];
+        self.json(service, Method::POST, "/", &headers, body, TIMEOUT)
+            .await
+    }
+
+    /// Runs a function, and returns its answer.
+    pub(super) async fn invoke(
+        &self,
+        function: &str,
+        event: Value,
+        timeout: Duration,
+    ) -> anyhow::Result<Value> {
+        let path = format!("/2015-03-31/functions/{function}/invocations");
+        self.json(
+            LAMBDA,
+            Method::POST,
+            &path,
+            &[("content-type", "application/json")],
+            event,
+            timeout,
+        )
+        .await
+    }
+
+    async fn json(
+        &self,
+        service: Service,
+        method: Method,
+        path: &str,
+        headers: &[(&'static str, &str)],
+        body: Value,
+        timeout: Duration,
+    ) -> anyhow::Result<Value> {
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let text = self
+            .ask(&Ask {
+                service,
+                method,
+                path,
+                headers,
+                body,
+                timeout,
+            })
+            .await?;
+        if text.is_empty() {
+            return Ok(Value::Null);
+        }
+        serde_json::from_str(&text).with_context(|| format!("the answer of {} cannot be read", service.id))
+    }
+
     /// Asks up to three times if the network or the service fails.
     async fn ask(&self, ask: &Ask<'_>) -> anyhow::Result<String> {
         let mut tried = 1;
         loop {
             let request = self.signed(ask).await?;
-            match send(request, ask.id).await {
-                Ok((200, text)) => return Ok(text),
+            let id = ask.service.id;
+            match send(request, id, ask.timeout).await {
+                Ok((200..300, text)) => return Ok(text),
                 // 400 is also how a query service throttles
                 Ok((status, text)) if status < 500 && status != 429 && !text.contains("Throttling") => {
-                    bail!(
-                        "{}",
-                        reason(&text).unwrap_or_else(|| format!("{} answered {status}", ask.id))
-                    );
+                    return Err(refused(&text, format!("{id} answered {status}")).into());
                 }
-                Ok((status, _)) if tried == TRIES => bail!("{} answered {status}, {tried} times", ask.id),
+                Ok((status, _)) if tried == TRIES => bail!("{id} answered {status}, {tried} times"),
                 Err(error) if tried == TRIES => return Err(error),
                 Ok(_) | Err(_) => {}
             }
@@ -110,14 +217,16 @@ impl Caller<'_> {
     async fn signed(&self, ask: &Ask<'_>) -> anyhow::Result<http::Request<String>> {
         let mut request = http::Request::builder()
             .method(&ask.method)
-            .uri(format!("{}{}", self.endpoint(ask), ask.path))
-            .header(header::CONTENT_TYPE, FORM)
+            .uri(format!("{}{}", self.endpoint(ask.service), ask.path))
             .body(ask.body.clone())?;
-        self.sign(ask.name, &mut request).await?;
+        for (name, value) in ask.headers {
+            request.headers_mut().insert(*name, value.parse()?);
+        }
+        self.sign(ask.service.name, &mut request).await?;
         Ok(request)
     }
 
-    /// Signs a request with a form for a service.
+    /// Signs a request for a service.
     pub(super) async fn sign(
         &self,
         service: &str,
@@ -140,7 +249,10 @@ impl Caller<'_> {
         let signable = SignableRequest::new(
             request.method().as_str(),
             request.uri().to_string(),
-            [("content-type", FORM)].into_iter(),
+            request
+                .headers()
+                .iter()
+                .filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))),
             SignableBody::Bytes(request.body().as_bytes()),
         )?;
         let (instructions, _) = sign(signable, &params)?.into_parts();
@@ -149,10 +261,10 @@ impl Caller<'_> {
     }
 
     /// As the SDKs find it: the service's own endpoint, that of all services, or AWS's.
-    fn endpoint(&self, ask: &Ask<'_>) -> String {
+    fn endpoint(&self, service: Service) -> String {
         let shared = self.shared;
         let key = ServiceConfigKey::builder()
-            .service_id(ask.id)
+            .service_id(service.id)
             .env("AWS_ENDPOINT_URL")
             .profile("endpoint_url")
             .build();
@@ -166,34 +278,26 @@ impl Caller<'_> {
             ""
         };
         let suffix = if self.region.starts_with("cn-") { ".cn" } else { "" };
-        format!("https://{}{fips}.{}.amazonaws.com{suffix}", ask.name, self.region)
+        format!(
+            "https://{}{fips}.{}.amazonaws.com{suffix}",
+            service.name, self.region
+        )
     }
 }
 
 /// The status and the text of the answer.
-async fn send(request: http::Request<String>, service: &str) -> anyhow::Result<(u16, String)> {
+async fn send(
+    request: http::Request<String>,
+    service: &str,
+    timeout: Duration,
+) -> anyhow::Result<(u16, String)> {
     let mut request = Request::try_from(request)?;
-    *request.timeout_mut() = Some(TIMEOUT);
+    *request.timeout_mut() = Some(timeout);
     let http = Http::new(request.url(), Options::default(), Arc::new(SystemClock))
         .map_err(|error| anyhow!("cannot connect to {service}: {error}"))?;
     let reply = http.exchange(request, LONGEST_ANSWER).await;
     let reply = reply.map_err(|error| anyhow!("{service} cannot be reached: {}", error.detail))?;
     Ok((reply.status, String::from_utf8_lossy(&reply.body).into_owned()))
-}
-
-fn concurrency(text: &str) -> anyhow::Result<u64> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Settings {
-        account_limit: Limit,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Limit {
-        concurrent_executions: u64,
-    }
-    let settings: Settings = serde_json::from_str(text).context("the answer of Lambda cannot be read")?;
-    Ok(settings.account_limit.concurrent_executions)
 }
 
 fn description(text: &str) -> anyhow::Result<Description> {
@@ -205,21 +309,35 @@ fn description(text: &str) -> anyhow::Result<Description> {
             .and_then(|found| found.text())
             .map(str::to_owned)
     };
-    let outputs = child(stack, "Outputs")
-        .into_iter()
-        .flat_map(|outputs| outputs.children());
+    let pairs = |list, key, value| {
+        let members = child(stack, list).into_iter().flat_map(|list| list.children());
+        members
+            .filter_map(|member| Some((text(member, key)?, text(member, value)?)))
+            .collect()
+    };
     Ok(Description {
         stack_id: text(stack, "StackId").context("the stack has no id")?,
-        outputs: outputs
-            .filter_map(|output| Some((text(output, "OutputKey")?, text(output, "OutputValue")?)))
-            .collect(),
+        status: text(stack, "StackStatus").unwrap_or_default(),
+        outputs: pairs("Outputs", "OutputKey", "OutputValue"),
+        parameters: pairs("Parameters", "ParameterKey", "ParameterValue"),
     })
 }
 
-/// What an error answer says to people.
-fn reason(text: &str) -> Option<String> {
-    let document = Document::parse(text).ok()?;
-    Some(find(document.root(), "Message")?.text()?.to_owned())
+/// Reads an error answer in XML or JSON.
+fn refused(text: &str, otherwise: String) -> Refused {
+    let (xml, json) = (
+        Document::parse(text).ok(),
+        serde_json::from_str::<Value>(text).unwrap_or_default(),
+    );
+    let member = |names: [&str; 2]| {
+        let in_xml = xml.as_ref().and_then(|xml| find(xml.root(), names[0])?.text());
+        in_xml.or_else(|| names.iter().find_map(|name| json[name].as_str()))
+    };
+    let code = member(["Code", "__type"]).and_then(|code| code.rsplit('#').next());
+    Refused {
+        code: code.unwrap_or_default().to_owned(),
+        reason: member(["Message", "message"]).map_or(otherwise, str::to_owned),
+    }
 }
 
 fn find<'a, 'd>(node: Node<'a, 'd>, name: &str) -> Option<Node<'a, 'd>> {
@@ -259,17 +377,14 @@ mod tests {
     }
 
     #[test]
-    fn the_quota_of_an_account_is_read() {
-        let answer =
-            r#"{"AccountLimit": {"ConcurrentExecutions": 10, "TotalCodeSize": 1}, "AccountUsage": {}}"#;
-        assert_eq!(concurrency(answer).ok(), Some(10));
-        assert!(concurrency("{}").is_err());
-    }
-
-    #[test]
     fn an_error_says_its_reason() {
         let answer = "<ErrorResponse><Error><Code>ValidationError</Code><Message>Stack with id x does not exist</Message></Error></ErrorResponse>";
-        assert_eq!(reason(answer).as_deref(), Some("Stack with id x does not exist"));
-        assert_eq!(reason("Bad gateway"), None);
+        let read = |text| {
+            let refused = refused(text, "status".to_owned());
+            format!("{}: {refused}", refused.code)
+        };
+        assert_eq!(read(answer), "ValidationError: Stack with id x does not exist");
+        assert_eq!(read(r#"{"__type": "a.b#Denied", "message": "no"}"#), "Denied: no");
+        assert_eq!(read("Bad gateway"), ": status");
     }
 }

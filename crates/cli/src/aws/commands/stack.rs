@@ -5,8 +5,7 @@ use std::time::Duration;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use storybus_aws::{ARCHIVE_SETTLE, Aws, Config};
 
-use super::requests::{self, Caller};
-use super::say;
+use super::requests::{self, Caller, Description};
 use crate::aws::StackArgs;
 use crate::exit::Failure;
 use storybus_server::bus::ports::SystemClock;
@@ -15,52 +14,61 @@ use storybus_server::bus::ports::SystemClock;
 pub(super) struct Stack {
     pub(super) aws: Aws,
     pub(super) base_url: String,
-    shared: SdkConfig,
+    pub(super) account: Account,
+    pub(super) description: Description,
 }
 
-/// Each waiting consumer takes one of the functions that an account may run at the same time. New accounts
-/// have 10 instead of 1,000.
-const FEW_FUNCTIONS: u64 = 100;
-
 impl Stack {
-    /// Warns if the account may run only few functions at the same time.
-    pub(super) async fn check_quota(&self) -> Result<(), Failure> {
-        let caller = Caller {
-            shared: &self.shared,
-            region: &self.aws.config().region,
-            clock: &SystemClock::new(),
+    /// The value of a parameter, unless it is empty.
+    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
+        self.description.parameters.get(name).map(String::as_str)
+    }
+
+    /// The name of one of its functions.
+    pub(super) fn function(&self, name: &str) -> String {
+        format!("{}-{name}", self.aws.config().prefix)
+    }
+}
+
+/// The caller's AWS settings, with a region.
+pub(super) struct Account {
+    shared: SdkConfig,
+    pub(super) region: String,
+    clock: SystemClock,
+}
+
+impl Account {
+    pub(super) async fn load(args: &StackArgs) -> Result<Self, Failure> {
+        let mut loader = aws_config::defaults(BehaviorVersion::latest());
+        if let Some(region) = &args.region {
+            loader = loader.region(Region::new(region.clone()));
+        }
+        let shared = loader.load().await;
+        let Some(region) = shared.region().map(ToString::to_string) else {
+            return Err(Failure::unusable(
+                "which region? Give --region, AWS_REGION or an AWS profile that has one",
+            ));
         };
-        match requests::concurrent_functions(&caller).await {
-            Ok(quota) if quota < FEW_FUNCTIONS => say(&format!(
-                "warning: this account runs at most {quota} functions at the same time, and each waiting consumer takes one, each slow push endpoint five. \
-                 Ask for more \"Concurrent executions\" of AWS Lambda in the console, under Service Quotas."
-            )),
-            Ok(_) => Ok(()),
-            Err(error) => say(&format!(
-                "not checked: how many functions the account may run at the same time ({error:#})"
-            )),
+        Ok(Self {
+            shared,
+            region,
+            clock: SystemClock::new(),
+        })
+    }
+
+    pub(super) fn caller(&self) -> Caller<'_> {
+        Caller {
+            shared: &self.shared,
+            region: &self.region,
+            clock: &self.clock,
         }
     }
 }
 
 /// Asks CloudFormation.
 pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
-    let mut loader = aws_config::defaults(BehaviorVersion::latest());
-    if let Some(region) = &args.region {
-        loader = loader.region(Region::new(region.clone()));
-    }
-    let shared = loader.load().await;
-    let Some(region) = shared.region() else {
-        return Err(Failure::unusable(
-            "which region? Give --region, AWS_REGION or an AWS profile that has one",
-        ));
-    };
-    let caller = Caller {
-        shared: &shared,
-        region: region.as_ref(),
-        clock: &SystemClock::new(),
-    };
-    let stack = requests::describe_stack(&caller, &args.stack).await;
+    let account = Account::load(args).await?;
+    let stack = requests::describe_stack(&account.caller(), &args.stack).await;
     let stack = stack.map_err(|error| {
         Failure::unusable(format!("the stack {} cannot be looked at: {error:#}", args.stack))
     })?;
@@ -77,8 +85,8 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
         Failure::unusable(format!("the stack {} has an id that cannot be read", args.stack))
     })?;
     let config = Config {
-        prefix: args.stack.clone(),
-        queue_endpoint: queue_endpoint(&shared, &place),
+        prefix: stack.parameters.get("Prefix").unwrap_or(&args.stack).clone(),
+        queue_endpoint: queue_endpoint(&account.shared, &place),
         partition: place.partition,
         region: place.region,
         account: place.account,
@@ -91,8 +99,9 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
     };
     Ok(Stack {
         base_url: output("BaseUrl")?,
-        aws: Aws::new(&shared, config),
-        shared,
+        aws: Aws::new(&account.shared, config).with_kms_key(stack.parameters.get("KmsKeyArn").cloned()),
+        account,
+        description: stack,
     })
 }
 

@@ -1,0 +1,308 @@
+//! What an account would refuse, or what would stop a bus that it has accepted.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::requests::{self, CODE_DEPLOY, DYNAMODB, KMS, LAMBDA, is_code};
+use super::say;
+use super::stack::{Account, Stack};
+use crate::aws::DeployPreflightArgs;
+use crate::exit::Failure;
+
+/// Each waiting consumer takes one of the functions that an account may run at the same time. New
+/// accounts have 10 instead of 1,000.
+const FEW_FUNCTIONS: u64 = 100;
+/// What Lambda keeps unreserved. <https://docs.aws.amazon.com/lambda/latest/dg/configuration-concurrency.html>
+const UNRESERVED: u64 = 100;
+/// The code of one deployment, with room to spare.
+const CODE_BYTES: u64 = 300_000_000;
+/// A queue's name has at most 80 characters.
+const LONGEST_PREFIX: usize = 40;
+const RESERVING: [(&str, &str); 3] = [
+    ("PublishConcurrency", "publish"),
+    ("PullConcurrency", "pull"),
+    ("PushConcurrency", "push"),
+];
+
+/// The result of one check.
+enum Finding {
+    Ok(String),
+    Warning(String),
+    Fails(String),
+}
+
+/// A deployment that is planned.
+struct Plan<'a> {
+    args: &'a DeployPreflightArgs,
+    account: Account,
+    /// The parameters of the stack, if it exists.
+    deployed: Option<std::collections::HashMap<String, String>>,
+}
+
+pub(super) async fn run(args: &DeployPreflightArgs) -> Result<(), Failure> {
+    let account = Account::load(&args.stack).await?;
+    let deployed = match requests::describe_stack(&account.caller(), &args.stack.stack).await {
+        Ok(stack) => Some(stack.parameters),
+        Err(error) if is_code(&error, "ValidationError") => None,
+        Err(error) => return Err(Failure::unusable(format!("cannot ask CloudFormation: {error:#}"))),
+    };
+    let plan = Plan {
+        args,
+        account,
+        deployed,
+    };
+    let mut failures = 0;
+    for (subject, findings) in [
+        ("the name", Ok(vec![plan.name()])),
+        ("Lambda's quotas", plan.quotas().await),
+        ("the tables", plan.tables().await),
+        ("CodeDeploy", plan.release().await),
+        ("the KMS key", plan.key().await),
+    ] {
+        let unchecked = |error| vec![Finding::Warning(format!("cannot check {subject}: {error:#}"))];
+        for finding in findings.unwrap_or_else(unchecked) {
+            failures += usize::from(matches!(finding, Finding::Fails(_)));
+            finding.print()?;
+        }
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(anyhow::anyhow!("the deployment would fail: correct what is marked `fails`").into()),
+    }
+}
+
+/// Warns about quotas and reservations that stop a deployed bus.
+pub(super) async fn check_deployed(stack: &Stack) -> Result<(), Failure> {
+    match limits(&stack.account).await {
+        Ok(settings) => match concurrency(&settings) {
+            Finding::Ok(_) => {}
+            finding => finding.print()?,
+        },
+        Err(error) => say(&format!(
+            "not checked: how many functions the account may run at the same time ({error:#})"
+        ))?,
+    }
+    let caller = stack.account.caller();
+    for (parameter, function) in RESERVING {
+        let function = stack.function(function);
+        let path = format!("/2019-09-30/functions/{function}/concurrency");
+        match caller.rest(LAMBDA, Method::GET, &path, Value::Null).await {
+            Ok(reserved) if reserved["ReservedConcurrentExecutions"] == 0 => say(&format!(
+                "warning: {function} has a reserved concurrency of 0, so it never runs. Set {parameter}, or run \
+                 `aws lambda delete-function-concurrency --function-name {function}`."
+            ))?,
+            Ok(_) => {}
+            Err(error) => return say(&format!("not checked: the reserved concurrency ({error:#})")),
+        }
+    }
+    Ok(())
+}
+
+impl Finding {
+    fn print(&self) -> Result<(), Failure> {
+        match self {
+            Self::Ok(text) => say(&format!("ok: {text}")),
+            Self::Warning(text) => say(&format!("warning: {text}")),
+            Self::Fails(text) => say(&format!("fails: {text}")),
+        }
+    }
+}
+
+/// <https://docs.aws.amazon.com/lambda/latest/api/API_GetAccountSettings.html>
+async fn limits(account: &Account) -> anyhow::Result<Value> {
+    let caller = account.caller();
+    caller
+        .rest(LAMBDA, Method::GET, "/2016-08-19/account-settings/", Value::Null)
+        .await
+}
+
+fn concurrency(settings: &Value) -> Finding {
+    match settings["AccountLimit"]["ConcurrentExecutions"].as_u64() {
+        Some(quota) if quota < FEW_FUNCTIONS => Finding::Warning(format!(
+            "this account runs at most {quota} functions at the same time, and each waiting consumer takes one, each slow push endpoint five. \
+             Ask for more \"Concurrent executions\" of AWS Lambda in the console, under Service Quotas."
+        )),
+        Some(quota) => Finding::Ok(format!("the account runs {quota} functions at the same time")),
+        None => Finding::Warning("Lambda does not say how many functions the account may run".to_owned()),
+    }
+}
+
+impl Plan<'_> {
+    fn given(&self, name: &str) -> Option<&str> {
+        let given = self.args.parameters.iter().rfind(|(key, _)| key == name);
+        given.map(|(_, value)| value.as_str())
+    }
+
+    fn deployed(&self, name: &str) -> Option<&str> {
+        self.deployed.as_ref()?.get(name).map(String::as_str)
+    }
+
+    /// The value that a parameter will have, unless it is empty or the default.
+    fn parameter(&self, name: &str) -> Option<&str> {
+        self.given(name)
+            .or(self.deployed(name))
+            .filter(|value| !value.is_empty())
+    }
+
+    fn prefix(&self) -> &str {
+        self.parameter("Prefix").unwrap_or(&self.args.stack.stack)
+    }
+
+    fn name(&self) -> Finding {
+        let (name, region) = (self.prefix(), &self.account.region);
+        let fits = name.len() <= LONGEST_PREFIX
+            && name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        match (fits, &self.deployed) {
+            (false, _) => Finding::Fails(format!(
+                "the name must begin with a letter, and have at most {LONGEST_PREFIX} letters, digits and hyphens"
+            )),
+            (true, None) => Finding::Ok(format!("{name} will be a new stack in {region}")),
+            (true, Some(_)) => Finding::Ok(format!("{name} exists in {region}, and will be updated")),
+        }
+    }
+
+    async fn quotas(&self) -> anyhow::Result<Vec<Finding>> {
+        let settings = limits(&self.account).await?;
+        let limit = |name| settings["AccountLimit"][name].as_u64();
+        let mut findings = vec![concurrency(&settings)];
+        let (mut wanted, mut held) = (0_u64, 0_u64);
+        for (name, _) in RESERVING {
+            held = held.saturating_add(self.deployed(name).and_then(|n| n.parse().ok()).unwrap_or(0));
+            match self.parameter(name).map_or(Ok(0), str::parse) {
+                Ok(number) => wanted = wanted.saturating_add(number),
+                Err(_) => findings.push(Finding::Fails(format!("{name} must be a whole number"))),
+            }
+        }
+        let free =
+            limit("UnreservedConcurrentExecutions").map(|free| (free + held).saturating_sub(UNRESERVED));
+        if let Some(free) = free.filter(|free| wanted > *free) {
+            findings.push(Finding::Fails(format!(
+                "the parameters reserve {wanted} instances, and the account can reserve {free}. \
+                 Lower PublishConcurrency, PullConcurrency and PushConcurrency, or ask for a higher quota."
+            )));
+        }
+        let used = settings["AccountUsage"]["TotalCodeSize"].as_u64().unwrap_or(0);
+        if limit("TotalCodeSize").is_some_and(|most| used + CODE_BYTES > most) {
+            findings.push(Finding::Fails(
+                "Lambda's storage for code is full. Delete old versions of functions.".to_owned(),
+            ));
+        }
+        Ok(findings)
+    }
+
+    async fn tables(&self) -> anyhow::Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        if self.deployed.is_some() {
+            return Ok(findings);
+        }
+        let (caller, is_wanted) = (
+            self.account.caller(),
+            self.parameter("ExistingTables") == Some("true"),
+        );
+        for table in ["bus", "archive"].map(|name| format!("{}-{name}", self.prefix())) {
+            let described = caller.rpc(
+                DYNAMODB,
+                "DynamoDB_20120810.DescribeTable",
+                json!({"TableName": table}),
+            );
+            let exists = match described.await {
+                Err(error) if is_code(&error, "ResourceNotFoundException") => false,
+                described => described.map(|_| true)?,
+            };
+            match (exists, is_wanted) {
+                (true, false) => findings.push(Finding::Fails(format!(
+                    "the table {table} exists. Use it with ExistingTables=true, or delete it."
+                ))),
+                (false, true) => findings.push(Finding::Fails(format!(
+                    "ExistingTables=true needs the table {table}, which does not exist"
+                ))),
+                _ => {}
+            }
+        }
+        Ok(findings)
+    }
+
+    async fn release(&self) -> anyhow::Result<Vec<Finding>> {
+        let Some(release) = self
+            .parameter("Release")
+            .filter(|release| *release != "AllAtOnce")
+        else {
+            return Ok(Vec::new());
+        };
+        let caller = self.account.caller();
+        Ok(vec![match caller
+            .rpc(CODE_DEPLOY, "CodeDeploy_20141006.ListApplications", json!({}))
+            .await
+        {
+            Err(error) if is_code(&error, "SubscriptionRequiredException") => Finding::Fails(format!(
+                "Release={release} needs CodeDeploy, which this account cannot use yet. Leave the parameter out."
+            )),
+            listed => listed.map(|_| Finding::Ok("the account can use CodeDeploy".to_owned()))?,
+        }])
+    }
+
+    /// SNS accepts a message that it cannot encrypt for a queue, and drops it.
+    /// <https://github.com/aws/aws-cdk/issues/12120>
+    async fn key(&self) -> anyhow::Result<Vec<Finding>> {
+        let Some(key) = self.parameter("KmsKeyArn") else {
+            return Ok(Vec::new());
+        };
+        let (caller, request) = (
+            self.account.caller(),
+            json!({"KeyId": key, "PolicyName": "default"}),
+        );
+        let policy = match caller.rpc(KMS, "TrentService.GetKeyPolicy", request).await {
+            Err(error) if is_code(&error, "NotFoundException") => {
+                return Ok(vec![Finding::Fails(format!(
+                    "there is no key {key} in this region"
+                ))]);
+            }
+            answer => serde_json::from_str(answer?["Policy"].as_str().unwrap_or_default())?,
+        };
+        let logs = format!("logs.{}.amazonaws.com", self.account.region);
+        let needs = [
+            (
+                "sns.amazonaws.com",
+                &["kms:GenerateDataKey", "kms:Decrypt"][..],
+                "SNS would drop every message",
+            ),
+            (
+                &logs,
+                &["kms:Encrypt", "kms:Decrypt", "kms:GenerateDataKey"],
+                "no log group could be created",
+            ),
+        ];
+        let findings = needs.map(|(service, actions, otherwise)| {
+            match actions.iter().find(|action| !allows(&policy, service, action)) {
+                Some(action) => Finding::Fails(format!(
+                    "the key's policy must allow {service} {action}: {otherwise}"
+                )),
+                None => Finding::Ok(format!("the key's policy allows {service}")),
+            }
+        });
+        Ok(findings.into())
+    }
+}
+
+/// Whether a statement allows a service an action. Conditions and denials are not evaluated.
+fn allows(policy: &Value, service: &str, action: &str) -> bool {
+    fn each(value: &Value) -> &[Value] {
+        value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice)
+    }
+    let covers = |pattern: &Value| match pattern.as_str().and_then(|text| text.strip_suffix('*')) {
+        Some(start) => action.starts_with(start),
+        None => pattern == action,
+    };
+    each(&policy["Statement"]).iter().any(|statement| {
+        statement["Effect"] == "Allow"
+            && each(&statement["Principal"]["Service"])
+                .iter()
+                .any(|name| name == service)
+            && each(&statement["Action"]).iter().any(covers)
+    })
+}

@@ -1,0 +1,160 @@
+//! Stops and starts everything that writes to the tables of a stack: the API, the functions that read
+//! queues, and the sweep. The stack's parameters do not change, so they say how to start again.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::requests::{API_GATEWAY, LAMBDA, SCHEDULER};
+use super::say;
+use super::stack::Stack;
+use crate::exit::Failure;
+
+const MAPPINGS: &str = "/2015-03-31/event-source-mappings";
+/// A concurrency of 0 would not do: Lambda would go on receiving, and SQS would set the messages aside.
+const QUEUE_READERS: [&str; 5] = ["archive", "dead-letters", "replay", "redrive", "push"];
+/// The timeout of the function `setup`, and some more.
+const SWEEP: Duration = Duration::from_secs(310);
+const POLL: Duration = Duration::from_secs(2);
+/// How often a mapping that is being changed is looked at again.
+const POLLS: u32 = 150;
+
+/// Afterwards the API answers `429`, which clients retry, and messages wait in their queues.
+pub(super) async fn stop(stack: &Stack) -> anyhow::Result<()> {
+    throttle(stack, 0.0, 0).await?;
+    schedule(stack, "DISABLED").await?;
+    mappings(stack, false).await
+}
+
+pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
+    // First, so that no message is published while a consumer of the registry lacks its queue.
+    let swept = stack.account.caller();
+    let swept = swept
+        .invoke(&stack.function("setup"), json!({"sweep": true}), SWEEP)
+        .await;
+    let fault = swept.map_or_else(
+        |error| Some(format!("{error:#}")),
+        |answer| answer["errorMessage"].as_str().map(str::to_owned),
+    );
+    if let Some(fault) = fault {
+        say(&format!(
+            "warning: the sweep failed, and runs again within five minutes: {fault}"
+        ))?;
+    }
+    mappings(stack, true).await?;
+    schedule(stack, "ENABLED").await?;
+    let number = |name| {
+        stack
+            .parameter(name)
+            .with_context(|| format!("the stack has no parameter {name}"))
+    };
+    let rate = number("ThrottleRate")?
+        .parse()
+        .context("ThrottleRate is no number")?;
+    let burst = number("ThrottleBurst")?
+        .parse()
+        .context("ThrottleBurst is no whole number")?;
+    throttle(stack, rate, burst).await?;
+    say("the traffic runs again")
+}
+
+async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
+    let api = stack
+        .description
+        .outputs
+        .get("ApiId")
+        .context("the stack has no output ApiId")?;
+    let path = format!("/v2/apis/{api}/stages/%24default");
+    let settings =
+        json!({"defaultRouteSettings": {"throttlingRateLimit": rate, "throttlingBurstLimit": burst}});
+    let changed = stack
+        .account
+        .caller()
+        .rest(API_GATEWAY, Method::PATCH, &path, settings)
+        .await;
+    changed.map(drop).context("cannot change the API's limits")
+}
+
+async fn schedule(stack: &Stack, state: &str) -> anyhow::Result<()> {
+    let (caller, path) = (
+        stack.account.caller(),
+        format!("/schedules/{}", stack.function("sweep")),
+    );
+    let schedule = caller.rest(SCHEDULER, Method::GET, &path, Value::Null).await;
+    let schedule = schedule.context("cannot read the sweep's schedule")?;
+    // An update replaces the whole schedule. These are the members that the template sets.
+    let mut changed = json!({"State": state});
+    for name in ["ScheduleExpression", "FlexibleTimeWindow", "Target"] {
+        changed[name] = schedule[name].clone();
+    }
+    let changed = caller.rest(SCHEDULER, Method::PUT, &path, changed).await;
+    changed.map(drop).context("cannot change the sweep's schedule")
+}
+
+/// Enables or disables the event source mappings, and waits until Lambda has done so.
+async fn mappings(stack: &Stack, is_enabled: bool) -> anyhow::Result<()> {
+    let caller = stack.account.caller();
+    let (wanted, other) = if is_enabled {
+        ("Enabled", "Disabled")
+    } else {
+        ("Disabled", "Enabled")
+    };
+    for _ in 0..POLLS {
+        let mut is_done = true;
+        for function in QUEUE_READERS.map(|name| stack.function(name)) {
+            for mapping in mappings_of(stack, &function).await? {
+                let mut state = mapping["State"].clone();
+                if state == other {
+                    let path = format!("{MAPPINGS}/{}", mapping["UUID"].as_str().unwrap_or_default());
+                    let changed = caller
+                        .rest(LAMBDA, Method::PUT, &path, json!({"Enabled": is_enabled}))
+                        .await;
+                    state =
+                        changed.with_context(|| {
+                            format!("cannot change an event source mapping of {function}")
+                        })?["State"]
+                            .take();
+                }
+                is_done &= state == wanted || state == "Deleting";
+            }
+        }
+        if is_done {
+            return Ok(());
+        }
+        caller.clock.sleep(POLL).await;
+    }
+    anyhow::bail!("Lambda's event source mappings are not {wanted} after five minutes")
+}
+
+async fn mappings_of(stack: &Stack, function: &str) -> anyhow::Result<Vec<Value>> {
+    let (mut all, mut marker) = (Vec::new(), None::<String>);
+    loop {
+        let query = form_urlencoded::Serializer::new(String::new())
+            .append_pair("FunctionName", function)
+            .extend_pairs(marker.map(|marker| ("Marker", marker)))
+            .finish();
+        let path = format!("{MAPPINGS}?{query}");
+        let page = stack
+            .account
+            .caller()
+            .rest(LAMBDA, Method::GET, &path, Value::Null)
+            .await;
+        let page = page.with_context(|| format!("cannot list the event source mappings of {function}"))?;
+        all.extend(
+            page["EventSourceMappings"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .cloned(),
+        );
+        marker = page["NextMarker"]
+            .as_str()
+            .filter(|next| !next.is_empty())
+            .map(str::to_owned);
+        if marker.is_none() {
+            return Ok(all);
+        }
+    }
+}
