@@ -148,6 +148,23 @@ local-aws-down:
 local-aws-drill:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill --long
 
+# The wire contract on a stack from the bundle: ACCEPT is the path of accept.py, BUNDLE a file of `packaging/build … aws`
+local-aws-bundle ACCEPT BUNDLE:
+    trap local-aws/down EXIT; python3 {{ ACCEPT }} --credentials "$(local-aws/up --bundle {{ BUNDLE }})"
+
+# The upgrade of a stack from a released commit to this one
+local-aws-upgrade COMMIT:
+    rm -rf target/released && mkdir -p target/released && git archive {{ COMMIT }} | tar -xC target/released
+    trap local-aws/down EXIT; local-aws/up && cd target/released && \
+      CARGO_TARGET_DIR=$PWD/.. STORYBUS_CARGO=plain STORYBUS_PROFILE=dev STORYBUS_ARCHITECTURE=$(cat ../local-aws/machine) \
+      SAM_CLI_TELEMETRY=0 ../local-aws/venv-sam/bin/sam build && ../../local-aws/drill upgrade --upgrade-from "$PWD"
+
+# A second opinion on DynamoDB: the port suites, the function proofs and the wire contract on Dynoxide
+dynoxide ACCEPT $STORYBUS_DYNOXIDE=(justfile_directory() / "target/dynoxide/bin/dynoxide"):
+    cargo install --debug --locked --root target/dynoxide --no-default-features --features native-sqlite,http-server,cli dynoxide-rs@3.2.0
+    cargo test -p storybus-aws -p storybus-lambda -p storybus-tests --no-fail-fast --test aws --test functions -- conformance:: publish:: jobs:: race::
+    local-aws/down; trap local-aws/down EXIT; python3 {{ ACCEPT }} --credentials "$(local-aws/up)"
+
 # The bus on this machine, with something to try it with
 demo:
     cargo run --profile quick -p storybus-cli --no-default-features -- serve --demo

@@ -425,7 +425,9 @@ def resource(service: str, method: str, path: str, headers: dict[str, str], body
     if service == "lambda" and "/event-source-mappings" in path:
         _mapped_function.set(function_of_mapping(path, body, *place))
     tagged = service in TAGGED and parameter(body, query, TAGGED[service])
-    return tagged or resource_any(service, method, path, headers, body, query, *place)
+    # Nor does it read the subscription of a call that changes one.
+    subscription = service == "sns" and parameter(body, query, "SubscriptionArn")
+    return tagged or subscription or resource_any(service, method, path, headers, body, query, *place)
 
 
 iam_actions.extract_resource_arn = resource

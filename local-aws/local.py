@@ -5,6 +5,7 @@ import fcntl
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import time
@@ -64,13 +65,21 @@ def env(address=None):
     return own
 
 
-def run(env, *words, capture=False):
+def run(env, *words, capture=False, cwd=ROOT):
     """SAM's command line. What it says is shown when it fails."""
-    done = subprocess.run([HOME / "venv-sam" / "bin" / "sam", *map(str, words)], cwd=ROOT, env=env, stdin=subprocess.DEVNULL,
+    done = subprocess.run([HOME / "venv-sam" / "bin" / "sam", *map(str, words)], cwd=cwd, env=env, stdin=subprocess.DEVNULL,
                           stdout=subprocess.PIPE, stderr=None if capture else subprocess.STDOUT, text=True)
     if done.returncode:
         sys.exit(f"{done.stdout}\nsam {words[0]} failed")
     return done.stdout
+
+
+def unpack(bundle: pathlib.Path, directory: pathlib.Path) -> pathlib.Path:
+    """Unpacks a bundle of packaging/build, in place of what the directory has."""
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    subprocess.run(["tar", "-xzf", bundle, "--strip-components=1", "-C", directory], check=True)
+    return directory
 
 
 def step(env: dict[str, str], name: str, *words: object) -> str:

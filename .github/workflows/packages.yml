@@ -62,6 +62,30 @@ jobs:
       - uses: actions/upload-artifact@v6
         with: {name: "${{ matrix.target }}", path: target/packages/storybus*}
 
+  # The functions with their template, so that an operator needs no Rust.
+  aws:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
+          - {architecture: x86_64, runner: ubuntu-24.04}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    env:
+      STORYBUS_ARCHITECTURE: ${{ matrix.architecture }}
+      SAM_CLI_TELEMETRY: "0"
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.11"}
+      - run: pip install -r deploy/requirements-sam.txt -r deploy/requirements-build.txt
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
+      - run: deploy/build && packaging/build .aws-sam/build aws
+      - uses: actions/upload-artifact@v6
+        with: {name: "aws-${{ matrix.architecture }}", path: target/packages/storybus*}
+
   site:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -75,7 +99,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [build, site]
+    needs: [build, aws, site]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -25,16 +25,17 @@ env:
 
 jobs:
   # This job runs the build scripts of dependencies, so it has no access to AWS.
+  # It runs on arm64, as the functions do, so that it can start one.
   build:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - run: pip install -r local-aws/requirements-sam.txt -r deploy/requirements-build.txt
-      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && rustup target add aarch64-unknown-linux-gnu
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
       - run: deploy/build
       - run: cargo build --locked --package storybus-cli
       # An artifact loses the permission to execute; a tar file keeps it.
@@ -44,7 +45,7 @@ jobs:
 
   staging:
     needs: build
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     environment: staging
     permissions:
@@ -73,7 +74,7 @@ jobs:
 
   production:
     needs: staging
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     environment: production
     permissions:

@@ -4,7 +4,7 @@ Callers that sign with the key `unlimited` are exempt from throttles and delays,
 CloudFormation. Eventual consistency is not emulated: lists and filters change at once.
 """
 
-from . import queues, rates, recursion, stacks
+from . import backups, dynoxide, queues, rates, recursion, stacks
 
 
 def install() -> None:
@@ -13,3 +13,5 @@ def install() -> None:
     rates.install()
     recursion.install()
     stacks.install()
+    backups.install()
+    dynoxide.install()

@@ -1,6 +1,9 @@
 """Tests the stack of local-aws/up against the limits of AWS's control plane.
 
   deployment  a first deployment fails, leaves nothing behind, and succeeds when it is repeated
+  upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
+              the bundle's template for Terraform and CDK works too
+  restore     a restore is killed after each step and ends well; a stack without tables is deleted
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
@@ -16,12 +19,13 @@ import os
 import pathlib
 import sys
 import time
+from collections.abc import Callable
 
-from . import deployment, push, replay, teardown
+from . import deployment, push, replay, restore, teardown, upgrade
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["deployment", "replay", "recursion", "push", "teardown"]
+DRILLS = ["deployment", "upgrade", "restore", "replay", "recursion", "push", "teardown"]
 
 
 def main() -> None:
@@ -38,6 +42,12 @@ def main() -> None:
         default=local.HOME / "credentials.json",
         help="read the operator from this file of local-aws/up",
     )
+    parser.add_argument(
+        "--upgrade-from",
+        type=pathlib.Path,
+        metavar="DIRECTORY",
+        help="begin the upgrade with this unpacked bundle, or checkout after `sam build`",
+    )
     options = parser.parse_args()
     if unknown := set(options.drills) - set(DRILLS):
         parser.error(f"no such drill: {', '.join(sorted(unknown))}")
@@ -49,8 +59,10 @@ def main() -> None:
         os.execve(python, [python, "-m", "drills", *sys.argv[1:]], env)
 
     stack = Stack(local.STACK, state["address"], options.credentials_file)
-    drills = {
+    drills: dict[str, Callable[[Stack], str]] = {
         "deployment": deployment.long if options.long else deployment.short,
+        "upgrade": lambda stack: upgrade.run(stack, options.upgrade_from),
+        "restore": restore.run,
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,

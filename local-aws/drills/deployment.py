@@ -3,7 +3,6 @@
 import contextlib
 import json
 import pathlib
-import subprocess
 import tempfile
 from collections.abc import Iterator
 
@@ -12,7 +11,7 @@ from .checks import check
 from .stack import Stack, local
 
 # These parameters keep their defaults, as in production. The others come from the local stack.
-DEFAULTS = ("DataOnDeletion", "DeletionProtection")
+DEFAULTS = ("DataOnDeletion", "DeletionProtection", "PointInTimeRecovery")
 
 
 class Deployment:
@@ -20,7 +19,7 @@ class Deployment:
 
     def __init__(self, source: Stack, credentials_file: pathlib.Path) -> None:
         self.stack = Stack(unique_name(), source.address, credentials_file)
-        values = {p["ParameterKey"]: p["ParameterValue"] for p in source.describe()["Parameters"]}
+        values = source.parameters()
         self.parameters = {key: value for key, value in values.items() if key not in DEFAULTS}
         stacks, s3, bucket = source.aws("cloudformation"), source.aws("s3"), self.stack.name
         body = stacks.get_template(StackName=source.name, TemplateStage="Original")["TemplateBody"]
@@ -53,15 +52,6 @@ class Deployment:
     def succeeds(self, **overrides: str) -> None:
         self.create(overrides, "CREATE_COMPLETE")
 
-    def check_bus(self) -> None:
-        """Creates the first operator and sends a message through the bus."""
-        stack = self.stack
-        command = [local.storybus(), "deploy-check", stack.name, "--url", stack.base_url()]
-        command += ["--credentials-file", stack.credentials_file]
-        env = local.env(stack.address)
-        done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
-        check(done.returncode == 0, f"deploy-check failed: {done.stdout}{done.stderr}")
-
     def delete(self) -> None:
         self.stack.delete()
         left = self.stack.resources()
@@ -77,21 +67,56 @@ def second_stack(source: Stack) -> Iterator[Deployment]:
         deployment.delete()
 
 
+def create_key(stack: Stack, *services: str) -> str:
+    """A KMS key that the account and these services may use."""
+    principals: list[object] = [{"AWS": "arn:aws:iam::000000000000:root"}]
+    principals += [{"Service": f"{service}.amazonaws.com"} for service in services]
+    allow = {"Effect": "Allow", "Action": "kms:*", "Resource": "*"}
+    policy = {"Version": "2012-10-17", "Statement": [{**allow, "Principal": p} for p in principals]}
+    return str(stack.aws("kms").create_key(Policy=json.dumps(policy))["KeyMetadata"]["Arn"])
+
+
+def foresees(stack: Stack, reason: str, *parameters: str) -> None:
+    output = stack.storybus("deploy-preflight", *parameters, code=1)
+    check(reason in output, f"deploy-preflight does not say '{reason}': {output}")
+
+
+def check_key(stack: Stack, key: str) -> None:
+    """The stack's own queues have the key, and so has what the bus creates."""
+    workspace = Workspace(stack)
+    for name in ("archive", workspace.consumer().id):
+        url = stack.queue_url(name)
+        queue = stack.aws("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=["All"])
+        check(queue["Attributes"].get("KmsMasterKeyId") == key, f"{url} lacks the key")
+    arn = next(arn for arn in stack.resources()["topics"] if workspace.id in arn)
+    topic = stack.aws("sns").get_topic_attributes(TopicArn=arn)
+    check(topic["Attributes"].get("KmsMasterKeyId") == key, f"{arn} lacks the key")
+
+
 def short(source: Stack) -> str:
     with second_stack(source) as deployment:
+        stack, logs = deployment.stack, f"logs.{local.REGION}"
+        foresees(stack, "reserve 1000 instances", "PullConcurrency=1000")
+        foresees(stack, "needs the table", "ExistingTables=true")
+        foresees(stack, "SNS would drop", f"KmsKeyArn={create_key(stack, logs)}")
         deployment.fails("ReservedConcurrentExecutions", PullConcurrency="1000")
-        deployment.succeeds()
-        deployment.check_bus()
-    return "failed on a quota, left nothing, then succeeded"
+        key = create_key(stack, logs, "sns")
+        stack.storybus("deploy-preflight", f"KmsKeyArn={key}")
+        deployment.succeeds(KmsKeyArn=key)
+        stack.check_bus()
+        check_key(stack, key)
+    foresees(stack, "Use it with ExistingTables=true")
+    return "failed on a quota as foreseen, left nothing, then succeeded with a KMS key"
 
 
 def long(source: Stack) -> str:
     with second_stack(source) as deployment:
         other = "arm64" if deployment.parameters["Architecture"] == "x86_64" else "x86_64"
         deployment.fails("ReservedConcurrentExecutions", PullConcurrency="1000")
-        deployment.fails("'Start' timed out", Architecture=other)
+        deployment.fails("timed out", Architecture=other)
+        deployment.fails("ResourceNotFoundException", ExistingTables="true")
         deployment.succeeds()
-        deployment.check_bus()
+        deployment.stack.check_bus()
 
         workspace = Workspace(deployment.stack)
         deployment.delete()

@@ -4,6 +4,7 @@ import dataclasses
 import functools
 import importlib
 import pathlib
+import subprocess
 import time
 from typing import Any
 
@@ -43,6 +44,28 @@ class Stack:
     def describe(self, stack_id: str | None = None) -> Any:
         answer = self.aws("cloudformation").describe_stacks(StackName=stack_id or self.name)
         return answer["Stacks"][0]
+
+    def parameters(self) -> dict[str, str]:
+        return {p["ParameterKey"]: p["ParameterValue"] for p in self.describe()["Parameters"]}
+
+    def storybus(self, command: str, *words: object, code: int = 0) -> str:
+        """Runs a command for the stack, checks its exit code, and returns its output."""
+        line = [local.storybus(), command, self.name, *map(str, words)]
+        env, nothing = local.env(self.address), subprocess.DEVNULL
+        done = subprocess.run(line, env=env, stdin=nothing, capture_output=True, text=True)
+        output = done.stdout + done.stderr
+        check(done.returncode == code, f"{command} {words} ended with {done.returncode}: {output}")
+        return output
+
+    def check_bus(self) -> None:
+        """Creates the first operator if need be, and sends a message through the bus."""
+        file = self.credentials_file
+        self.storybus("deploy-check", "--url", self.base_url(), "--credentials-file", file)
+
+    def sweep(self) -> None:
+        event = b'{"sweep": true}'
+        answer = self.aws("lambda").invoke(FunctionName=f"{self.name}-setup", Payload=event)
+        check("FunctionError" not in answer, f"the sweep failed: {answer['Payload'].read()}")
 
     def base_url(self) -> str:
         outputs = {o["OutputKey"]: o["OutputValue"] for o in self.describe()["Outputs"]}

@@ -1,0 +1,173 @@
+"""A restore that is killed after each of its steps, and the deletion of a stack without tables."""
+
+import pathlib
+import subprocess
+import tempfile
+import time
+import urllib.error
+from typing import Any
+
+from .bus import Workspace, operator, rfc3339
+from .checks import check, wait_for
+from .deployment import Deployment
+from .stack import Stack, local
+
+
+def next_second() -> str:
+    """A time after all writes so far, and before all later ones."""
+    second = int(time.time()) + 1
+    wait_for("the next second", lambda: time.time() > second)
+    return rfc3339(second)
+
+
+def is_stopped(stack: Stack) -> bool:
+    """Whether the API, the mappings and the schedule are all stopped. They must agree."""
+    try:
+        refuses = not local.call(stack.base_url(), ".well-known/jwks.json")
+    except urllib.error.HTTPError as error:
+        refuses = error.code == 429
+    path = f"EventSourceMappings[?contains(EventSourceArn, '{stack.name}-')].State"
+    states = set(stack.search("lambda", "list_event_source_mappings", path))
+    schedule = stack.aws("scheduler").get_schedule(Name=f"{stack.name}-sweep")["State"]
+    expected = ({"Disabled"}, "DISABLED") if refuses else ({"Enabled"}, "ENABLED")
+    check((states, schedule) == expected, f"refuses: {refuses}, but {states} and {schedule}")
+    return refuses
+
+
+def table(stack: Stack, name: str) -> Any:
+    return stack.aws("dynamodb").describe_table(TableName=f"{stack.name}-{name}")["Table"]
+
+
+def indexes(stack: Stack) -> list[Any]:
+    found = [i for name in ("bus", "archive") for i in table(stack, name)["GlobalSecondaryIndexes"]]
+    return sorted((i["IndexName"], str(i["KeySchema"]), str(i["Projection"])) for i in found)
+
+
+def backups(stack: Stack) -> dict[str, str]:
+    found = stack.aws("dynamodb").list_backups()["BackupSummaries"]
+    return {b["BackupName"]: b["BackupArn"] for b in found if stack.name in b["BackupName"]}
+
+
+def run_with_kills(stack: Stack, *words: str) -> tuple[int, str]:
+    """Kills the command after each line that is new, until it ends by itself."""
+    command = [local.storybus(), "restore-stack", stack.name, *words]
+    seen: set[str] = set()
+    while True:
+        output = ""
+        with subprocess.Popen(
+            command, env=local.env(stack.address), stdout=subprocess.PIPE, text=True
+        ) as process:
+            for line in process.stdout or []:
+                output += line
+                if (step := line.partition(" as arn:")[0]) not in seen:
+                    seen.add(step)
+                    process.kill()
+                    break
+        if process.returncode >= 0:
+            check(process.returncode == 0, f"the restore failed after: {output}")
+            return len(seen), output
+        tables = stack.resources()["tables"]
+        for name in (f"{stack.name}-bus", f"{stack.name}-archive"):
+            saved = " ".join(backups(stack))
+            is_saved = f"{name}-restored-" in saved and f"{name}-before-" in saved
+            check(name in tables or is_saved, f"{name} is gone without both backups")
+        if step.startswith(("the traffic is stopped", f"deleting {stack.name}-bus\n")):
+            check(is_stopped(stack), "the traffic runs during the restore")
+
+
+def check_settings(stack: Stack, name: str) -> None:
+    dynamodb, argument = stack.aws("dynamodb"), {"TableName": f"{stack.name}-{name}"}
+    check(table(stack, name)["DeletionProtectionEnabled"], f"{name} is not protected")
+    expiry = dynamodb.describe_time_to_live(**argument)["TimeToLiveDescription"]
+    check(expiry.get("AttributeName") == "expires_at", f"{name} has no time to live")
+    history = dynamodb.describe_continuous_backups(**argument)["ContinuousBackupsDescription"]
+    check("EarliestRestorableDateTime" in str(history), f"{name} has no point-in-time recovery")
+
+
+def drop_table(stack: Stack, name: str) -> None:
+    dynamodb = stack.aws("dynamodb")
+    dynamodb.update_table(TableName=name, DeletionProtectionEnabled=False)
+    dynamodb.delete_table(TableName=name)
+
+
+def refusals(stack: Stack, too_early: str, good: str) -> None:
+    """None of these changes a table or leaves the traffic stopped."""
+    before = table(stack, "bus")["TableId"]
+    for reason, *words in [
+        ("can be restored to a time from", "--to", "2020-01-01T00:00:00Z", "--yes"),
+        ("needs a date", "--to", "5m ago", "--yes"),
+        ("confirm with --yes", "--to", good),
+        ("it has no operator", "--to", too_early, "--yes"),
+    ]:
+        output = stack.storybus("restore-stack", *words, code=2)
+        check(reason in output, f"{words} was refused for another reason: {output}")
+        check(not is_stopped(stack), f"{words} left the traffic stopped")
+    stack.storybus("restore-stack", "--to", good, "--prepare")
+    check(table(stack, "bus")["TableId"] == before, "a refused restore replaced the table")
+
+
+def restore(stack: Stack) -> int:
+    too_early = next_second()
+    stack.check_bus()
+    workspace = Workspace(stack)
+    consumer = workspace.consumer()
+    sent = workspace.publish(3)
+    wait_for("the archive", lambda: stack.queued("archive") == 0)
+    expected, good = indexes(stack), next_second()
+
+    # The damage, and what the restored table cannot know.
+    later, later_workspace = workspace.consumer(), Workspace(stack)
+    path = f"admin/tenants/{workspace.id}/consumers/{consumer.id}"
+    workspace.operator.patch(path, {"visibility_seconds": 777, "disabled": True})
+    stack.storybus("rotate-signing-key")
+    # As a table of release 0.2.
+    stack.aws("dynamodb").update_table(
+        TableName=f"{stack.name}-archive",
+        GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "by_change"}}],
+    )
+
+    refusals(stack, too_early, good)
+    kills, output = run_with_kills(stack, "--to", good, "--table", "both", "--yes")
+
+    check(not is_stopped(stack), "the traffic is still stopped")
+    check(indexes(stack) == expected, f"the indexes are {indexes(stack)}")
+    for name in ("bus", "archive"):
+        check_settings(stack, name)
+    secret = stack.aws("secretsmanager").get_secret_value(SecretId=f"{stack.name}-signing-keys")
+    key = {"pk": {"S": "KEYS"}, "sk": {"S": "-"}}
+    public = stack.aws("dynamodb").get_item(TableName=f"{stack.name}-bus", Key=key)["Item"]
+    kids = [text.count('"kid"') for text in (secret["SecretString"], public["keys"]["S"])]
+    check(kids == [2, 2], f"the secret and the table have {kids} keys")
+    stack.check_bus()
+    check(workspace.drain(consumer) == sent, "the consumer did not get its waiting messages")
+    queue = stack.aws("sqs").get_queue_attributes(
+        QueueUrl=stack.queue_url(consumer.id), AttributeNames=["VisibilityTimeout"]
+    )
+    check(queue["Attributes"]["VisibilityTimeout"] != "777", "the queue kept a later setting")
+    check(later.id in output and later_workspace.id in output, f"no orphans in: {output}")
+    stack.storybus("orphans", "--remove", "--yes")
+    left = str(stack.resources())
+    check(later.id not in left and later_workspace.id not in left, f"orphans are left: {left}")
+    check(consumer.id in left, "a consumer of the registry lost its queue")
+
+    # A deleted table, and a restore that is taken back.
+    drop_table(stack, f"{stack.name}-bus")
+    stack.storybus("restore-stack", "--abort", code=2)
+    before = next(arn for name, arn in backups(stack).items() if "-bus-before-" in name)
+    stack.storybus("restore-stack", "--backup", before, "--yes")
+    check(operator(stack).call(path)["visibility_seconds"] == 777, "the backup lacks a change")
+    stack.storybus("restore-stack", "--abort")
+    return kills
+
+
+def run(source: Stack) -> str:
+    with tempfile.TemporaryDirectory() as directory:
+        deployment = Deployment(source, pathlib.Path(directory, "credentials.json"))
+        deployment.succeeds()
+        stack = deployment.stack
+        kills = restore(stack)
+        for name in stack.resources()["tables"]:
+            drop_table(stack, name)
+        stack.delete()
+        check(not stack.resources(), f"the stack without tables left {stack.resources()}")
+    return f"restored both tables through {kills} kills; deleted the stack without its tables"

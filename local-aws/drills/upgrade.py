@@ -1,0 +1,124 @@
+"""An upgrade from the bundle, with the commands of docs/aws.md."""
+
+import pathlib
+import re
+import shlex
+import subprocess
+import tempfile
+import time
+
+from .bus import Workspace, rfc3339, unique_name
+from .checks import check, wait_for
+from .restore import indexes
+from .stack import Stack, local
+
+# What the local stack needs to run on the emulator.
+LOCAL = ("Architecture", "EndpointUrl", "ArchiveSettleSeconds", "GrantsSeconds")
+SETTINGS = {
+    "DomainName": f"{unique_name()}.example.org",
+    "CertificateArn": "arn:aws:acm:eu-central-1:000000000000:certificate/drill",
+    "AlarmEmail": "desk@example.org",
+    "ArchiveDays": "90",
+}
+# CloudFormation replaces these in every update of the code.
+VERSIONS = "AWS::Lambda::Version"
+
+
+def command_of(bundle: pathlib.Path, heading: str, stack: Stack) -> list[str]:
+    """The first `sam deploy` of a section of the guide, without its parameters."""
+    section = (bundle / "docs/aws.md").read_text().partition(f"# {heading}\n")[2]
+    line = re.search(r"^sam deploy.*", section, re.M)
+    check(line, f"docs/aws.md has no `sam deploy` below '{heading}'")
+    words = shlex.split(line[0] if line else "", comments=True)
+    return [stack.name if word == "STACK" else word for word in words if "=" not in word]
+
+
+def sam(stack: Stack, directory: pathlib.Path, words: list[str], values: dict[str, str]) -> None:
+    """Runs SAM, and answers its question with yes."""
+    program = local.environment() / "bin" / words[0]
+    command = [program, *words[1:], *(f"{name}={value}" for name, value in values.items())]
+    env = local.env(stack.address)
+    done = subprocess.run(command, cwd=directory, env=env, input=b"y\n", capture_output=True)
+    check(done.returncode == 0, f"{words} failed: {(done.stdout + done.stderr).decode()[-3000:]}")
+
+
+def physical_ids(stack: Stack) -> set[str]:
+    path = f"StackResourceSummaries[?ResourceType != '{VERSIONS}'].PhysicalResourceId"
+    return set(stack.search("cloudformation", "list_stack_resources", path, StackName=stack.name))
+
+
+def make_bundle(directory: pathlib.Path) -> pathlib.Path:
+    command = [local.ROOT / "packaging/build", local.HOME / "build", "aws", "--out", directory]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    bundle: pathlib.Path = local.unpack(next(directory.glob("*.tar.gz")), directory / "bundle")
+    return bundle
+
+
+def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.Path) -> None:
+    change = command_of(new, "Change a parameter", stack)
+    sam(stack, old or new, change, {k: v for k, v in source.parameters().items() if k in LOCAL})
+    stack.check_bus()
+    began, workspace = rfc3339(time.time() - 1), Workspace(stack)
+    consumer = workspace.consumer()
+    sent = workspace.publish(5)
+    wait_for("the archive", lambda: stack.queued("archive") == 0)
+    sam(stack, old or new, change, SETTINGS)
+    parameters, resources = stack.parameters(), physical_ids(stack)
+    check(SETTINGS.items() <= parameters.items(), f"the parameters were not set: {parameters}")
+
+    # Stands for new code: every function gets a new version.
+    template, variables = new / "template.yaml", "\n      Variables:\n"
+    template.write_text(template.read_text().replace(variables, f"{variables}        NEW: code\n"))
+    sam(stack, new, command_of(new, "Upgrade", stack), {})
+
+    setup = stack.aws("lambda").get_function_configuration(FunctionName=f"{stack.name}-setup")
+    check("NEW" in setup["Environment"]["Variables"], "the stack was not updated")
+    lost = parameters.items() - stack.parameters().items()
+    check(not lost, f"the upgrade changed the parameters {lost}")
+    replaced = resources - physical_ids(stack)
+    check(not replaced, f"the upgrade replaced or removed {replaced}")
+    check(indexes(stack) == indexes(source), f"the indexes are {indexes(stack)}")
+    stack.check_bus()
+    # Tokens name the domain now.
+    workspace.operator.renew_at = consumer.renew_at = 0
+    check(workspace.drain(consumer) == sent, "the waiting messages are not as they were sent")
+    period = {"from": began, "to": rfc3339(time.time())}
+    workspace.admin(f"consumers/{consumer.id}/replays", period)
+    wait_for("the replay", lambda: stack.queued(consumer.id) == len(sent))
+    check(workspace.drain(consumer) == sent, "the archived messages are not as they were sent")
+    stack.sweep()
+    alarms = stack.aws("cloudwatch").describe_alarms(AlarmNamePrefix=f"{stack.name}-{consumer.id}")
+    told = [str(alarm["AlarmActions"]).count("-alarms") for alarm in alarms["MetricAlarms"]]
+    check(told == [1, 1], "the alarms of an older consumer did not get the address")
+
+
+def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> None:
+    """Deploys module.yaml as Terraform and CDK do, under a name that is too long for a prefix."""
+    prefix = unique_name()
+    stack, s3 = Stack(f"Parent-Nested-{'X' * 40}", source.address, credentials), source.aws("s3")
+    s3.create_bucket(Bucket=prefix, CreateBucketConfiguration={"LocationConstraint": local.REGION})
+    for file in [bundle / "module.yaml", *bundle.glob("functions/*")]:
+        s3.upload_file(str(file), prefix, str(file.relative_to(bundle)))
+    values = {k: v for k, v in source.parameters().items() if k in LOCAL}
+    values |= {"Prefix": prefix, "CodeBucket": prefix}
+    created = stack.aws("cloudformation").create_stack(
+        StackName=stack.name,
+        TemplateURL=f"{source.address}/{prefix}/module.yaml",
+        Parameters=[{"ParameterKey": k, "ParameterValue": v} for k, v in values.items()],
+        Capabilities=["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"],
+    )
+    stack.expect(created["StackId"], "CREATE_COMPLETE")
+    stack.check_bus()
+    check(not stack.resources(), f"these have the stack's name: {stack.resources()}")
+    stack.delete()
+
+
+def run(source: Stack, old: pathlib.Path | None) -> str:
+    with tempfile.TemporaryDirectory() as name:
+        directory = pathlib.Path(name)
+        stack = Stack(unique_name(), source.address, directory / "credentials.json")
+        bundle = make_bundle(directory)
+        upgrade(stack, source, old, bundle)
+        stack.delete()
+        module(source, bundle, directory / "module.json")
+    return f"from {old or 'the same release'}: kept parameters, resources and messages"

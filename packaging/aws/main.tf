@@ -1,0 +1,29 @@
+# The bus with Terraform or OpenTofu. Upload the bundle first, as docs/aws.md says.
+variable "bucket" {
+  type = string
+}
+
+variable "release" {
+  type        = string
+  description = "The version in the name of the uploaded template, such as 0.3.0"
+}
+
+data "aws_s3_bucket" "code" {
+  bucket = var.bucket
+}
+
+resource "aws_cloudformation_stack" "bus" {
+  name         = "storybus"
+  template_url = "https://${data.aws_s3_bucket.code.bucket_regional_domain_name}/module-${var.release}.yaml"
+  capabilities = ["CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]
+
+  # Name every parameter that you change here: Terraform does not keep those set elsewhere.
+  parameters = {
+    Prefix     = "storybus"
+    CodeBucket = var.bucket
+  }
+}
+
+output "base_url" {
+  value = aws_cloudformation_stack.bus.outputs["BaseUrl"]
+}
