@@ -22,8 +22,10 @@ RESTORABLE = 0.20 / GB  # point-in-time recovery, a month
 # --- Sizes and counts for a message of 3.8 kB.
 WIRE = 4_047  # body and attributes
 LINE = 900  # the function's line of log and metrics
-PUBLISH = {"event": {"writes": 2, "reads": 0, "ms": 40}, "snapshot": {"writes": 7, "reads": 5, "ms": 60}}
+PUBLISH = {"event": {"writes": 2, "reads": 0, "ms": 40}, "snapshot": {"writes": 7, "reads": 1, "ms": 50}}
 ARCHIVE = {"event": 2 + 2, "snapshot": 2 + 3}  # write units of an item, and of its entries in the indexes
+# A story's last snapshot: its item, a removed and a new entry in the index by_change, and a read of the workspace.
+LAST_SNAPSHOT = {"event": 0, "snapshot": (2 + 2) * WRITE + READ}
 ARCHIVED = {"event": 1_303 + 100 + 406, "snapshot": 1_303 + 100 + 609}
 RECORD, RECORD_DAYS = 215 + 100, 7
 MEMORY = {"publish": 0.5, "pull": 0.25, "push": 0.25, "archive": 0.5}
@@ -32,7 +34,7 @@ PUSH_MS = 130  # an endpoint that answers in 100 ms
 
 # --- A month of a stack, whatever it does.
 MONTH = 30 * 86_400
-ALARMS, ALARM = 34, 0.10  # and two for each consumer
+ALARMS, ALARM = 38, 0.10  # and two for each consumer
 SECRET, METRICS, POLLING, DASHBOARD, KMS = 0.40, 10 * 0.30, 4 * 0.32, 3.00, 0.10
 # Messages a day, consumers that wait over HTTP, consumers that read their SQS queue, messages in one receive.
 NEWSROOMS = {"local station": (2_000, 3, 0, 1), "newspaper": (50_000, 8, 2, 1), "broadcaster": (1_000_000, 10, 20, 5)}
@@ -63,6 +65,7 @@ def archive(kind: str, batch: int) -> dict[str, float]:
         "SNS and SQS": into_a_queue() + 2 * SQS / batch,
         "Lambda": (LAMBDA + seconds("archive", ARCHIVE_MS) + LINE * LOGS) / batch,
         "DynamoDB": ARCHIVE[kind] * WRITE + READ,
+        "last snapshot": LAST_SNAPSHOT[kind],
     }
 
 
