@@ -17,7 +17,13 @@ from typing import Any
 from .patching import Function, Json, service, wrap
 
 # What a table of a template shares with CreateTable, of all that decides an answer.
-DEFINITION = "TableName BillingMode AttributeDefinitions KeySchema GlobalSecondaryIndexes".split()
+DEFINITION = (
+    "TableName",
+    "BillingMode",
+    "AttributeDefinitions",
+    "KeySchema",
+    "GlobalSecondaryIndexes",
+)
 # Dynoxide wants the form of a signature.
 SIGNATURE = {
     "authorization": "AWS4-HMAC-SHA256 Credential=local/20260101/local/dynamodb/aws4_request, "
