@@ -189,6 +189,8 @@ fn a_snapshot_is_not_refused_against_one_that_was_taken_back() {
         let failing = Plan::new().always(Call::Publish, Fault::Refused);
         let removal = failing.hold(Call::Remove);
         let reading = Plan::new();
+        // The first read is of the story alone, and refuses nothing.
+        reading.hold_answer(Call::Read).release();
         let answer = reading.hold_answer(Call::Read);
         let third = world.publish(3, failing);
         let second = world.publish(2, reading);
