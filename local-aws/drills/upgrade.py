@@ -13,7 +13,7 @@ from .restore import indexes
 from .stack import Stack, local
 
 # What the local stack needs to run on the emulator.
-LOCAL = ("Architecture", "EndpointUrl", "ArchiveSettleSeconds", "GrantsSeconds")
+LOCAL = ("Architecture", "Release", "EndpointUrl", "ArchiveSettleSeconds", "GrantsSeconds")
 SETTINGS = {
     "DomainName": f"{unique_name()}.example.org",
     "CertificateArn": "arn:aws:acm:eu-central-1:000000000000:certificate/drill",
