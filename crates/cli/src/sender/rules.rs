@@ -33,6 +33,13 @@ Whose fault: this program's, or that of the machines it runs on.
 What to do: look into the logs of the relays at that time, then storybus outbox resend KEY, or drop it.",
     ),
     (
+        "sender.payload_damaged",
+        "The payload in the outbox is not the one that was enqueued: its SHA-256 differs from payload_hash. It is parked and was not sent.
+
+What to do: check the disk of the database. If an earlier attempt may have arrived, ask the partner. Then storybus outbox drop KEY, and
+enqueue the message again from its source with a new key. Do not use what storybus outbox show --payload prints.",
+    ),
+    (
         "operator.dropped",
         "An operator gave the message up with storybus outbox drop. It is refused in the operator's name, and its order group went on.
 
@@ -126,6 +133,7 @@ mod tests {
             storybus_sender::transport::bus::KEY_MISMATCH,
             "sender.partner_may_have_forgotten",
             "sender.relays_ended",
+            "sender.payload_damaged",
             "operator.dropped",
             "outbox.key_reused",
             "outbox.forgotten",

@@ -9,6 +9,7 @@ use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::call::Limits;
+use crate::message::PayloadHash;
 use crate::outbox::step::{Claim, Settling};
 use crate::outbox::write::{Image, Last, Turn};
 use crate::outbox::{AWAITING_RECEIPT, FAR, State};
@@ -84,6 +85,24 @@ impl Relay {
             kept,
             schedule,
         };
+        if claim
+            .hash
+            .as_ref()
+            .is_some_and(|hash| *hash != PayloadHash::of(&claim.body).0)
+        {
+            let answer = damaged();
+            self.tell(&claim, 0, &answer, self.clock.elapsed(), None);
+            let parked = settle(
+                &claim,
+                &self.owner,
+                0,
+                claim.unsure_before,
+                &answer,
+                Verdict::Parked,
+                policy,
+            );
+            return made(parked, None, false);
+        }
         let lease_over = claimed + self.lease_of_a_claim(schedule);
         let mut last_answer = None;
         let mut left = claim.unsure_before;
@@ -229,6 +248,22 @@ impl Relay {
             answer,
             delay,
         });
+    }
+}
+
+fn damaged() -> Answer {
+    Answer {
+        outcome: Outcome::Refused,
+        status: None,
+        rule: Some("sender.payload_damaged".to_owned()),
+        detail: Some(
+            "the stored payload does not have its SHA-256, so it was not sent: check the database's disk"
+                .to_owned(),
+        ),
+        retry: Retry::No,
+        retry_after: None,
+        about: About::Message,
+        left: Left::Nothing,
     }
 }
 

@@ -47,6 +47,18 @@ on_both! {
         assert_eq!(caller.int("SELECT count(*) FROM sender_log").await, 1);
     }
 
+    async fn a_damaged_payload_is_parked_and_the_others_go_on(db) {
+        let hash = storybus_sender::message::PayloadHash::of(b"40 crossings");
+        let hash = if db.is_postgres() { format!("decode('{hash}', 'hex')") } else { format!("x'{hash}'") };
+        let rows = format!("('bus', 'damaged', '50 crossings', {hash}), ('bus', 'sound', '40 crossings', {hash})");
+        db.caller().await.run(&format!("INSERT INTO sender_log (target, key, payload, payload_hash) VALUES {rows}")).await;
+        let partner = Partner::new();
+        relay(&db, &partner, 2).await;
+        assert_eq!(Vec::from_iter(partner.got().iter().map(|got| got.body.to_vec())), [b"40 crossings"]);
+        let parked = db.show("damaged").await;
+        assert_eq!((parked.state, parked.last.rule.as_deref()), (State::Parked, Some("sender.payload_damaged")));
+    }
+
     async fn a_text_is_sent_as_its_bytes(db) {
         let mut caller = db.caller().await;
         // PostgreSQL takes what is meant as bytes in its own spelling.

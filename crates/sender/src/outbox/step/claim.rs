@@ -303,18 +303,17 @@ async fn take(
         let Some(one) = chosen.iter().find(|one| one.id == id) else {
             continue;
         };
-        match row.bytes_or_null(4)? {
-            Some(_) => {}
-            None => {
-                conn.run(&FILL_HASH, &[Arg::Int(id), Arg::Bytes(&PayloadHash::of(&body).0)])
-                    .await?;
-            }
+        let hash = row.bytes_or_null(4)?;
+        if hash.is_none() {
+            conn.run(&FILL_HASH, &[Arg::Int(id), Arg::Bytes(&PayloadHash::of(&body).0)])
+                .await?;
         }
         claims.push(Claim {
             id,
             target: want.target.to_owned(),
             key: row.text(1)?,
             body,
+            hash,
             content_type: row.text_or_null(3)?,
             fence: row.int(5)?,
             attempts: row.int(6)?,

@@ -86,6 +86,8 @@ pub(crate) struct Claim {
     pub(crate) target: String,
     pub(crate) key: String,
     pub(crate) body: Bytes,
+    /// The stored SHA-256 of the body, unless this claim has just made it.
+    pub(crate) hash: Option<Vec<u8>>,
     pub(crate) content_type: Option<String>,
     pub(crate) fence: i64,
     /// This one included.
