@@ -90,7 +90,12 @@ impl Value<'_> {
 
     /// SHA-256 of the [canonical form](Self::write_canonical).
     pub fn content_hash(self) -> [u8; 32] {
-        let expected = self.doc.text.len().min(BUFFER);
+        // A snapshot hashes many small values of one document.
+        let is_container = matches!(
+            self.doc.nodes[self.node],
+            Node::Array { .. } | Node::Object { .. }
+        );
+        let expected = self.doc.text.len().min(if is_container { BUFFER } else { 128 });
         let mut hasher = Hasher {
             sha: Sha256::new(),
             buffer: Vec::with_capacity(expected),
