@@ -110,6 +110,9 @@ pub struct DeployPreflightArgs {
 }
 
 fn parameter(text: &str) -> Result<(String, String), &'static str> {
+    if text.trim().is_empty() {
+        return Err("it is empty: give NAME=VALUE, or leave it out");
+    }
     let (name, value) = text
         .split_once('=')
         .ok_or("give NAME=VALUE, such as PullConcurrency=50")?;

@@ -38,6 +38,7 @@ fn call(words: &[String], verb: &clap::Command, empty: &Arg) -> Vec<String> {
         match argument.get_long() {
             Some("forward") => call.push("--forward=http://127.0.0.1:9/".to_owned()),
             Some(long) => call.push(format!("--{long}=x")),
+            None if argument.get_id() == "parameters" => call.push("x=x".to_owned()),
             None => call.push("x".to_owned()),
         }
     }
@@ -46,7 +47,10 @@ fn call(words: &[String], verb: &clap::Command, empty: &Arg) -> Vec<String> {
         // In its place among the others.
         None => {
             let before = verb.get_positionals().take_while(|a| !is_it(a)).count();
-            let at = call.iter().position(|word| word == "x").unwrap_or(call.len());
+            let at = call
+                .iter()
+                .position(|word| word == "x" || word == "x=x")
+                .unwrap_or(call.len());
             call.insert((at + before).min(call.len()), String::new());
         }
     }
