@@ -35,7 +35,6 @@ COLUMNS = {
     "publishes a second": "{:,.0f}",
     "99 %, ms": "{:.1f}",
     "µs a publish": "{:.0f}",
-    "receives and acks a second": "{:,.0f}",
     "µs a receive and ack": "{:.0f}",
     "to a waiting consumer, ms": "{:.2f}",
     "memory, MiB": "{:.0f}",
@@ -191,8 +190,7 @@ def measure(system: str, arguments: argparse.Namespace, data: Path) -> list[floa
         waiting = load("latency", 300)
         sent, received = timed("publish"), timed("pull")
         memory = memory_mib(pid)
-    publishes = [sent["rate"], sent["p99"], sent["µs"]]
-    return [*publishes, received["rate"], received["µs"], waiting["p50"], memory]
+    return [sent["rate"], sent["p99"], sent["µs"], received["µs"], waiting["p50"], memory]
 
 
 def main() -> None:

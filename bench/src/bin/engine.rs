@@ -2,9 +2,10 @@
 //!
 //! ```sh
 //! cargo run --profile dist -p storybus-bench --bin bench-engine -- [--dir DIR] [--messages 1000000] [--tasks 16] [--body 1000] [--stories] [--soak SECONDS]
+//!     [--every PAGES]
 //! ```
 //!
-//! A publish is what the bus does for one: RECORD, PUBLISH to one consumer, and MARK. With
+//! A publish is what the bus does for one: RECORD, PUBLISH to one consumer, MARK, and the barrier before the answer. With
 //! `--stories` each message is a snapshot: it reads first, and moves its story. With `--soak` it publishes 3,000 a second for that
 //! long, with consumers that keep up, and measures nothing else.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a program that measures")]
@@ -28,7 +29,7 @@ use storybus_core::ports::ledger::{Marking, NewRecord, Recorded, StoryMove, Writ
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock, Connections as _, Ledger as _, Queues as _, Topic as _, Workspaces as _};
 use storybus_protocol::id::{CorrelationId, MessageId};
-use storybus_sqlite::{Store, StoreOptions};
+use storybus_sqlite::{CheckpointLimits, Store, StoreOptions};
 use storybus_testkit::suite::sample::{self, Letter};
 use tokio::runtime::Runtime;
 
@@ -53,6 +54,7 @@ struct Arguments {
     body: usize,
     stories: bool,
     soak: Option<u64>,
+    every: u32,
 }
 
 impl Arguments {
@@ -64,6 +66,7 @@ impl Arguments {
             body: 1000,
             stories: false,
             soak: None,
+            every: CheckpointLimits::default().every,
         };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
@@ -73,6 +76,7 @@ impl Arguments {
                 "--tasks" => parsed.tasks = words.next().unwrap().parse().unwrap(),
                 "--body" => parsed.body = words.next().unwrap().parse().unwrap(),
                 "--stories" => parsed.stories = true,
+                "--every" => parsed.every = words.next().unwrap().parse().unwrap(),
                 "--soak" => parsed.soak = Some(words.next().unwrap().parse().unwrap()),
                 other => println!("{other}?"),
             }
@@ -181,6 +185,7 @@ impl Bench {
             expires_at: now.plus(RECORD_LIFETIME),
         };
         assert_eq!(ledger.mark(&marking).await.unwrap(), Written::Done);
+        self.store.barrier().await.unwrap();
         begun.elapsed()
     }
 
@@ -253,9 +258,11 @@ impl Bench {
                     let mut got = 0;
                     while !done.load(Ordering::Relaxed) {
                         let received = queues.receive(&bench.queue, &receive).await.unwrap();
+                        bench.store.barrier().await.unwrap();
                         got += received.len();
                         let handles: Vec<_> = received.into_iter().map(|d| d.receipt_handle).collect();
                         queues.acknowledge(&bench.queue, &handles).await.unwrap();
+                        bench.store.barrier().await.unwrap();
                     }
                     got
                 })
@@ -292,9 +299,11 @@ impl Bench {
                     while got.load(Ordering::Relaxed) < count {
                         let begun = Instant::now();
                         let received = queues.receive(&bench.queue, &receive()).await.unwrap();
+                        bench.store.barrier().await.unwrap();
                         assert!(!received.is_empty());
                         let handles: Vec<_> = received.into_iter().map(|d| d.receipt_handle).collect();
                         queues.acknowledge(&bench.queue, &handles).await.unwrap();
+                        bench.store.barrier().await.unwrap();
                         got.fetch_add(u64::try_from(handles.len()).unwrap(), Ordering::Relaxed);
                         took.push(begun.elapsed());
                     }
@@ -446,7 +455,8 @@ fn main() {
         .clone()
         .unwrap_or_else(|| temporary.path().to_owned());
     let runtime = Runtime::new().unwrap();
-    let options = StoreOptions::new(Arc::new(RealClock));
+    let mut options = StoreOptions::new(Arc::new(RealClock));
+    options.checkpoints.every = arguments.every;
     let store = Store::open(&dir, options).unwrap();
     runtime.block_on(async {
         let bench = prepare(store.clone(), &arguments).await;

@@ -26,11 +26,8 @@ use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs};
 use crate::settings::{USUAL_ADDRESS, base_url};
 
-/// How many threads run requests. The store has its own, and hashing too. On two processors, a second one would
-/// mostly wake the first.
-fn workers() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).clamp(1, 4))
-}
+/// Threads that run requests. The store has its own, and hashing too.
+const WORKERS: usize = 2;
 
 /// `storybus serve`.
 #[derive(Debug, Args)]
@@ -152,7 +149,7 @@ pub fn run(args: &ServeArgs) -> Result<u8, Failure> {
     logging::start(&args.log);
     let options = options(args)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
+        .worker_threads(WORKERS)
         .thread_name("storybus")
         .enable_all()
         .build()

@@ -79,7 +79,7 @@ impl Bus {
         self.next.fetch_add(count, Ordering::Relaxed)
     }
 
-    /// RECORD, PUBLISH, and MARK.
+    /// RECORD, PUBLISH, MARK, and the barrier before the answer.
     pub(crate) async fn publish(&self) -> Duration {
         let n = self.take(1);
         let snapshot = Snapshot::new(n, self.stories, true);
@@ -131,6 +131,7 @@ impl Bus {
             expires_at: now.plus(RECORD_LIFETIME),
         };
         assert_eq!(ledger.mark(&marking).await.unwrap(), Written::Done);
+        self.store.barrier().await.unwrap();
         begun.elapsed()
     }
 

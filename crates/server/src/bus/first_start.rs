@@ -50,8 +50,10 @@ struct Note {
 }
 
 /// The first start of a data directory, or a later one that finds it done.
-pub(super) struct FirstStart {
+pub(super) struct FirstStart<B> {
     bus: Bus,
+    /// Returns when everything that was created so far is on disk.
+    durable: B,
     path: PathBuf,
     note: Note,
     /// The ids that definitions give to what this start creates.
@@ -68,9 +70,9 @@ pub(super) fn said(refusal: Refusal) -> anyhow::Error {
     anyhow::anyhow!("{}", why.join("; "))
 }
 
-impl FirstStart {
+impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
     /// With the note at `path`.
-    pub(super) fn open(bus: &Bus, path: PathBuf) -> Result<Self> {
+    pub(super) fn open(bus: &Bus, durable: B, path: PathBuf) -> Result<Self> {
         let content = private_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let note = match content {
             None => Note::default(),
@@ -90,6 +92,7 @@ impl FirstStart {
         };
         Ok(Self {
             bus: bus.clone(),
+            durable,
             path,
             note,
             ids: HashMap::new(),
@@ -119,8 +122,9 @@ impl FirstStart {
         }
     }
 
-    /// Writes the note.
-    fn save(&self) -> Result<()> {
+    /// Writes the note, once everything that it names is on disk.
+    async fn save(&self) -> Result<()> {
+        (self.durable)().await?;
         let content = serde_json::to_vec_pretty(&self.note)?;
         private_file::write(&self.path, &content)
             .with_context(|| format!("cannot write {}", self.path.display()))
@@ -167,10 +171,10 @@ impl FirstStart {
     }
 
     /// The secrets have been handed out.
-    pub(super) fn done(&mut self) -> Result<()> {
+    pub(super) async fn done(&mut self) -> Result<()> {
         if self.note.clients.holds_secrets() {
             self.note.clients = self.note.clients.shut();
-            self.save()?;
+            self.save().await?;
         }
         Ok(())
     }
@@ -196,7 +200,7 @@ impl FirstStart {
             Some(operator) => self.reissue(&operator).await?,
             None => {
                 self.note.operator_begun = true;
-                self.save()?;
+                self.save().await?;
                 match self
                     .bus
                     .operator_bootstrap(FIRST_OPERATOR, self.fixed(Kind::Operator))
@@ -209,7 +213,7 @@ impl FirstStart {
             }
         };
         self.note.clients.operator = Some(client);
-        self.save()
+        self.save().await
     }
 
     /// Creates one more operator, unless this start hands one out anyway. If the process ends before the note is written, that
@@ -234,7 +238,7 @@ impl FirstStart {
             .await
             .map_err(said)?;
         self.note.clients.operator = Some(with_secret(&issued.connection, issued.secret.secret));
-        self.save()
+        self.save().await
     }
 
     async fn demo(&mut self) -> Result<()> {
@@ -248,7 +252,7 @@ impl FirstStart {
                 };
                 if found.is_none() {
                     self.note.demo_begun = true;
-                    self.save()?;
+                    self.save().await?;
                 }
                 let tenant = match found {
                     Some(tenant) => tenant,
@@ -266,7 +270,7 @@ impl FirstStart {
                     }
                 };
                 self.note.clients.tenant = Some(tenant.clone());
-                self.save()?;
+                self.save().await?;
                 tenant
             }
         };
@@ -281,7 +285,7 @@ impl FirstStart {
                 Some(producer) => self.reissue(producer).await?,
                 None => self.demo_producer(&tenant).await?,
             });
-            self.save()?;
+            self.save().await?;
         }
         if self.note.clients.consumer.is_none() {
             let found = self
@@ -305,7 +309,7 @@ impl FirstStart {
                     with_secret(&issued.written.connection, issued.written.secret.secret)
                 }
             });
-            self.save()?;
+            self.save().await?;
         }
         Ok(())
     }

@@ -64,12 +64,9 @@ async fn healthz(State(shared): State<Arc<Shared>>) -> Response {
 
 async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let Monitoring {
-        metrics,
-        bus,
-        data,
-        store,
+        metrics, bus, data, ..
     } = &shared.monitoring;
-    match metrics.render(&store_metrics::read(bus, store, data).await) {
+    match metrics.render(&store_metrics::read(bus, data).await) {
         Ok(text) => answer("/metrics", StatusCode::OK, METRICS_TYPE, text),
         Err(_) => refusals::internal().answer(request.method(), request.uri()),
     }

@@ -20,6 +20,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
 use super::consumers;
+use super::layers::Disk;
 use super::metrics::Metrics;
 
 /// How long running requests may take when the bus stops. What is cut off is pushed again.
@@ -74,8 +75,8 @@ impl<C: Connections> Connections for ReportingConnections<C> {
     }
 }
 
-/// Counts the results of posts.
-struct CountedEndpoints {
+/// Posts only what is on disk, and counts the results.
+struct DurableEndpoints {
     shared: Shared,
     queue: QueueKey,
 }
@@ -84,17 +85,28 @@ struct CountedEndpoints {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) http: Arc<HttpEndpoints>,
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) metrics: Arc<Metrics>,
     /// How many requests may run at a time.
     pub(super) connections: usize,
 }
 
 #[async_trait]
-impl Endpoints for CountedEndpoints {
+impl Endpoints for DurableEndpoints {
     async fn post(&self, request: Request<'_>, limit: Duration) -> Reply {
-        let (Shared { http, metrics, .. }, began) = (&self.shared, Instant::now());
+        // After a power cut, neither this message nor the acknowledgement of the one before it may
+        // be missing.
+        let (
+            Shared {
+                http, disk, metrics, ..
+            },
+            began,
+        ) = (&self.shared, Instant::now());
         metrics.pushes_in_flight.inc();
-        let reply = http.post(request, limit).await;
+        let reply = match timeout(limit, disk.sync()).await {
+            Ok(Ok(())) => http.post(request, limit.saturating_sub(began.elapsed())).await,
+            Ok(Err(_)) | Err(_) => Reply::Silent("not sent: the bus cannot write to its disk".to_owned()),
+        };
         metrics.pushes_in_flight.dec();
         metrics.pushed(&self.queue, reply.outcome().into(), began.elapsed());
         reply
@@ -175,7 +187,7 @@ impl Pushers {
                 consumer: id.clone(),
             };
             self.shared.metrics.show_endpoint(&queue, true);
-            let endpoints = Arc::new(CountedEndpoints {
+            let endpoints = Arc::new(DurableEndpoints {
                 shared: self.shared.clone(),
                 queue: queue.clone(),
             });

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -13,7 +12,6 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
 use storybus_protocol::push::{PushState, PushStatus};
-use storybus_sqlite::Store;
 use tokio::time::timeout;
 
 use super::consumers;
@@ -36,16 +34,11 @@ const PUSH_STATES: [(PushState, &str); 5] = [
 ];
 
 /// Reads them. `data` is the data directory.
-pub(super) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
+pub(super) async fn read(bus: &Bus, data: &Path) -> Registry {
     let mut queues = Vec::new();
     let complete = timeout(QUEUES_TIME, count(bus, &mut queues)).await == Ok(Ok(true));
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues);
-    registry.register(
-        "damaged_reads",
-        "Reads that found a damaged message and did not deliver it",
-        ConstCounter::new(store.damage_found()),
-    );
     let mut gauge =
         |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     gauge(
@@ -53,12 +46,12 @@ pub(super) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
         "1 if these metrics show every consumer",
         complete.into(),
     );
-    let files = ["bus.db", "bus.db-wal", "bus.db-commits"]
+    let files = ["bus.db", "bus.db-wal"]
         .iter()
         .filter_map(|name| data.join(name).metadata().ok());
     gauge(
         "database_bytes",
-        "Size of the database with its logs",
+        "Size of the database with its write-ahead log",
         files.map(|file| file.len()).sum(),
     );
     if let Ok(disk) = rustix::fs::statvfs(data) {

@@ -1,6 +1,5 @@
 //! What jobs put into a queue.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_core::domain::archived::Position;
@@ -8,17 +7,20 @@ use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queue_control::{Redelivered, Redelivery};
-use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, JobId, MessageId, WorkspaceId};
 
-use super::row::{self, Counters, QueueRow};
+use super::{Arrival, enqueue};
 use crate::error::Failure;
 use crate::rows::{self, Rows as _};
-use crate::tx::{Touch, Tx};
+use crate::writer::Tx;
 use crate::{dead_letters, jobs, messages, snapshots};
 
 /// How long it is remembered how far a job has delivered, from its last delivery on: longer than anything that could be
 /// delivered again is kept.
 const MEMORY: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// How many messages of a job one transaction puts in.
+pub(crate) const PART: usize = 25;
 
 /// One message of a job, without its body: that is stored already.
 struct Source {
@@ -35,8 +37,10 @@ struct Source {
 pub(crate) struct Redeliver {
     queue: Option<i64>,
     workspace: WorkspaceId,
-    turn: Turn,
-    mark: Arc<str>,
+    job: JobId,
+    /// Looked at, if it is there.
+    turn: Option<Turn>,
+    mark: String,
     sources: Vec<Source>,
 }
 
@@ -44,7 +48,8 @@ impl Redeliver {
     pub(crate) fn new(
         queue: Option<i64>,
         key: &QueueKey,
-        turn: &Turn,
+        job: &JobId,
+        turn: Option<&Turn>,
         mark: &str,
         messages: &[Redelivery],
     ) -> Result<Self, StoreError> {
@@ -63,14 +68,17 @@ impl Redeliver {
         Ok(Self {
             queue,
             workspace: key.workspace.clone(),
-            turn: turn.clone(),
-            mark: mark.into(),
+            job: job.clone(),
+            turn: turn.cloned(),
+            mark: mark.to_owned(),
             sources: messages.iter().map(source).collect::<Result<_, StoreError>>()?,
         })
     }
 
     pub(crate) fn run(&self, tx: &mut Tx<'_>) -> Result<Redelivered, Failure> {
-        if !jobs::has_turn(tx, &self.turn)? {
+        if let Some(turn) = &self.turn
+            && !jobs::has_turn(tx, turn)?
+        {
             return Ok(Redelivered::Overtaken);
         }
         // the registry is as of the last commit
@@ -78,7 +86,7 @@ impl Redeliver {
         let Some(queue) = tx.find(open, [self.queue], |row| row.get::<_, i64>(0))? else {
             return Ok(Redelivered::NoQueue);
         };
-        let job = self.turn.job.as_str();
+        let job = self.job.as_str();
         let through: i64 = tx
             .find(
                 "SELECT through FROM redelivered WHERE job = ?1 AND queue = ?2",
@@ -101,18 +109,14 @@ impl Redeliver {
             if source.is_latest && !snapshots::is_last(tx, source.place, source.message)? {
                 continue;
             }
-            let row = QueueRow {
-                redelivery: Some(Arc::clone(&self.mark)),
-                ..QueueRow::new(
-                    *source.group.as_bytes(),
-                    source.message,
-                    source.message_id,
-                    tx.now(),
-                )
+            let arrival = Arrival {
+                position: tx.next_position()?,
+                message: source.message,
+                message_id: source.message_id,
+                group: &source.group,
+                redelivery: Some(&self.mark),
             };
-            row.write(&mut *tx.prepare(row::WRITE)?, (queue, tx.next_position()))?;
-            tx.count(queue, Counters::of(row.state, 1));
-            tx.touch(queue, Touch::Appended);
+            enqueue(tx, queue, arrival)?;
         }
         if last > through {
             tx.execute(

@@ -9,7 +9,6 @@ mod archive;
 mod attempts;
 mod backup;
 mod conformance;
-mod damage;
 mod durability;
 mod engine;
 mod explore;

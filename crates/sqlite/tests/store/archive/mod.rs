@@ -7,5 +7,5 @@ mod keeping;
 mod killed;
 mod migration;
 mod model;
-pub(crate) mod place;
+mod place;
 mod snapshots;
