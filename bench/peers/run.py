@@ -35,6 +35,7 @@ COLUMNS = {
     "publishes a second": "{:,.0f}",
     "99 %, ms": "{:.1f}",
     "µs a publish": "{:.0f}",
+    "receives and acks a second": "{:,.0f}",
     "µs a receive and ack": "{:.0f}",
     "to a waiting consumer, ms": "{:.2f}",
     "memory, MiB": "{:.0f}",
@@ -190,7 +191,8 @@ def measure(system: str, arguments: argparse.Namespace, data: Path) -> list[floa
         waiting = load("latency", 300)
         sent, received = timed("publish"), timed("pull")
         memory = memory_mib(pid)
-    return [sent["rate"], sent["p99"], sent["µs"], received["µs"], waiting["p50"], memory]
+    publishes = [sent["rate"], sent["p99"], sent["µs"]]
+    return [*publishes, received["rate"], received["µs"], waiting["p50"], memory]
 
 
 def main() -> None:

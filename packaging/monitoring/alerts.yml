@@ -90,6 +90,13 @@ groups:
           summary: "The bus at {{ $labels.instance }} has less than 1 GiB of disk space, or runs out within a day"
           runbook: docs/troubleshooting.md#on-one-machine
 
+      - alert: StorybusDamagedData
+        expr: increase(storybus_damaged_reads_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The bus at {{ $labels.instance }} has found damaged messages on its disk"
+          runbook: docs/troubleshooting.md#damaged-data
+
       - alert: StorybusPanics
         expr: increase(storybus_panics_total[10m]) > 0
         labels: {severity: warning}

@@ -1,4 +1,5 @@
 //! The client of `bench/peers/run.py`: `peers-load SYSTEM PORT publish|pull|latency MESSAGES`.
+//! The variable `STORIES` says how many stories a publish spreads its messages over.
 //!
 //! It shares the processors with the server. So it speaks each protocol itself, with a thread for
 //! each connection, and no system gets a faster or slower library than another.
@@ -87,9 +88,10 @@ fn on_each<T: Send>(
 fn publish(connect: Connect<'_>, messages: usize) -> Result<(Duration, Vec<Duration>)> {
     let connections = (0..PRODUCERS).map(|_| connect(Purpose::Publish));
     let connections = connections.collect::<Result<_>>()?;
+    let stories = std::env::var("STORIES").map_or(Ok(STORIES), |stories| stories.parse())?;
     let (taken, began) = (AtomicUsize::new(0), Instant::now());
     let times = on_each(connections, |queue| {
-        let (mut snapshots, mut times) = (Snapshots::new(STORIES / PRODUCERS), Vec::new());
+        let (mut snapshots, mut times) = (Snapshots::new(stories / PRODUCERS), Vec::new());
         while taken.fetch_add(1, Ordering::Relaxed) < messages {
             let body = snapshots.next();
             let sent = Instant::now();

@@ -2,10 +2,9 @@
 //!
 //! ```sh
 //! cargo run --profile dist -p storybus-bench --bin bench-engine -- [--dir DIR] [--messages 1000000] [--tasks 16] [--body 1000] [--stories] [--soak SECONDS]
-//!     [--every PAGES]
 //! ```
 //!
-//! A publish is what the bus does for one: RECORD, PUBLISH to one consumer, MARK, and the barrier before the answer. With
+//! A publish is what the bus does for one: RECORD, PUBLISH to one consumer, and MARK. With
 //! `--stories` each message is a snapshot: it reads first, and moves its story. With `--soak` it publishes 3,000 a second for that
 //! long, with consumers that keep up, and measures nothing else.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a program that measures")]
@@ -29,7 +28,7 @@ use storybus_core::ports::ledger::{Marking, NewRecord, Recorded, StoryMove, Writ
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock, Connections as _, Ledger as _, Queues as _, Topic as _, Workspaces as _};
 use storybus_protocol::id::{CorrelationId, MessageId};
-use storybus_sqlite::{CheckpointLimits, Store, StoreOptions};
+use storybus_sqlite::{Store, StoreOptions};
 use storybus_testkit::suite::sample::{self, Letter};
 use tokio::runtime::Runtime;
 
@@ -54,7 +53,6 @@ struct Arguments {
     body: usize,
     stories: bool,
     soak: Option<u64>,
-    every: u32,
 }
 
 impl Arguments {
@@ -66,7 +64,6 @@ impl Arguments {
             body: 1000,
             stories: false,
             soak: None,
-            every: CheckpointLimits::default().every,
         };
         let mut words = std::env::args().skip(1);
         while let Some(word) = words.next() {
@@ -76,7 +73,6 @@ impl Arguments {
                 "--tasks" => parsed.tasks = words.next().unwrap().parse().unwrap(),
                 "--body" => parsed.body = words.next().unwrap().parse().unwrap(),
                 "--stories" => parsed.stories = true,
-                "--every" => parsed.every = words.next().unwrap().parse().unwrap(),
                 "--soak" => parsed.soak = Some(words.next().unwrap().parse().unwrap()),
                 other => println!("{other}?"),
             }
@@ -185,7 +181,6 @@ impl Bench {
             expires_at: now.plus(RECORD_LIFETIME),
         };
         assert_eq!(ledger.mark(&marking).await.unwrap(), Written::Done);
-        self.store.barrier().await.unwrap();
         begun.elapsed()
     }
 
@@ -258,11 +253,9 @@ impl Bench {
                     let mut got = 0;
                     while !done.load(Ordering::Relaxed) {
                         let received = queues.receive(&bench.queue, &receive).await.unwrap();
-                        bench.store.barrier().await.unwrap();
                         got += received.len();
                         let handles: Vec<_> = received.into_iter().map(|d| d.receipt_handle).collect();
                         queues.acknowledge(&bench.queue, &handles).await.unwrap();
-                        bench.store.barrier().await.unwrap();
                     }
                     got
                 })
@@ -299,11 +292,9 @@ impl Bench {
                     while got.load(Ordering::Relaxed) < count {
                         let begun = Instant::now();
                         let received = queues.receive(&bench.queue, &receive()).await.unwrap();
-                        bench.store.barrier().await.unwrap();
                         assert!(!received.is_empty());
                         let handles: Vec<_> = received.into_iter().map(|d| d.receipt_handle).collect();
                         queues.acknowledge(&bench.queue, &handles).await.unwrap();
-                        bench.store.barrier().await.unwrap();
                         got.fetch_add(u64::try_from(handles.len()).unwrap(), Ordering::Relaxed);
                         took.push(begun.elapsed());
                     }
@@ -455,8 +446,7 @@ fn main() {
         .clone()
         .unwrap_or_else(|| temporary.path().to_owned());
     let runtime = Runtime::new().unwrap();
-    let mut options = StoreOptions::new(Arc::new(RealClock));
-    options.checkpoints.every = arguments.every;
+    let options = StoreOptions::new(Arc::new(RealClock));
     let store = Store::open(&dir, options).unwrap();
     runtime.block_on(async {
         let bench = prepare(store.clone(), &arguments).await;

@@ -30,6 +30,7 @@ struct Report<'a> {
     files: &'a [String],
     bytes: u64,
     seconds: f64,
+    damaged: &'a [String],
 }
 
 /// Copies, and says what was copied: a line of JSON, or a text that ends with `then`.
@@ -44,21 +45,31 @@ fn copied(
     let (result, seconds) = timed(copy);
     let copied = result.map_err(|error| Failure::new(code(&error), error))?;
     if json {
-        return say_json(&Report {
+        say_json(&Report {
             from,
             to,
             files: &copied.files,
             bytes: copied.bytes,
             seconds,
-        });
+            damaged: &copied.damaged,
+        })?;
+    } else {
+        say(&format!(
+            "{verb} {} ({:.1} MB in {seconds:.1} s: {})\n{}\n",
+            to.display(),
+            megabytes(copied.bytes),
+            copied.files.join(", "),
+            then(&copied)
+        ))?;
     }
-    say(&format!(
-        "{verb} {} ({:.1} MB in {seconds:.1} s: {})\n{}\n",
-        to.display(),
-        megabytes(copied.bytes),
-        copied.files.join(", "),
-        then(&copied)
-    ))
+    let Some(first) = copied.damaged.first() else {
+        return Ok(exit::DONE);
+    };
+    let (to, count) = (to.display(), copied.damaged.len());
+    let error = anyhow::anyhow!(
+        "{to} is complete, but it has damage in {count} of its messages or blocks, such as: {first}. They are never delivered. `storybus check {to}` names them; keep an earlier backup too"
+    );
+    Err(Failure::new(exit::FAILED, error))
 }
 
 fn code(error: &BackupError) -> u8 {

@@ -26,8 +26,11 @@ use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs};
 use crate::settings::{USUAL_ADDRESS, base_url};
 
-/// Threads that run requests. The store has its own, and hashing too.
-const WORKERS: usize = 2;
+/// How many threads run requests. The store has its own, and hashing too. On two processors, a second one would
+/// mostly wake the first.
+fn workers() -> usize {
+    std::thread::available_parallelism().map_or(1, |processors| (processors.get() / 2).clamp(1, 4))
+}
 
 /// `storybus serve`.
 #[derive(Debug, Args)]
@@ -149,7 +152,7 @@ pub fn run(args: &ServeArgs) -> Result<u8, Failure> {
     logging::start(&args.log);
     let options = options(args)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(WORKERS)
+        .worker_threads(workers())
         .thread_name("storybus")
         .enable_all()
         .build()

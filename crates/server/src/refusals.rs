@@ -105,15 +105,6 @@ pub(crate) fn internal() -> Refused {
     }
 }
 
-/// The disk failed: nothing can be promised.
-pub(crate) fn store_failed() -> Refused {
-    let mut refused = Refused::unavailable(
-        "the bus's disk failed and it stops; whether this was done is not certain: send the same request again later",
-    );
-    refused.refusal.retry_after = Some(5);
-    refused.closes()
-}
-
 /// Another method where there is only something to read.
 pub(crate) fn only_get() -> Refused {
     Refused::new(

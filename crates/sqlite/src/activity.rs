@@ -15,7 +15,7 @@ use storybus_protocol::id::WorkspaceId;
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// The most entries that are kept, of all workspaces.
 const MOST_KEPT: i64 = 1_000_000;
@@ -46,13 +46,13 @@ impl ActivityLog for SqliteActivityLog {
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
         self.inner.notes.ask();
-        self.inner.writer.call(|_| Ok(())).await?;
+        self.inner.writer.beside(|_| Ok(())).await?;
         let workspace = workspace.clone();
         let before = before.and_then(rows::place).unwrap_or(i64::MAX);
         let cutoff = rows::before(self.inner.clock.now(), ACTIVITY_RETENTION);
         self.inner
             .history
-            .call(move |view| {
+            .read(move |view| {
                 let number = view.known_number(&workspace)?;
                 let found = view.all(
                     "SELECT id, entry FROM refusal INDEXED BY refusal_workspace
@@ -69,7 +69,7 @@ impl ActivityLog for SqliteActivityLog {
 
     /// Entries are in the order of their times, so a binary search needs no index.
     async fn seek(&self, time: Millis) -> Result<Option<Position>, StoreError> {
-        let found = self.inner.history.call(move |view| {
+        let found = self.inner.history.read(move |view| {
             let (mut low, mut high, mut first) = (0, i64::MAX, None);
             while low < high {
                 let middle = low.midpoint(high);

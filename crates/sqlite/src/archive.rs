@@ -1,11 +1,9 @@
 //! The archive: published messages, kept for the retention time.
 //!
-//! A publish writes its message as a row of `message`, in the same transaction as everything else.
-//! A background thread ([`compact`]) moves older rows into **blocks**: up to 64 messages of one
-//! workspace, as two compressed parts. One part has the heads, the other the bodies, so that lists
-//! read no bodies. One short transaction writes a block and deletes its rows. So a snapshot of the
-//! database has each message exactly once. The oldest rows are moved first, so all blocks of a
-//! workspace come before all its rows.
+//! Messages lie in **blocks**: up to 64 messages of one workspace, as two compressed parts. One part has the heads, the
+//! other the bodies, so that lists read no bodies. A large batch goes straight into blocks ([`append`]). A small one
+//! becomes rows of `message`, and a background thread ([`compact`]) moves older rows into blocks. One transaction writes a
+//! block and deletes its rows, so a snapshot of the database has each message exactly once.
 //!
 //! The position of a message is its `seq`. Positions and times are found through the small indexes
 //! of the blocks, message ids and stories through sorted runs ([`index`]). Expired messages are
@@ -15,12 +13,16 @@
 //! solution each; an index row for each id, because it writes a random page for each message and
 //! takes half of the archive's space.
 
-pub(crate) mod block;
+pub(crate) mod append;
+mod block;
+pub(crate) mod cache;
 mod compact;
+mod copies;
 pub(crate) mod erase;
 mod fill;
 mod heads;
 mod index;
+pub(crate) mod limits;
 mod lookup;
 mod read;
 mod retention;
@@ -36,10 +38,10 @@ use storybus_core::ports::archive::PartLimits;
 use storybus_core::ports::{Archive, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
-use self::block::{Block, Packer};
+use self::block::{Block, NewBlock};
 pub(crate) use self::compact::{Compactor, channel};
-pub(crate) use self::fill::fill_snapshots;
-pub use self::index::ArchiveLimits;
+pub(crate) use self::fill::{fill_checksums, fill_snapshots};
+pub use self::limits::ArchiveLimits;
 pub(crate) use self::retention::{Retention, is_referred_to};
 pub(crate) use self::verify::verify;
 use crate::error::Failure;
@@ -68,22 +70,15 @@ impl SqliteArchive {
     /// Assigns their positions; their times must not go back.
     #[doc(hidden)]
     pub async fn add(&self, workspace: &WorkspaceId, messages: Vec<Archived>) -> Result<(), StoreError> {
-        let (count, of) = (messages.len(), workspace.clone());
-        let placed = self.inner.writer.call(move |tx| {
-            let mut seqs = Vec::with_capacity(count);
-            for _ in 0..count {
-                seqs.push(tx.next_position()?);
-            }
-            Ok((tx.number(&of)?, seqs))
+        let workspace = self.inner.number(workspace).await?;
+        let add = self.inner.writer.call(move |tx| {
+            let mut block = NewBlock::default();
+            messages
+                .iter()
+                .for_each(|message| block.add(tx.next_position(), message));
+            block.insert(tx, workspace, None)
         });
-        let (workspace, seqs) = placed.await?;
-        let messages: Vec<_> = seqs.into_iter().zip(messages).collect();
-        let packed = Packer::new().and_then(|mut packer| packer.pack(workspace, &messages));
-        let packed = packed.map_err(|error| Failure::Stored(format!("compression failed: {error}")))?;
-        match packed {
-            Some(block) => self.inner.writer.call(move |tx| block.insert(tx)).await,
-            None => Ok(()),
-        }
+        add.await
     }
 
     /// Looks into the archive of a workspace that has one, in one snapshot.
@@ -226,18 +221,11 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
     let Some(block) = block_of(view, workspace, seq)? else {
         return Ok(None);
     };
-    let whole = view.blocks().whole(view, block)?;
-    for head in whole.heads.iter() {
-        let head = head?;
-        if head.seq == seq {
-            return whole.heads.archived(&head, &whole.bodies).map(Some);
-        }
-    }
-    Ok(None)
+    view.blocks().message(view, block, seq)
 }
 
 /// Whether a block holds the place of a message: its bounds and the list of erased messages tell,
-/// so the writer need not unpack it.
+/// so nobody needs to unpack it.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {
     let erased = "SELECT 1 FROM erased_message WHERE seq = ?1";
     Ok(block_of(rows, workspace, seq)?.is_some() && rows.find(erased, [seq], |_| Ok(()))?.is_none())

@@ -10,7 +10,7 @@ use crate::error::Failure;
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// [`AuditLog`] on SQLite. A cursor is the id of an entry's row.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ impl SqliteAuditLog {
 impl AuditLog for SqliteAuditLog {
     async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
         let entry = entry.clone();
-        self.inner.writer.call(move |tx| write(tx, &entry)).await
+        self.inner.writer.beside(move |tx| write(tx, &entry)).await
     }
 
     async fn list(
@@ -45,7 +45,7 @@ impl AuditLog for SqliteAuditLog {
         };
         self.inner
             .reader
-            .call(move |view| page(view, before, limit))
+            .read(move |view| page(view, before, limit))
             .await
     }
 }

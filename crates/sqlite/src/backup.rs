@@ -5,6 +5,7 @@
 //! `VACUUM INTO` makes it. It reads in one transaction, does not block the bus, and leaves out free
 //! pages.
 //! <https://www.sqlite.org/lang_vacuum.html#vacuuminto>
+//! What the commit log had before that and the copy lacks is then applied to the copy.
 //!
 //! A crash leaves no half-made backup and no half-restored directory. A backup gets its name when
 //! everything in it is on disk. A restored directory gets its database last.
@@ -16,8 +17,14 @@ use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 
+use crate::apply::apply_alone;
+use crate::archive::cache::BlockCache;
+use crate::archive::{self, ArchiveLimits};
 use crate::directory::{DATABASE, PART, wal_path};
 use crate::error::OpenError;
+use crate::log::mark::Mark;
+use crate::log::read::Unapplied;
+use crate::reader::View;
 use crate::schema;
 
 /// Only the owner reads and writes: a backup holds keys, and what was published.
@@ -62,7 +69,7 @@ pub enum BackupError {
     )]
     NotABackup(PathBuf),
     /// The copy does not read back.
-    #[error("the database in {} is damaged ({found}): use another backup", .path.display())]
+    #[error("the database in {} is damaged ({found}): use an earlier backup", .path.display())]
     Damaged {
         /// Where it lies.
         path: PathBuf,
@@ -97,12 +104,14 @@ impl BackupError {
 }
 
 /// What was copied.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Copied {
     /// The files, by their names in the directory.
     pub files: Vec<String>,
     /// Their bytes together.
     pub bytes: u64,
+    /// Names the messages and blocks that are damaged. They stay marked in the copy, and are never delivered.
+    pub damaged: Vec<String>,
 }
 
 impl Copied {
@@ -132,12 +141,12 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied
         .mode(PRIVATE_DIRECTORY)
         .create(&temporary.0)
         .map_err(BackupError::io(&temporary.0))?;
-    let mut copied = Copied {
-        files: Vec::new(),
-        bytes: 0,
-    };
+    let mut copied = Copied::default();
     copied.add(DATABASE, snapshot(&source, data, &temporary.0, destination)?);
     drop(source);
+    let copy = open_read_only(&temporary.0).map_err(BackupError::unreadable(&temporary.0))?;
+    copied.damaged = sound(&copy, data, "quick_check")?;
+    drop(copy);
     copy_beside(data, &temporary.0, beside, &mut copied)?;
     sync_directory(&temporary.0)?;
     fs::rename(&temporary.0, destination).map_err(BackupError::io(destination))?;
@@ -170,16 +179,17 @@ pub fn restore(backup: &Path, data: &Path, beside: &[&str]) -> Result<Copied, Ba
     {
         return Err(BackupError::NotEmpty(data.to_owned()));
     }
-    let mut copied = Copied {
-        files: Vec::new(),
-        bytes: 0,
-    };
+    let mut copied = Copied::default();
     // first: from now on no bus starts here until all is done
     let part = data.join(PART);
     let target = private_file(&part).map_err(BackupError::io(&part))?;
     let placed = open_read_only(backup)
         .map_err(BackupError::unreadable(backup))
-        .and_then(|source| sound(&source, backup, "integrity_check"))
+        .and_then(|source| match Mark::read(&source) {
+            Ok(mark) if mark.applied.is_some() => Err(BackupError::NotABackup(backup.to_owned())),
+            _ => sound(&source, backup, "integrity_check"),
+        })
+        .map(|damaged| copied.damaged = damaged)
         .and_then(|()| copy_into(&database, target, &part))
         .map(|bytes| copied.add(DATABASE, bytes))
         .and_then(|()| copy_beside(backup, data, beside, &mut copied))
@@ -214,29 +224,40 @@ pub(crate) fn open_read_only(directory: &Path) -> Result<Connection, OpenError> 
     Ok(connection)
 }
 
-/// Writes what the database has now into a new one, reads that back, and says how many bytes it
-/// has.
+/// Writes what the database and its log have now into a new database, and says how many bytes that has.
 fn snapshot(source: &Connection, data: &Path, into: &Path, destination: &Path) -> Result<u64, BackupError> {
     let path = into.join(DATABASE);
     // an empty file is as good as none, and SQLite leaves its mode
     let file = private_file(&path).map_err(BackupError::io(&path))?;
+    let unapplied = Unapplied::read(data, source).map_err(BackupError::unreadable(data))?;
+    let unwritable = |error| BackupError::Unwritable {
+        path: destination.to_owned(),
+        error,
+    };
     source
         .execute("VACUUM INTO ?1", [path.to_string_lossy()])
         .map_err(|error| {
             if is_of_writing(&error) {
-                BackupError::Unwritable {
-                    path: destination.to_owned(),
-                    error: error.into(),
-                }
+                unwritable(error.into())
             } else {
                 BackupError::unreadable(data)(error.into())
             }
         })?;
+    complete(&path, unapplied).map_err(unwritable)?;
     // SQLite does not sync it
     file.sync_all().map_err(BackupError::io(&path))?;
-    let copy = open_read_only(into).map_err(BackupError::unreadable(into))?;
-    sound(&copy, into, "quick_check")?;
     Ok(file.metadata().map_err(BackupError::io(&path))?.len())
+}
+
+/// Applies to a copy what it lacks of the log.
+fn complete(path: &Path, unapplied: Unapplied) -> Result<(), OpenError> {
+    let copy = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    let mark = Mark::read(&copy)?;
+    if mark.applied.is_some() {
+        copy.pragma_update(None, "synchronous", "OFF")?;
+        apply_alone(&copy, &unapplied.into_batch(mark), ArchiveLimits::default())?;
+    }
+    Ok(())
 }
 
 /// Whether a copy failed where it is written: the source is open for reading alone.
@@ -253,17 +274,29 @@ fn is_of_writing(error: &rusqlite::Error) -> bool {
         })
 }
 
-fn sound(database: &Connection, path: &Path, pragma: &str) -> Result<(), BackupError> {
+/// Checks the pages of a database, and names its damaged messages.
+fn sound(database: &Connection, path: &Path, pragma: &str) -> Result<Vec<String>, BackupError> {
     let found: Result<String, rusqlite::Error> =
         database.query_row(&format!("PRAGMA {pragma}(1)"), [], |row| row.get(0));
     match found {
-        Ok(found) if found == "ok" => Ok(()),
+        Ok(found) if found == "ok" => damaged_messages(database).map_err(BackupError::unreadable(path)),
         Ok(found) => Err(BackupError::Damaged {
             path: path.to_owned(),
             found,
         }),
         Err(error) => Err(BackupError::unreadable(path)(error.into())),
     }
+}
+
+fn damaged_messages(database: &Connection) -> Result<Vec<String>, OpenError> {
+    let (version, blocks, mut damaged) = (schema::version(database)?, BlockCache::default(), Vec::new());
+    if schema::read_as_known(database, version)? {
+        let has_checksums = version >= schema::WITH_CHECKSUMS;
+        archive::verify(&View::new(database, &blocks), has_checksums, |what| {
+            damaged.push(what)
+        })?;
+    }
+    Ok(damaged)
 }
 
 fn copy_beside(from: &Path, to: &Path, names: &[&str], copied: &mut Copied) -> Result<(), BackupError> {

@@ -1,6 +1,5 @@
 //! A look at a data directory: whether everything in it fits together. It only reads, one snapshot; the bus may run.
 
-mod groups;
 mod references;
 
 use std::path::Path;
@@ -9,9 +8,12 @@ use rusqlite::Connection;
 use storybus_core::domain::job::Job;
 
 use crate::archive;
-use crate::archive::block::BlockCache;
+use crate::archive::cache::BlockCache;
 use crate::backup::open_read_only;
+use crate::batch::Batch;
 use crate::error::{Failure, OpenError};
+use crate::log::mark::Mark;
+use crate::log::read::Unapplied;
 use crate::reader::View;
 use crate::registry::Registry;
 use crate::rows::Rows as _;
@@ -20,10 +22,8 @@ use crate::schema;
 /// How many findings of one kind are told one by one.
 const MOST: usize = 20;
 
-const RESTORE: &str = "the database is damaged: stop the bus, keep a copy of the directory, look after the disk, and restore the last backup";
-const BLOCK: &str = "its messages are lost to the archive: receives and replays fail when they come to one; look after the disk, and restore a backup or replay around them";
-const PURGE: &str = "receives of this consumer fail when they come to it: purge its queue, then replay to it what it still needs";
-const DEAD: &str = "a look at this consumer's dead letters fails when it comes to it: restore a backup, or delete the consumer";
+const RESTORE: &str = "the data is damaged: stop the bus, keep a copy of the directory, look after the disk, and restore the last backup";
+const DAMAGED: &str = "it is never delivered: a queue makes it a dead letter, and a replay leaves it out; check the disk, then restore a backup or let the producer send it again with a new message id";
 const REPORT: &str =
     "the bus goes on, but this should not be: keep a copy of the directory, and report it with this output";
 
@@ -80,6 +80,16 @@ impl Drop for Kind<'_> {
 }
 
 impl Checked {
+    /// Adds what the commit log has.
+    fn count(&mut self, batch: &Batch) {
+        for change in batch.counters.values() {
+            self.queued = self
+                .queued
+                .saturating_add_signed(change.visible + change.in_flight);
+            self.dead_letters = self.dead_letters.saturating_add_signed(change.dead_lettered);
+        }
+    }
+
     fn kind(&mut self, advice: &'static str) -> Kind<'_> {
         Kind {
             findings: &mut self.findings,
@@ -117,7 +127,8 @@ pub fn check(data: &Path) -> Result<Checked, OpenError> {
             known: schema::known(),
         });
     }
-    // one snapshot for everything
+    let unapplied = Unapplied::read(data, &connection);
+    // one snapshot for everything else
     connection.execute_batch("BEGIN")?;
     let mut checked = Checked::default();
     let blocks = BlockCache::default();
@@ -131,8 +142,16 @@ pub fn check(data: &Path) -> Result<Checked, OpenError> {
         references::counters(checked, view, &queues)?;
         references::messages(checked, view, &queues)
     });
-    checked.part(&view, "the order groups", groups::check);
-    checked.part(&view, "the archive", blocks_of_archive);
+    checked.part(&view, "the archive", |checked, view| {
+        messages(checked, view, found >= schema::WITH_CHECKSUMS)
+    });
+    checked.part(&view, "the commit log", |checked, _| {
+        match unapplied {
+            Ok(unapplied) => checked.count(&unapplied.into_batch(Mark::read(&connection)?)),
+            Err(error) => checked.kind(RESTORE).add(|| error.to_string()),
+        }
+        Ok(())
+    });
     checked.part(&view, "the jobs", jobs);
     checked.part(&view, "the positions", positions);
     Ok(checked)
@@ -151,11 +170,13 @@ fn pages(checked: &mut Checked, connection: &Connection) -> Result<(), Failure> 
     Ok(())
 }
 
-fn blocks_of_archive(checked: &mut Checked, view: &View<'_>) -> Result<(), Failure> {
-    let mut kind = checked.kind(BLOCK);
-    archive::verify(view, |failure| {
-        kind.add(|| storybus_core::ports::StoreError::from(failure).to_string());
-    })
+fn messages(checked: &mut Checked, view: &View<'_>, has_checksums: bool) -> Result<(), Failure> {
+    let mut kind = checked.kind(DAMAGED);
+    if has_checksums {
+        let dropped = view.all("SELECT what FROM damaged_message", [], |row| row.get(0))?;
+        dropped.into_iter().for_each(|what| kind.add(|| what));
+    }
+    archive::verify(view, has_checksums, |what| kind.add(|| what))
 }
 
 fn jobs(checked: &mut Checked, view: &View<'_>) -> Result<(), Failure> {

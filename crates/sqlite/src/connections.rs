@@ -13,8 +13,8 @@ use crate::audit;
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::rows::Rows as _;
+use crate::tx::{Touch, Tx};
 use crate::workspaces::{self, Decision};
-use crate::writer::Tx;
 
 /// [`Connections`] on SQLite.
 #[derive(Clone)]
@@ -152,10 +152,10 @@ fn delete(tx: &mut Tx<'_>, id: &ConnectionId, audit: &AuditEntry) -> Decision {
     }
     tx.execute("DELETE FROM system_id WHERE producer = ?1", [id.as_str()])?;
     // a queue can be long: its rows are the sweeper's
-    tx.execute(
-        "UPDATE queue SET closed = 1, consumer = '#' || id WHERE consumer = ?1",
-        [id.as_str()],
-    )?;
+    let sql = "UPDATE queue SET closed = 1, consumer = '#' || id WHERE consumer = ?1 RETURNING id";
+    for queue in tx.all(sql, [id.as_str()], |row| row.get(0))? {
+        tx.touch(queue, Touch::Removed);
+    }
     audit::write(tx, audit)?;
     let id = id.clone();
     tx.after_commit(move |registry| registry.drop_connection(&id));

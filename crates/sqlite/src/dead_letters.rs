@@ -19,14 +19,15 @@ use crate::error::Failure;
 use crate::inner::Inner;
 use crate::jobs;
 use crate::messages;
+use crate::queues::row::Counters;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
-use crate::writer::{Change, Tx};
+use crate::tx::Tx;
 
 /// [`DeadLetters`] on SQLite.
 ///
-/// Bodies are read by the reader. A take therefore reads first what it would get and then marks it on the writer, which sees
-/// whether that is still so.
+/// Bodies are read by the reader. A take therefore reads first what it would get and then marks it in a transaction, which sees
+/// whether that is still so. A dead letter whose message is damaged has a head, but is neither listed whole nor taken.
 #[derive(Clone)]
 pub struct SqliteDeadLetters {
     inner: Arc<Inner>,
@@ -64,7 +65,7 @@ impl DeadLetters for SqliteDeadLetters {
             .history
             .call(move |view| {
                 let limit = rows::limit(limits.letters.saturating_add(1));
-                let rows = match message {
+                let page = |after| match message {
                     None => view.all(
                         concat!(
                             "SELECT ",
@@ -74,7 +75,7 @@ impl DeadLetters for SqliteDeadLetters {
                         ),
                         (queue, after, cutoff.0, limit),
                         Stone::read,
-                    )?,
+                    ),
                     Some(message) => view.all(
                         concat!(
                             "SELECT ",
@@ -85,12 +86,10 @@ impl DeadLetters for SqliteDeadLetters {
                         ),
                         (queue, after, cutoff.0, limit, message.as_bytes()),
                         Stone::read,
-                    )?,
+                    ),
                 };
-                let found = rows.len();
-                let letters = load(view, &workspace, rows, limits)?;
-                let more = letters.len() < found;
-                Ok((letters, more))
+                let (letters, more) = load(view, &workspace, after, limits, page)?;
+                Ok((letters.into_iter().map(|(_, letter)| letter).collect(), more))
             })
             .await
     }
@@ -160,7 +159,7 @@ impl DeadLetters for SqliteDeadLetters {
             let marked = self
                 .inner
                 .writer
-                .call(move |tx| at.mark(tx, &turn, held, &places))
+                .beside(move |tx| at.mark(tx, &turn, held, &places))
                 .await?;
             match marked {
                 Marked::Overtaken => return Ok(None),
@@ -188,7 +187,7 @@ impl DeadLetters for SqliteDeadLetters {
             return Ok(Vec::new());
         };
         let (places, entry): (Vec<_>, _) = (positions.iter().filter_map(place).collect(), audit.cloned());
-        let deleted = self.inner.writer.call(move |tx| {
+        let deleted = self.inner.writer.beside(move |tx| {
             if let Some(entry) = &entry {
                 crate::audit::write(tx, entry)?;
             }
@@ -196,13 +195,7 @@ impl DeadLetters for SqliteDeadLetters {
             for (place, message) in &places {
                 let sql = "DELETE FROM dead_letter WHERE queue = ?1 AND position = ?2 AND job IS NULL";
                 if tx.execute(sql, (queue, place))? > 0 {
-                    tx.count(
-                        queue,
-                        Change {
-                            dead_lettered: -1,
-                            ..Change::default()
-                        },
-                    );
+                    tx.count(queue, Counters::dead(-1));
                     deleted.push(position(*place, *message));
                 }
             }
@@ -223,15 +216,11 @@ impl DeadLetters for SqliteDeadLetters {
             .collect();
         self.inner
             .writer
-            .call(move |tx| {
+            .beside(move |tx| {
                 for place in &places {
                     let sql = "DELETE FROM dead_letter WHERE queue = ?1 AND position = ?2 AND job = ?3";
                     if tx.execute(sql, (queue, place, job.as_str()))? > 0 {
-                        let change = Change {
-                            dead_lettered: -1,
-                            ..Change::default()
-                        };
-                        tx.count(queue, change);
+                        tx.count(queue, Counters::dead(-1));
                     }
                 }
                 Ok(())
@@ -248,7 +237,7 @@ impl DeadLetters for SqliteDeadLetters {
             "UPDATE dead_letter INDEXED BY dead_letter_job SET job = NULL WHERE queue = ?1 AND job = ?2";
         self.inner
             .writer
-            .call(move |tx| tx.execute(sql, (queue, job.as_str())).map(drop))
+            .beside(move |tx| tx.execute(sql, (queue, job.as_str())).map(drop))
             .await
     }
 
@@ -276,7 +265,7 @@ fn behind(after: Option<&Position>) -> i64 {
 /// The columns of a dead letter, in the order [`Stone::read`] wants them.
 macro_rules! letter_columns {
     () => {
-        "position, message, receives, enqueued_at, dead_at, reason, redelivery, job"
+        "position, message, receives, enqueued_at, dead_at, reason, redelivery, job, message_id"
     };
 }
 use letter_columns;
@@ -285,6 +274,7 @@ use letter_columns;
 struct Stone {
     place: i64,
     message: i64,
+    message_id: MessageId,
     receives: u32,
     enqueued_at: Millis,
     dead_at: Millis,
@@ -299,6 +289,7 @@ impl Stone {
         Ok(Self {
             place: row.get(0)?,
             message: row.get(1)?,
+            message_id: MessageId::from_bytes(row.get(8)?),
             receives: row.get(2)?,
             enqueued_at: rows::millis(row, 3)?,
             dead_at: rows::millis(row, 4)?,
@@ -309,27 +300,38 @@ impl Stone {
     }
 }
 
+/// Reads the messages of the dead letters that `page` finds behind a place, and says whether some are left.
 fn load(
     view: &View<'_>,
     workspace: &WorkspaceId,
-    stones: Vec<Stone>,
+    mut after: i64,
     limits: DeadLetterLimits,
-) -> Result<Vec<DeadLetter>, Failure> {
+    page: impl Fn(i64) -> Result<Vec<Stone>, Failure>,
+) -> Result<(Vec<(i64, DeadLetter)>, bool), Failure> {
     let workspace = view.known_number(workspace)?.unwrap_or_default();
-    let mut letters = Vec::new();
-    let mut bytes = 0_usize;
-    for stone in stones {
-        if letters.len() >= limits.letters.max(1) {
-            break;
+    let (mut letters, mut bytes) = (Vec::new(), 0_usize);
+    let (mut stones, mut has_skipped) = (page(after)?.into_iter(), false);
+    loop {
+        if stones.len() == 0 && std::mem::take(&mut has_skipped) {
+            stones = page(after)?.into_iter();
         }
-        let message = messages::load(view, workspace, stone.message)?.ok_or_else(|| {
-            Failure::Stored(format!("message {} of a dead letter is not there", stone.message))
-        })?;
+        let Some(stone) = stones.next() else {
+            return Ok((letters, false));
+        };
+        if letters.len() >= limits.letters.max(1) {
+            return Ok((letters, true));
+        }
+        after = stone.place;
+        let loaded = messages::load_known(view, workspace, stone.message, stone.message_id);
+        let Some(message) = view.unless_damaged(loaded)? else {
+            has_skipped = true;
+            continue;
+        };
         bytes = bytes.saturating_add(message.body.len());
         if bytes > limits.bytes && !letters.is_empty() {
-            break;
+            return Ok((letters, true));
         }
-        letters.push(DeadLetter {
+        let letter = DeadLetter {
             position: position(stone.place, stone.message),
             message_id: message.head.message_id,
             body: message.body,
@@ -340,9 +342,9 @@ fn load(
             cause: stone.reason.map_or(Cause::MaxReceives, Cause::Rejected),
             redelivery: stone.redelivery,
             taken_by: stone.job,
-        });
+        };
+        letters.push((stone.place, letter));
     }
-    Ok(letters)
 }
 
 #[derive(Clone)]
@@ -380,28 +382,33 @@ enum Marked {
 impl Look {
     fn read(&self, view: &View<'_>, cutoff: Millis) -> Result<Found, Failure> {
         let limit = rows::limit(self.limits.letters);
-        let held = view.all(
-            concat!(
+        let held = |after| {
+            view.all(
+                concat!(
                 "SELECT ",
                 letter_columns!(),
                 " FROM dead_letter INDEXED BY dead_letter_job WHERE queue = ?1 AND job = ?2 AND position > ?3
                   ORDER BY position LIMIT ?4"
             ),
-            (self.queue, self.job.as_str(), self.after, limit),
-            Stone::read,
-        )?;
-        let is_held = !held.is_empty();
-        let stones = if is_held { held } else { self.free(view, cutoff)? };
-        let places: Vec<i64> = stones.iter().map(|stone| stone.place).collect();
-        let letters = load(view, &self.workspace, stones, self.limits)?;
+                (self.queue, self.job.as_str(), after, limit),
+                Stone::read,
+            )
+        };
+        let is_held = !held(self.after)?.is_empty();
+        let page = |after| match is_held {
+            true if after == self.after => held(after),
+            true => Ok(Vec::new()),
+            false => self.free(view, after, cutoff),
+        };
+        let (letters, _) = load(view, &self.workspace, self.after, self.limits, page)?;
         Ok(Found {
             held: is_held,
-            letters: places.into_iter().zip(letters).collect(),
+            letters,
         })
     }
 
     /// What no job holds.
-    fn free(&self, view: &View<'_>, cutoff: Millis) -> Result<Vec<Stone>, Failure> {
+    fn free(&self, view: &View<'_>, after: i64, cutoff: Millis) -> Result<Vec<Stone>, Failure> {
         let limit = self.limits.letters;
         match &self.wanted {
             Choice::Held => Ok(Vec::new()),
@@ -413,7 +420,7 @@ impl Look {
                        AND (?6 OR reason IS ?7)
                       ORDER BY position LIMIT ?5"
                 ),
-                (self.queue, self.after, cutoff.0, until.0, rows::limit(limit), cause.is_none(), cause.as_ref().and_then(Cause::reason)),
+                (self.queue, after, cutoff.0, until.0, rows::limit(limit), cause.is_none(), cause.as_ref().and_then(Cause::reason)),
                 Stone::read,
             ),
             Choice::Messages(ids) => {
@@ -426,7 +433,7 @@ impl Look {
                             " FROM dead_letter INDEXED BY dead_letter_message_id
                               WHERE queue = ?1 AND message_id = ?2 AND position > ?3 AND job IS NULL AND dead_at > ?4"
                         ),
-                        (self.queue, id.as_bytes(), self.after, cutoff.0),
+                        (self.queue, id.as_bytes(), after, cutoff.0),
                         Stone::read,
                     )?);
                 }
@@ -450,7 +457,7 @@ impl Look {
             |row| row.get::<_, i64>(0),
         )?;
         if held || !holds.is_empty() {
-            let same = held && holds.starts_with(places);
+            let same = held && places.iter().all(|place| holds.contains(place));
             return Ok(if same {
                 Marked::Taken(holds)
             } else {
@@ -481,13 +488,7 @@ pub(crate) fn drop_expired(tx: &mut Tx<'_>, budget: usize) -> Result<bool, Failu
     )?;
     for key in &over {
         tx.execute("DELETE FROM dead_letter WHERE queue = ?1 AND position = ?2", *key)?;
-        tx.count(
-            key.0,
-            Change {
-                dead_lettered: -1,
-                ..Change::default()
-            },
-        );
+        tx.count(key.0, Counters::dead(-1));
     }
     Ok(over.len() == budget)
 }

@@ -11,6 +11,8 @@ use rustix::fs::{FlockOperation, flock};
 use crate::error::OpenError;
 
 pub(crate) const DATABASE: &str = "bus.db";
+/// Its name begins like the database's, so that `bus.db*` copies it and no rule for `*.log` removes it.
+pub(crate) const LOG: &str = "bus.db-commits";
 /// What a backup that is being put back has instead.
 pub(crate) const PART: &str = "bus.db.part";
 
@@ -25,7 +27,7 @@ pub(crate) struct Directory {
     /// SQLite's own locks on the database are `fcntl`'s, which go when the process closes any
     /// descriptor of the file: this one is closed after all connections.
     /// <https://www.sqlite.org/howtocorrupt.html#_posix_advisory_locks_canceled_by_a_separate_thread_doing_close_>
-    database: Arc<File>,
+    _database: Arc<File>,
     _locks: Vec<Lock>,
 }
 
@@ -94,7 +96,7 @@ impl Directory {
             .ok();
         Ok(Self {
             path: path.to_owned(),
-            database,
+            _database: database,
             _locks: locks,
         })
     }
@@ -104,9 +106,8 @@ impl Directory {
         self.path.join(DATABASE)
     }
 
-    /// A descriptor of the database.
-    pub(crate) fn database(&self) -> &Arc<File> {
-        &self.database
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Puts the directory's entries on disk.
@@ -136,7 +137,7 @@ fn left_behind(path: &Path, traces: &[&str]) -> io::Result<Option<String>> {
     if size(&wal_path(&path.join(DATABASE)))? > 0 {
         return Ok(Some(format!("{DATABASE}-wal")));
     }
-    for trace in [PART].iter().chain(traces) {
+    for trace in [PART].iter().chain(traces).chain(&[LOG]) {
         if path.join(trace).try_exists()? {
             return Ok(Some((*trace).to_owned()));
         }
@@ -144,7 +145,7 @@ fn left_behind(path: &Path, traces: &[&str]) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-fn private_file(path: &Path) -> io::Result<File> {
+pub(crate) fn private_file(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .read(true)
         .write(true)

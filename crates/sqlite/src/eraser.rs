@@ -1,8 +1,8 @@
 //! Erasure of a story: its rows, then its part of each block, then the bytes that are left in the files.
 //!
 //! Messages only move from rows into blocks, so this order misses none. The last stage
-//! [rewrites the database](crate::writer::Maintenance), because deleted and moved rows leave their bytes in
-//! free pages and in the free space of used pages.
+//! [rewrites the database](Maintenance), because deleted and moved rows leave their bytes in
+//! free pages and in the free space of used pages. Then both logs are emptied.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use storybus_core::ports::eraser::{ErasedPart, ErasureScope};
 use storybus_core::ports::{Eraser, StoreError};
 use storybus_protocol::id::MessageId;
 
+use crate::applier::maintenance::Maintenance;
 use crate::archive;
 use crate::error::Failure;
 use crate::inner::Inner;
-use crate::queues::group;
+use crate::queues::row::{self, Counters, QueueRow};
 use crate::rows::{self, Rows as _};
-use crate::writer::{Change, Maintenance, Tx};
+use crate::tx::{Touch, Tx};
 
 /// Rows and blocks of one transaction.
 const ROWS: usize = 100;
@@ -84,7 +85,7 @@ impl Eraser for SqliteEraser {
                 (0, Some(Position(EMPTY_LOG.to_owned())))
             }
             Some(stage) if stage.0 == EMPTY_LOG => {
-                writer.maintain(Maintenance::EmptyLog).await?;
+                writer.maintain(Maintenance::EmptyLogs).await?;
                 (0, None)
             }
             Some(block) => self.blocks(scope, rows::place(block).unwrap_or_default()).await?,
@@ -129,18 +130,20 @@ fn forget(
                    WHERE redelivery IS NOT NULL AND message = ?1";
         let mut places = tx.all(sql, [seq], |row| Ok((row.get(0)?, row.get(1)?)))?;
         places.extend(queues.iter().map(|(_, queue)| (*queue, *seq)));
-        for (queue, position) in places {
-            group::erase(tx, queue, position)?;
+        for place @ (queue, position) in places {
+            if let Some(row) = QueueRow::find(tx, place)? {
+                tx.execute(row::DELETE, place)?;
+                // A purged row is not counted any more.
+                tx.count(
+                    queue,
+                    Counters::of(row.state, -i64::from(position >= tx.floor(queue))),
+                );
+                tx.touch(queue, Touch::Removed);
+            }
         }
         let sql = "DELETE FROM dead_letter WHERE message = ?1 RETURNING queue";
         for queue in tx.all(sql, [seq], |row| row.get(0))? {
-            tx.count(
-                queue,
-                Change {
-                    dead_lettered: -1,
-                    ..Change::default()
-                },
-            );
+            tx.count(queue, Counters::dead(-1));
         }
         let sql = "UPDATE record SET state = 1, published_at = coalesce(topic_at, recorded_at)
                    WHERE workspace = ?1 AND message_id = ?2 AND state = 0";

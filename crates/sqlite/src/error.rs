@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use rusqlite::{ErrorCode, ffi};
 use storybus_core::ports::StoreError;
+use storybus_protocol::id::MessageId;
 
 /// A data directory that could not be opened. Each text reads after "cannot open the data directory: ".
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +56,24 @@ pub enum OpenError {
         /// The file that shows it.
         left: String,
     },
+    /// The commit log is missing, and the bus did not stop cleanly.
+    #[error(
+        "bus.db-commits is missing, and it may have messages that bus.db lacks: put it back, or restore a backup"
+    )]
+    LogGone,
+    /// The commit log is damaged.
+    #[error("bus.db-commits is damaged ({0}), and it may have messages that bus.db lacks: restore a backup")]
+    LogDamaged(String),
+    /// The commit log was written with another database, or with this one at another time.
+    #[error(
+        "bus.db-commits does not belong to this bus.db: copy both from one stopped bus, or restore a backup into an empty directory"
+    )]
+    ForeignLog,
+    /// The commit log knows of later commits than the database has.
+    #[error(
+        "bus.db lacks changes that were answered, because bus.db-wal is missing or damaged: put it back, or restore a backup"
+    )]
+    CommitsLost,
     /// The disk is full.
     #[error("no room on the disk")]
     NoRoom,
@@ -88,18 +107,56 @@ impl From<rusqlite::Error> for OpenError {
     }
 }
 
+impl From<Failure> for OpenError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Sqlite(error) => error.into(),
+            other => Self::Corrupt(StoreError::from(&other).to_string()),
+        }
+    }
+}
+
 /// A command that failed inside its transaction, which is rolled back: nothing of it was written.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Sqlite(rusqlite::Error),
     /// Something stored cannot be read.
     Stored(String),
+    /// A stored message is not what was published.
+    Damaged(Damage),
     /// The command panicked.
     Panicked,
 }
 
+/// Names what is damaged, and how.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Damage(pub(crate) String);
+
+impl Damage {
+    pub(crate) fn of_message(seq: i64, id: Option<MessageId>, how: &str) -> Self {
+        let id = id.map(|id| format!("{id} ")).unwrap_or_default();
+        Self(format!("message {id}at position {seq} is damaged: {how}"))
+    }
+}
+
+impl Failure {
+    /// Whether reading again would fail again, because the bytes on disk are wrong.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Sqlite(error) => error.sqlite_error_code() == Some(ErrorCode::DatabaseCorrupt),
+            other => matches!(other, Self::Damaged(_)),
+        }
+    }
+}
+
 impl From<rusqlite::Error> for Failure {
     fn from(error: rusqlite::Error) -> Self {
+        if let rusqlite::Error::FromSqlConversionFailure(_, _, cause) = &error
+            && let Some(damage) = cause.downcast_ref::<Damage>()
+        {
+            return Self::Damaged(damage.clone());
+        }
         Self::Sqlite(error)
     }
 }
@@ -125,7 +182,7 @@ impl From<&Failure> for StoreError {
             Failure::Sqlite(error) => Self::Internal {
                 reason: error.to_string(),
             },
-            Failure::Stored(reason) => Self::Internal {
+            Failure::Stored(reason) | Failure::Damaged(Damage(reason)) => Self::Internal {
                 reason: reason.clone(),
             },
             Failure::Panicked => Self::Internal {
@@ -145,7 +202,7 @@ pub(crate) fn is_no_room(error: &rusqlite::Error) -> bool {
 
 /// Whether the fault is the machine's (no room, no access, a disk that fails), not our own.
 /// <https://www.sqlite.org/rescode.html>
-fn is_passing(error: &rusqlite::Error) -> bool {
+pub(crate) fn is_passing(error: &rusqlite::Error) -> bool {
     matches!(
         error.sqlite_error_code(),
         Some(
@@ -179,6 +236,12 @@ pub(crate) fn surely_not_committed(error: &rusqlite::Error) -> bool {
 pub(crate) fn is_failed_sync(error: &rusqlite::Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code);
     matches!(code, Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
+}
+
+pub(crate) fn no_room() -> StoreError {
+    StoreError::Unavailable {
+        reason: "no room on the disk for more messages; what is left is kept for consumers".to_owned(),
+    }
 }
 
 /// The store is closed, or a thread of it died.

@@ -16,7 +16,7 @@ use crate::audit;
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::rows::{self, Rows};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// [`Jobs`] on SQLite.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl SqliteJobs {
 impl Jobs for SqliteJobs {
     async fn create(&self, job: &Job, audit: &AuditEntry) -> Result<Written, StoreError> {
         let (job, audit) = (job.clone(), audit.clone());
-        self.inner.writer.call(move |tx| create(tx, &job, &audit)).await
+        self.inner.writer.beside(move |tx| create(tx, &job, &audit)).await
     }
 
     async fn get(&self, id: &JobId) -> Result<Option<Job>, StoreError> {
@@ -47,7 +47,7 @@ impl Jobs for SqliteJobs {
         let sql = "SELECT entry FROM job WHERE id = ?1 AND (finished_at IS NULL OR finished_at > ?2)";
         self.inner
             .reader
-            .call(move |view| {
+            .read(move |view| {
                 view.find(sql, (id.as_str(), cutoff.0), entry)?
                     .as_deref()
                     .map(parse)
@@ -70,7 +70,7 @@ impl Jobs for SqliteJobs {
              ORDER BY created_at DESC, id DESC LIMIT ?5";
         self.inner
             .history
-            .call(move |view| {
+            .read(move |view| {
                 let params = (workspace.as_str(), at, id, cutoff.0, rows::limit(limit));
                 view.all(sql, params, entry)?
                     .iter()
@@ -84,7 +84,7 @@ impl Jobs for SqliteJobs {
         let (job, audit) = (job.clone(), audit.cloned());
         self.inner
             .writer
-            .call(move |tx| update(tx, &job, audit.as_ref()))
+            .beside(move |tx| update(tx, &job, audit.as_ref()))
             .await
     }
 
@@ -94,7 +94,7 @@ impl Jobs for SqliteJobs {
              WHERE finished_at IS NULL AND (?1 IS NULL OR workspace = ?1) ORDER BY created_at, id";
         self.inner
             .reader
-            .call(move |view| {
+            .read(move |view| {
                 view.all(sql, [workspace.as_ref().map(WorkspaceId::as_str)], |row| {
                     rows::parsed(row, 0)
                 })

@@ -2,32 +2,32 @@
 //!
 //! A [`Store`] is one directory with one database, opened by one process.
 //!
-//! - `writer`: one thread does all writes. It runs all waiting commands in one transaction.
-//! - `reader`: threads that only read, each with its own connection.
-//! - `durability`: a commit is not synced by itself. The server waits at the
-//!   [barrier](Store::barrier) before it sends an answer, and one sync serves all commits until
-//!   then.
-//! - `checkpoint`: copies the write-ahead log into the database.
+//! - `writer`: one thread decides publishes, receives and settlements in memory. It appends them to the commit `log`,
+//!   syncs, and answers.
+//! - `applier`: one thread writes to the database: the log in large batches, and all other commands.
+//! - `reader`: threads that only read, each with its own connection. They wait for the applier first.
 //! - `archive`: compresses older messages.
 //! - `sweep`: removes expired rows.
 //!
 //! The other files are named after the port that they implement.
 
 mod activity;
+mod applier;
+mod apply;
 mod archive;
 mod audit;
 mod backup;
+mod batch;
 mod check;
-mod checkpoint;
 mod connections;
 mod dead_letters;
 mod directory;
-mod durability;
 mod eraser;
 mod error;
 mod inner;
 mod jobs;
 mod ledger;
+mod log;
 mod memos;
 mod messages;
 mod notes;
@@ -41,11 +41,13 @@ mod rows;
 mod schema;
 mod snapshot_copy;
 mod snapshots;
+mod status;
 mod store;
 mod stories;
 mod sweep;
 mod time;
 mod topic;
+mod tx;
 mod workspaces;
 mod writer;
 mod zstd_context;
@@ -55,15 +57,14 @@ pub use archive::{ArchiveLimits, SqliteArchive};
 pub use audit::SqliteAuditLog;
 pub use backup::{BackupError, Copied, backup, restore};
 pub use check::{Checked, Finding, check};
-pub use checkpoint::CheckpointLimits;
 pub use connections::SqliteConnections;
 pub use dead_letters::SqliteDeadLetters;
-#[doc(hidden)]
-pub use durability::Point;
 pub use eraser::SqliteEraser;
 pub use error::OpenError;
 pub use jobs::SqliteJobs;
 pub use ledger::SqliteLedger;
+#[doc(hidden)]
+pub use log::SyncHook;
 pub use memos::SqliteMemos;
 pub use queue_control::SqliteQueueControl;
 pub use queues::SqliteQueues;

@@ -31,7 +31,7 @@ const REMOVE_EXPIRED: &str =
 impl Memos for SqliteMemos {
     async fn put(&self, keys: &[String], value: &str, expires_at: Millis) -> Result<(), StoreError> {
         let (keys, value) = (keys.to_vec(), value.to_owned());
-        let written = self.inner.writer.call(move |tx| {
+        let written = self.inner.writer.beside(move |tx| {
             tx.execute(REMOVE_EXPIRED, (tx.now().0, rows::limit(keys.len() + 100)))?;
             for key in &keys {
                 tx.execute(WRITE, (key, &value, expires_at.0))?;
@@ -43,7 +43,7 @@ impl Memos for SqliteMemos {
 
     async fn add(&self, key: &str, value: &str, expires_at: Millis) -> Result<bool, StoreError> {
         let (key, value) = (key.to_owned(), value.to_owned());
-        let added = self.inner.writer.call(move |tx| {
+        let added = self.inner.writer.beside(move |tx| {
             tx.execute(REMOVE_EXPIRED, (tx.now().0, 100))?;
             let is_free = tx.find(FIND, (&key, tx.now().0), |_| Ok(()))?.is_none();
             if is_free {
@@ -56,7 +56,7 @@ impl Memos for SqliteMemos {
 
     async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError> {
         let (keys, now) = (keys.to_vec(), self.inner.clock.now());
-        let read = self.inner.history.call(move |view| {
+        let read = self.inner.history.read(move |view| {
             keys.iter()
                 .map(|key| view.find(FIND, (key, now.0), |row| row.get(0)))
                 .collect()
@@ -66,7 +66,7 @@ impl Memos for SqliteMemos {
 
     async fn take(&self, key: &str) -> Result<Option<String>, StoreError> {
         let key = key.to_owned();
-        let taken = self.inner.writer.call(move |tx| {
+        let taken = self.inner.writer.beside(move |tx| {
             let value = tx.find(FIND, (&key, tx.now().0), |row| row.get(0))?;
             tx.execute("DELETE FROM memo WHERE key = ?1", [&key])?;
             Ok(value)

@@ -1,6 +1,6 @@
 //! Refused publishes that are not in the database yet.
 //!
-//! A refusal must not wait for a commit. So it goes into a buffer in memory, which the writer empties between its batches:
+//! A refusal must not wait for a commit. So it goes into a buffer in memory, which the applier empties between its transactions:
 //! a few times a second, and before the log is read.
 
 use std::collections::VecDeque;
@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use storybus_core::domain::activity::RefusedPublish;
 
 use crate::error::Failure;
-use crate::writer::tx::Tx;
+use crate::tx::Tx;
 
 /// The most notes that wait to be written. Later ones are dropped, and the log says how many.
 const MOST_WAITING: usize = 10_000;

@@ -14,11 +14,12 @@ use storybus_protocol::health::Oldest;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::inner::Inner;
-use crate::queues::{drop_expired, purge, redeliver, trace};
+use crate::queues::open::OpenQueue;
+use crate::queues::{purge, redeliver, trace};
 use crate::rows::{self, Rows as _};
+use crate::writer::State;
 
-/// How many messages that are too old a purge removes before it counts: so many at a time, and so many times.
-const EXPIRED: usize = 100;
+/// How often a purge removes some messages that are too old before it counts.
 const EXPIRED_PARTS: usize = 100;
 
 /// [`QueueControl`] on SQLite.
@@ -35,8 +36,6 @@ impl SqliteQueueControl {
 
 #[async_trait]
 impl QueueControl for SqliteQueueControl {
-    /// In several transactions, each short enough not to be felt by those who publish. The turn is looked at by the first: the call
-    /// is one, and what another runner has delivered meanwhile is passed over by its place.
     async fn redeliver(
         &self,
         key: &QueueKey,
@@ -45,17 +44,8 @@ impl QueueControl for SqliteQueueControl {
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         let queue = self.inner.registry.queue(key).map(|queue| queue.id());
-        // one call at least: it says whether there is a queue
-        let mut parts = messages.chunks(redeliver::PART);
-        let (mut part, mut check) = (parts.next().unwrap_or_default(), Some(turn));
-        loop {
-            let step = redeliver::Redeliver::new(queue, key, &turn.job, check.take(), mark, part)?;
-            let redelivered = self.inner.writer.grow(move |tx| step.run(tx)).await?;
-            match parts.next() {
-                Some(next) if redelivered == Redelivered::Done => part = next,
-                _ => return Ok(redelivered),
-            }
-        }
+        let step = redeliver::Redeliver::new(queue, key, turn, mark, messages)?;
+        self.inner.writer.grow(move |tx| step.run(tx)).await
     }
 
     async fn purge(&self, key: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError> {
@@ -65,8 +55,11 @@ impl QueueControl for SqliteQueueControl {
         let writer = &self.inner.writer;
         // what is too old has gone for everybody, and is not to be counted; after a long stop there may be more than one waits for
         for _ in 0..EXPIRED_PARTS {
-            let queue = Arc::clone(&queue);
-            if !writer.call(move |tx| drop_expired(tx, &queue, EXPIRED)).await? {
+            let id = queue.id();
+            let tidy = move |state: &mut State| {
+                OpenQueue::new(state, id)?.map_or(Ok(true), |mut queue| Ok(queue.tidy()?.is_some()))
+            };
+            if writer.decide(tidy).await? {
                 break;
             }
         }

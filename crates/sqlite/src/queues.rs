@@ -1,42 +1,39 @@
 //! The consumers' queues.
 
-mod enqueue;
-pub(crate) mod group;
 mod handle;
+mod offer;
+pub(crate) mod open;
 pub(crate) mod purge;
 mod receive;
 pub(crate) mod redeliver;
+pub(crate) mod row;
 mod settle;
 pub(crate) mod signal;
+mod tickets;
 pub(crate) mod trace;
+pub(crate) mod window;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
-use storybus_core::domain::time::Millis;
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Queues, StoreError};
 
-pub(crate) use self::enqueue::{Arrival, enqueue};
-pub(crate) use self::group::{drop_expired, show_due};
 use self::handle::Handle;
+use self::offer::Offer;
+use self::open::OpenQueue;
 use self::receive::Taken;
 use self::settle::Settle;
 use self::signal::Attempt;
-use crate::dead_letters;
-use crate::error::Failure;
+use self::tickets::{Hidden, Ticket};
 use crate::inner::Inner;
 use crate::reader::View;
-use crate::registry::Queue;
-use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::writer::State;
 
-/// How many rows whose time has come one command works off, so that no command holds up the others.
-const DUE_BUDGET: usize = 500;
-/// The same for rows that a command removes.
-const REMOVAL_BUDGET: usize = 100;
+/// The reason of a dead letter whose message cannot be read.
+const DAMAGED: &str = "the bus found this message damaged on its disk";
 
 /// [`Queues`] on SQLite.
 #[derive(Clone)]
@@ -49,17 +46,75 @@ impl SqliteQueues {
         Self { inner }
     }
 
-    /// One look into the queue.
-    async fn take(&self, queue: &Queue, receive: &Receive) -> Result<Taken, StoreError> {
-        let (id, receive, writer) = (queue.id(), receive.clone(), self.inner.writer.clone());
+    /// One look into the queue. A receive that finds nothing and `waits` leaves an offer.
+    async fn take(
+        &self,
+        id: i64,
+        receive: &Receive,
+        waits: bool,
+    ) -> Result<(Taken, Option<Offer>), StoreError> {
+        let (receive, writer) = (receive.clone(), self.inner.writer.clone());
+        let look = move |state: &mut State| {
+            let taken = receive::take(state, id, &receive, &writer)?;
+            let waits = waits && matches!(taken, Taken::Nothing);
+            Ok((taken, waits.then(|| Offer::make(state, id, receive, writer))))
+        };
         // Whoever leaves before its turn passes on what it may have been woken for.
         self.inner
             .writer
-            .call_or(
-                move |tx| receive::take(tx, id, &receive, &writer),
-                move |tx| tx.wake(id),
-            )
+            .decision(false, look, move |state| state.stir(id))
             .await
+    }
+
+    /// Reads the messages that were taken. Damaged ones become dead letters, and the others go on.
+    async fn deliver(
+        &self,
+        key: &QueueKey,
+        tickets: Vec<Ticket>,
+        hidden: Hidden,
+    ) -> Result<Vec<Delivery>, StoreError> {
+        let workspace = self.inner.registry.number(&key.workspace).unwrap_or_default();
+        let at_hand = |ticket: &Ticket| ticket.at_hand(&self.inner.reader.blocks, workspace);
+        if let Some(deliveries) = tickets.iter().map(at_hand).collect() {
+            hidden.handed_out(tickets.len());
+            return Ok(deliveries);
+        }
+        let load = move |view: &View<'_>| {
+            let (mut deliveries, mut damaged) = (Vec::with_capacity(tickets.len()), Vec::new());
+            for ticket in &tickets {
+                match ticket.load(view, workspace) {
+                    Ok(delivery) => deliveries.push(delivery),
+                    Err(failure) if failure.is_damage() => damaged.push((ticket.handle, failure)),
+                    Err(failure) if deliveries.is_empty() => return Err(failure),
+                    Err(_) => break,
+                }
+            }
+            Ok((deliveries, damaged))
+        };
+        let (deliveries, damaged) = match self.inner.reader.read(load).await {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                // The first stays hidden and counts as received. Else it would hold up the queue for ever.
+                hidden.handed_out(1);
+                return Err(error);
+            }
+        };
+        if let Some((Handle { queue, .. }, _)) = damaged.first() {
+            let handles = damaged.iter().map(|(handle, _)| Some(*handle)).collect();
+            let settled = self
+                .settle_handles(*queue, handles, Settle::Reject(DAMAGED.to_owned()))
+                .await?;
+            // A handle that is not valid any more is that of a message that was erased meanwhile.
+            for ((_, failure), _) in damaged
+                .iter()
+                .zip(settled)
+                .filter(|(_, settled)| *settled == Settled::Done)
+            {
+                self.inner.status.report_damage(failure);
+            }
+        }
+        hidden.handed_out(deliveries.len() + damaged.len());
+        Ok(deliveries)
     }
 
     async fn settle(
@@ -71,17 +126,32 @@ impl SqliteQueues {
         let Some(queue) = self.inner.registry.queue(key) else {
             return Ok(vec![Settled::Invalid; handles.len()]);
         };
-        let handles: Vec<Option<Handle>> = handles
+        let handles: Vec<_> = handles
             .iter()
             .map(|handle| Handle::parse(handle, queue.id()))
             .collect();
         if handles.iter().all(Option::is_none) {
             return Ok(vec![Settled::Invalid; handles.len()]);
         }
-        self.inner
-            .writer
-            .call(move |tx| settle::settle(tx, queue.id(), &handles, &how))
-            .await
+        self.settle_handles(queue.id(), handles, how).await
+    }
+
+    /// `None` is a handle that could not be read.
+    async fn settle_handles(
+        &self,
+        id: i64,
+        handles: Vec<Option<Handle>>,
+        how: Settle,
+    ) -> Result<Vec<Settled>, StoreError> {
+        let settle = move |state: &mut State| {
+            let mut queue = OpenQueue::new(state, id)?;
+            let one = |handle: &Option<Handle>| match (&mut queue, handle) {
+                (Some(queue), Some(handle)) => queue.settle(handle, &how),
+                _ => Ok(Settled::Invalid),
+            };
+            handles.iter().map(one).collect()
+        };
+        self.inner.writer.decide(settle).await
     }
 }
 
@@ -96,42 +166,49 @@ impl Queues for SqliteQueues {
         let signal = queue.signal();
         let _waiting = (!receive.wait.is_zero()).then(|| signal.enter());
         let attempt = receive.attempt.as_deref().map(|name| signal.attempt(name));
-        let mut leader = None;
+        let replaced = || attempt.as_ref().is_some_and(Attempt::is_replaced);
+        let (mut leader, mut served) = (None, None);
         loop {
             let ready = signal.listen();
-            if signal.is_closed() || queue.is_disabled() {
-                break;
-            }
             let paused = queue.is_paused();
-            if !paused {
-                match self.take(&queue, receive).await {
-                    Ok(Taken::Nothing) => {}
-                    Ok(Taken::Again) => continue,
-                    Ok(Taken::Some(taken, hidden)) => {
-                        let workspace = key.workspace.clone();
-                        let load = move |view: &View<'_>| receive::load(view, &workspace, &taken);
-                        let loaded = self.inner.reader.call(load).await;
-                        // The first stays hidden and counts as received even when it cannot be read. Else it would hold up the queue for ever.
-                        hidden.handed_out(loaded.as_ref().map_or(1, Vec::len));
-                        return loaded;
-                    }
-                    Err(_) if signal.is_closed() => break,
-                    Err(error) => return Err(error),
-                }
-            }
+            let looked = match served.take() {
+                Some(taken) => Result::map(taken, |taken| (taken, None)),
+                None if signal.is_closed() || queue.is_disabled() => break,
+                None if paused => Ok((Taken::Nothing, None)),
+                None => self.take(queue.id(), receive, clock.now() < deadline).await,
+            };
+            let mut offer = match looked {
+                Ok((Taken::Nothing, offer)) => offer,
+                Ok((Taken::Again, _)) => continue,
+                Ok((Taken::Some(tickets, hidden), _)) => match self.deliver(key, tickets, hidden).await? {
+                    all_damaged if all_damaged.is_empty() => continue,
+                    deliveries => return Ok(deliveries),
+                },
+                Err(_) if signal.is_closed() => break,
+                Err(error) => return Err(error),
+            };
             // A receive that was replaced has looked once all the same: a rival of the same moment, which may have taken
             // what it found just before, cannot make its answer an untrue one.
-            let replaced = || attempt.as_ref().is_some_and(Attempt::is_replaced);
-            if clock.now() >= deadline || replaced() {
-                break;
+            let mut looks_again = clock.now() < deadline && !replaced();
+            if looks_again {
+                let wait = signal.wait(ready, &mut leader, attempt.as_ref(), clock, deadline, paused);
+                match &mut offer {
+                    Some(offer) => tokio::select! {
+                        biased;
+                        taken = offer.taken() => served = Some(taken),
+                        is_woken = wait => looks_again = is_woken,
+                    },
+                    None => looks_again = wait.await,
+                }
             }
-            let wait = signal.wait(ready, &mut leader, attempt.as_ref(), clock, deadline, paused);
-            if !wait.await {
-                break;
+            if let Some(offer) = offer.filter(|_| served.is_none()) {
+                served = offer.withdraw().await;
             }
-            if replaced() {
-                // it may have been woken for a message: that is another's now
-                signal.wake();
+            if served.is_none() && (!looks_again || replaced()) {
+                if looks_again {
+                    // It may have been woken for a message, which is another's now.
+                    signal.wake();
+                }
                 break;
             }
         }
@@ -162,57 +239,14 @@ impl Queues for SqliteQueues {
     }
 
     async fn counts(&self, key: &QueueKey) -> Result<QueueCounts, StoreError> {
-        loop {
-            let Some(queue) = self.inner.registry.queue(key) else {
-                return Ok(QueueCounts::default());
+        while let Some(id) = self.inner.registry.queue(key).map(|queue| queue.id()) {
+            let count = move |state: &mut State| {
+                OpenQueue::new(state, id)?.map_or(Ok(None), |mut queue| queue.counts())
             };
-            if let Some(counts) = self.inner.writer.call(move |tx| count(tx, &queue)).await? {
+            if let Some(counts) = self.inner.writer.decide(count).await? {
                 return Ok(counts);
             }
         }
+        Ok(QueueCounts::default())
     }
-}
-
-/// Counts, or works off some of what is overdue and says `None`.
-fn count(tx: &mut Tx<'_>, queue: &Arc<Queue>) -> Result<Option<QueueCounts>, Failure> {
-    let overdue = show_due(tx, queue.id(), DUE_BUDGET)?
-        | drop_expired(tx, queue, REMOVAL_BUDGET)?
-        | dead_letters::drop_expired(tx, REMOVAL_BUDGET)?;
-    if overdue {
-        return Ok(None);
-    }
-    let stored = tx.find(
-        "SELECT visible, in_flight, dead_lettered FROM queue WHERE id = ?1",
-        [queue.id()],
-        |row| Ok([row.get::<_, i64>(0)?, row.get(1)?, row.get(2)?]),
-    )?;
-    let [visible, in_flight, dead_lettered] = stored.unwrap_or_default();
-    let change = tx.counted(queue.id());
-    // `+` keeps the partial index out: the rows are wanted in the table's order
-    let oldest = tx.find(
-        "SELECT position, enqueued_at FROM queue_message WHERE queue = ?1 AND position >= ?2 AND +state < 3
-         ORDER BY position LIMIT 1",
-        [queue.id(), tx.floor(queue.id())],
-        |row| Ok((row.get(0)?, rows::millis(row, 1)?)),
-    )?;
-    if let Some((position, _)) = oldest {
-        raise_floor(tx, queue, position);
-    }
-    let whole = |stored: i64, change: i64| u64::try_from(stored + change).unwrap_or(0);
-    Ok(Some(QueueCounts {
-        visible: whole(visible, change.visible),
-        in_flight: whole(in_flight, change.in_flight),
-        dead_lettered: whole(dead_lettered, change.dead_lettered),
-        oldest_at: oldest.map(|(_, at)| at),
-    }))
-}
-
-fn raise_floor(tx: &mut Tx<'_>, queue: &Arc<Queue>, position: i64) {
-    let queue = Arc::clone(queue);
-    tx.after_commit(move |_| queue.raise_floor(position));
-}
-
-/// What is older than that is gone.
-fn retention_cutoff(now: Millis) -> Millis {
-    rows::before(now, storybus_core::ports::queues::RETENTION)
 }

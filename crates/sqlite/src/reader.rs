@@ -1,18 +1,20 @@
 //! A reader: a thread with a connection that only reads.
 //!
-//! It sees every commit that was answered before the call, and does not wait for the writer.
+//! It sees every commit that was answered before the call.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 
-use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Row};
+use rusqlite::{CachedStatement, Connection, Params, Row};
 use storybus_core::ports::StoreError;
-use storybus_protocol::id::WorkspaceId;
 use tokio::sync::oneshot;
 
-use crate::archive::block::BlockCache;
+use crate::archive::cache::BlockCache;
 use crate::error::{Failure, closed};
 use crate::rows::Rows;
+use crate::status::Status;
+use crate::writer::Writer;
 
 /// How many calls share one snapshot of the database.
 const MAX_BATCH: usize = 64;
@@ -21,13 +23,26 @@ const MAX_BATCH: usize = 64;
 pub(crate) struct View<'a> {
     connection: &'a Connection,
     blocks: &'a BlockCache,
+    status: Option<&'a Status>,
 }
 
 impl<'a> View<'a> {
     /// Of a connection that is in a transaction, or whose queries see what they see each for
     /// itself.
     pub(crate) fn new(connection: &'a Connection, blocks: &'a BlockCache) -> Self {
-        Self { connection, blocks }
+        Self {
+            connection,
+            blocks,
+            status: None,
+        }
+    }
+
+    /// See [`Status::unless_damaged`]. A view that is not a reader's fails for damage.
+    pub(crate) fn unless_damaged<T>(&self, read: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        match self.status {
+            Some(status) => status.unless_damaged(read),
+            None => read.map(Some),
+        }
     }
 
     /// The archive's blocks that the thread has at hand.
@@ -60,12 +75,7 @@ impl Rows for View<'_> {
         params: impl Params,
         read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Option<T>, Failure> {
-        Ok(self.prepare(sql)?.query_row(params, read).optional()?)
-    }
-
-    fn known_number(&self, workspace: &WorkspaceId) -> Result<Option<i64>, Failure> {
-        let sql = "SELECT number FROM workspace_number WHERE workspace = ?1";
-        self.find(sql, [workspace.as_str()], |row| row.get(0))
+        self.connection.find(sql, params, read)
     }
 }
 
@@ -75,14 +85,35 @@ type Call = Box<dyn FnOnce(&View<'_>) + Send>;
 type Order = Option<Call>;
 
 /// The way to the reader.
-#[derive(Clone)]
 pub(crate) struct Reader {
     orders: Sender<Order>,
+    writer: Writer,
+    status: Arc<Status>,
+    pub(crate) blocks: Arc<BlockCache>,
+}
+
+/// Ends the thread after the calls sent before, when it is dropped.
+pub(crate) struct Stop(Sender<Order>);
+
+impl Drop for Stop {
+    fn drop(&mut self) {
+        self.0.send(None).ok();
+    }
 }
 
 impl Reader {
-    /// Reads from one snapshot, which has all that was committed before the call.
+    /// Reads from one snapshot, which has everything that was answered before the call.
     pub(crate) async fn call<R, W>(&self, work: W) -> Result<R, StoreError>
+    where
+        R: Send + 'static,
+        W: FnOnce(&View<'_>) -> Result<R, Failure> + Send + 'static,
+    {
+        self.writer.applied().await?;
+        self.read(work).await
+    }
+
+    /// The same without waiting for the applier, for what is known not to be in the log.
+    pub(crate) async fn read<R, W>(&self, work: W) -> Result<R, StoreError>
     where
         R: Send + 'static,
         W: FnOnce(&View<'_>) -> Result<R, Failure> + Send + 'static,
@@ -96,39 +127,62 @@ impl Reader {
         self.orders.send(Some(call)).map_err(|_| closed())?;
         answer.await.map_err(|_| closed())?.map_err(|failure| {
             let error = StoreError::from(&failure);
-            tracing::warn!(%error, "reading failed");
+            if failure.is_damage() {
+                self.status.report_damage(&failure);
+            } else {
+                tracing::warn!(%error, "reading failed");
+            }
             error
         })
-    }
-
-    /// Ends the thread after the calls sent before.
-    pub(crate) fn stop(&self) {
-        self.orders.send(None).ok();
     }
 }
 
 /// The thread's end of the way.
-pub(crate) struct Calls(Receiver<Order>);
+pub(crate) struct Calls {
+    orders: Receiver<Order>,
+    status: Arc<Status>,
+    blocks: Arc<BlockCache>,
+}
 
-pub(crate) fn channel() -> (Reader, Calls) {
-    let (sender, receiver) = mpsc::channel();
-    (Reader { orders: sender }, Calls(receiver))
+pub(crate) fn channel(writer: Writer, status: Arc<Status>, blocks: BlockCache) -> (Reader, Stop, Calls) {
+    let ((orders, receiver), blocks) = (mpsc::channel(), Arc::new(blocks));
+    let calls = Calls {
+        orders: receiver,
+        status: Arc::clone(&status),
+        blocks: Arc::clone(&blocks),
+    };
+    let stop = Stop(orders.clone());
+    (
+        Reader {
+            orders,
+            writer,
+            status,
+            blocks,
+        },
+        stop,
+        calls,
+    )
 }
 
 impl Calls {
-    /// Serves calls until it is stopped or every `Reader` is dropped.
-    pub(crate) fn serve(self, connection: &Connection, blocks: &BlockCache) {
+    /// Serves calls until it is stopped.
+    pub(crate) fn serve(self, connection: &Connection) {
+        let view = View {
+            connection,
+            blocks: &self.blocks,
+            status: Some(&self.status),
+        };
         let mut batch: Vec<Call> = Vec::with_capacity(MAX_BATCH);
         let mut open = true;
         while open {
-            let mut next = self.0.recv().ok();
+            let mut next = self.orders.recv().ok();
             while let Some(order) = next {
                 match order {
                     Some(call) => batch.push(call),
                     None => open = false,
                 }
                 next = if open && batch.len() < MAX_BATCH {
-                    self.0.try_recv().ok()
+                    self.orders.try_recv().ok()
                 } else {
                     None
                 };
@@ -136,12 +190,13 @@ impl Calls {
             open &= !batch.is_empty();
             // The snapshot is taken after the last of the calls came: each sees what was committed
             // before it.
-            read(connection, blocks, batch.drain(..));
+            read(&view, batch.drain(..));
         }
     }
 }
 
-fn read(connection: &Connection, blocks: &BlockCache, calls: impl Iterator<Item = Call>) {
+fn read(view: &View<'_>, calls: impl Iterator<Item = Call>) {
+    let connection = view.connection;
     let run = |sql| {
         connection
             .prepare_cached(sql)
@@ -154,7 +209,7 @@ fn read(connection: &Connection, blocks: &BlockCache, calls: impl Iterator<Item 
     }
     for call in calls {
         // the caller of one that panics gets an error as its reply drops
-        catch_unwind(AssertUnwindSafe(|| call(&View::new(connection, blocks)))).ok();
+        catch_unwind(AssertUnwindSafe(|| call(view))).ok();
     }
     if let Err(error) = run("COMMIT") {
         tracing::error!(%error, "cannot end to read");

@@ -1,7 +1,7 @@
 //! A copy of the registry in memory: workspaces, connections, and the queues that a publication
 //! goes to.
 //!
-//! The writer decides by the database. This copy changes after each commit and before the answer,
+//! Commands in SQL decide by the database. This copy changes after each commit and before the answer,
 //! so every request sees each write that was answered.
 
 use std::collections::{BTreeMap, HashMap};
@@ -17,6 +17,7 @@ use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 
 use crate::error::Failure;
 use crate::queues::signal::Signal;
+use crate::rows;
 
 /// A live consumer's queue, as the process knows it.
 pub(crate) struct Queue {
@@ -90,6 +91,8 @@ struct State {
     queues: HashMap<ConnectionId, Arc<Queue>>,
     queues_by_id: BTreeMap<i64, Arc<Queue>>,
     routes: HashMap<WorkspaceId, Arc<[Route]>>,
+    /// What the large tables have instead of a workspace's id.
+    numbers: HashMap<WorkspaceId, i64>,
 }
 
 /// The registry, shared by all ports.
@@ -108,6 +111,9 @@ impl Registry {
             let workspace: Workspace = serde_json::from_str(&entry?)?;
             state.workspaces.insert(workspace.id.clone(), Arc::new(workspace));
         }
+        let mut numbers = database.prepare("SELECT workspace, number FROM workspace_number")?;
+        let numbers = numbers.query_map([], |row| Ok((rows::parsed(row, 0)?, row.get(1)?)))?;
+        state.numbers = numbers.collect::<Result<_, _>>()?;
         let sql = "SELECT entry, queue.id, purged_below FROM connection
              LEFT JOIN queue ON consumer = connection.id AND NOT closed";
         let mut connections = database.prepare(sql)?;
@@ -128,6 +134,14 @@ impl Registry {
 
     pub(crate) fn workspace(&self, id: &WorkspaceId) -> Option<Arc<Workspace>> {
         self.read().workspaces.get(id).cloned()
+    }
+
+    pub(crate) fn number(&self, workspace: &WorkspaceId) -> Option<i64> {
+        self.read().numbers.get(workspace).copied()
+    }
+
+    pub(crate) fn put_number(&self, workspace: WorkspaceId, number: i64) {
+        self.write().numbers.insert(workspace, number);
     }
 
     pub(crate) fn workspaces(&self, after: Option<&WorkspaceId>, limit: usize) -> Vec<Workspace> {

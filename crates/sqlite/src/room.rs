@@ -1,4 +1,4 @@
-//! Disk space that is reserved for consumers.
+//! Disk space that is reserved for consumers, and for messages that were accepted and are not in the database yet.
 //!
 //! Receives and acknowledgments are writes too. On a full disk, consumers could not drain their
 //! queues, and operators could neither purge nor delete. So a file reserves some space from the
@@ -17,6 +17,10 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 use storybus_core::domain::time::Millis;
 
+use crate::directory::DATABASE;
+
+/// So many bytes of the write-ahead log are never worth a checkpoint.
+const SHORT_WAL: u64 = 256 * 1024;
 /// The file's name in the data directory.
 const FILE: &str = "reserve";
 /// How often the store looks whether there is room again.
@@ -42,9 +46,8 @@ impl Room {
         connection: &Connection,
     ) -> rusqlite::Result<Self> {
         let page = connection.pragma_query_value(None, "page_size", |row| row.get::<_, u32>(0))?;
-        let disk = statvfs(directory).map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
         let page = u64::from(page);
-        let size = reserve.min(disk / 4);
+        let size = reserve.min(disk_bytes(directory) / 4);
         let kept = |most: u32| (most / 4).min(u32::try_from(size / page).unwrap_or(u32::MAX));
         let mut room = Self {
             directory: directory.to_owned(),
@@ -77,21 +80,12 @@ impl Room {
             return false;
         }
         self.held = false;
-        if let Err(error) = fs::remove_file(self.directory.join(FILE))
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(%error, "the reserve was not removed");
-        }
+        remove_reserve(&self.directory);
         if let Some((most, _)) = self.pages {
             limit(connection, most);
         }
         self.tell_full();
         true
-    }
-
-    /// Whether it was given up and not made up for yet.
-    pub(crate) fn is_released(&self) -> bool {
-        !self.held
     }
 
     /// Whether there is room for more messages.
@@ -107,10 +101,29 @@ impl Room {
                 return true;
             }
         }
-        let kept = self
-            .pages
-            .map_or(self.size, |(_, kept)| u64::from(kept) * self.page);
-        free_pages(connection).saturating_mul(self.page) > kept
+        free_pages(connection).saturating_mul(self.page) > self.kept()
+    }
+
+    /// Whether a write-ahead log of so many pages must be copied now. Later, the reserve might not hold what that adds
+    /// to the database's file.
+    pub(crate) fn needs_checkpoint(&self, connection: &Connection, wal_pages: u32) -> bool {
+        let most = (self.size / 4).max(SHORT_WAL);
+        if u64::from(wal_pages) * self.page < if self.held { most } else { SHORT_WAL } {
+            return false;
+        }
+        let file = self
+            .directory
+            .join(DATABASE)
+            .metadata()
+            .map_or(0, |file| file.len());
+        // Without the reserve, a short log uses its own space again rather than more of the disk.
+        !self.held || number(connection, "page_count") * self.page >= file + most
+    }
+
+    /// How many bytes are kept.
+    pub(crate) fn kept(&self) -> u64 {
+        self.pages
+            .map_or(self.size, |(_, kept)| u64::from(kept) * self.page)
     }
 
     /// Whether there is so many times the room that is to be kept.
@@ -156,6 +169,22 @@ impl Room {
         }
         allocated
     }
+}
+
+/// The size of the directory's file system.
+pub(crate) fn disk_bytes(directory: &Path) -> u64 {
+    statvfs(directory).map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize))
+}
+
+/// Returns whether the file was there.
+pub(crate) fn remove_reserve(directory: &Path) -> bool {
+    let removed = fs::remove_file(directory.join(FILE));
+    if let Err(error) = &removed
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(%error, "the reserve was not removed");
+    }
+    removed.is_ok()
 }
 
 fn make(path: &Path) -> io::Result<File> {

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rusqlite::types::Type;
-use rusqlite::{Params, Row, Statement};
+use rusqlite::{Connection, OptionalExtension as _, Params, Row, Statement};
 use storybus_core::domain::archived::{Archived, Head, Position};
 use storybus_core::domain::message::{About, Attributes};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace_context::TraceContext;
 use storybus_protocol::id::{InvalidId, MessageId, WorkspaceId};
 
-use crate::error::Failure;
+use crate::error::{Damage, Failure};
 
 /// A time.
 pub(crate) fn millis(row: &Row<'_>, column: usize) -> rusqlite::Result<Millis> {
@@ -52,7 +52,7 @@ pub(crate) fn limit(rows: usize) -> i64 {
     i64::try_from(rows).unwrap_or(i64::MAX)
 }
 
-/// Where rows are read from: the writer's transaction, or the reader's snapshot.
+/// Where rows are read from: a transaction or a snapshot.
 pub(crate) trait Rows {
     /// The row a query finds, if any.
     fn find<T>(
@@ -63,7 +63,21 @@ pub(crate) trait Rows {
     ) -> Result<Option<T>, Failure>;
 
     /// A workspace's number, if it has one.
-    fn known_number(&self, workspace: &WorkspaceId) -> Result<Option<i64>, Failure>;
+    fn known_number(&self, workspace: &WorkspaceId) -> Result<Option<i64>, Failure> {
+        let sql = "SELECT number FROM workspace_number WHERE workspace = ?1";
+        self.find(sql, [workspace.as_str()], |row| row.get(0))
+    }
+}
+
+impl Rows for Connection {
+    fn find<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Option<T>, Failure> {
+        Ok(self.prepare_cached(sql)?.query_row(params, read).optional()?)
+    }
 }
 
 /// The columns of a head, in the order [`read_head`] wants them.
@@ -75,8 +89,17 @@ macro_rules! head_columns {
 }
 pub(crate) use head_columns;
 
-/// The column behind those.
-pub(crate) const BODY: usize = 14;
+/// The columns of a whole message, for [`read_archived`].
+macro_rules! message_columns {
+    () => {
+        concat!($crate::rows::head_columns!(), ", body, workspace, checksum")
+    };
+}
+pub(crate) use message_columns;
+
+const BODY: usize = 14;
+pub(crate) const WORKSPACE: usize = 15;
+const CHECKSUM: usize = 16;
 
 /// A row of `message` without its body.
 pub(crate) fn read_head(row: &Row<'_>) -> rusqlite::Result<Head> {
@@ -102,49 +125,100 @@ pub(crate) fn read_head(row: &Row<'_>) -> rusqlite::Result<Head> {
     })
 }
 
-/// A row of `message`, of the head's columns and then the body, with its place.
+/// A row of `message` or `snapshot_copy` with its position, if its checksum is right.
 pub(crate) fn read_archived(row: &Row<'_>) -> rusqlite::Result<(i64, Archived)> {
-    let message = Archived {
-        head: read_head(row)?,
-        body: Bytes::copy_from_slice(row.get_ref(BODY)?.as_blob()?),
+    let seq = row.get(0)?;
+    let read = || -> rusqlite::Result<_> {
+        let (head, body) = (read_head(row)?, row.get_ref(BODY)?.as_blob()?);
+        let stored: Option<u32> = row.get(CHECKSUM)?;
+        // An earlier release wrote none.
+        let place = (row.get(WORKSPACE)?, seq);
+        let is_sound = stored.is_none_or(|stored| stored == checksum(place, &head, body));
+        let body = Bytes::copy_from_slice(body);
+        Ok(is_sound.then_some(Archived { head, body }))
     };
-    Ok((row.get(0)?, message))
+    read()
+        .ok()
+        .flatten()
+        .map(|message| (seq, message))
+        .ok_or_else(|| {
+            let damage = Damage::of_message(
+                seq,
+                row.get(1).ok().map(MessageId::from_bytes),
+                "its checksum is wrong",
+            );
+            rusqlite::Error::FromSqlConversionFailure(BODY, Type::Blob, Box::new(damage))
+        })
+}
+
+/// CRC-32 of all columns of a message. It is stored: it stays as it is.
+pub(crate) fn checksum((workspace, seq): (i64, i64), head: &Head, body: &[u8]) -> u32 {
+    let (attributes, about) = (&head.attributes, &head.about);
+    let mut hasher = crc32fast::Hasher::new();
+    for number in [workspace, seq, head.published_at.0] {
+        hasher.update(&number.to_le_bytes());
+    }
+    hasher.update(head.message_id.as_bytes());
+    hasher.update(&about.story.unwrap_or_default());
+    for text in [
+        about.story_id.as_deref().unwrap_or_default(),
+        about.sequence_number.as_deref().unwrap_or_default(),
+        &attributes.message_type,
+        attributes.family.as_deref().unwrap_or_default(),
+        &attributes.topic,
+        &attributes.correlation_id,
+        attributes.producer_id.as_str(),
+        &attributes.system_id,
+        &attributes.som_version,
+        attributes.trace.as_ref().map_or("", TraceContext::stored),
+    ] {
+        hasher.update(text.as_bytes());
+        hasher.update(&[0]);
+    }
+    hasher.update(body);
+    hasher.finalize()
 }
 
 /// Adds a message to a table that has the columns of `message`, with the statement [`insert_message`].
 pub(crate) fn write_message(
     statement: &mut Statement<'_>,
     (workspace, seq): (i64, i64),
-    (message_id, published_at): (MessageId, Millis),
-    (attributes, about): (&Attributes, &About),
+    head: &Head,
     body: &[u8],
 ) -> rusqlite::Result<()> {
-    statement.execute((
+    let (attributes, about) = (&head.attributes, &head.about);
+    statement.execute(rusqlite::params![
         seq,
-        message_id.as_bytes(),
-        published_at.0,
+        head.message_id.as_bytes(),
+        head.published_at.0,
         about.story,
-        &about.story_id,
-        &about.sequence_number,
-        &attributes.message_type,
-        &attributes.family,
-        &attributes.topic,
-        &attributes.correlation_id,
+        about.story_id,
+        about.sequence_number,
+        attributes.message_type,
+        attributes.family,
+        attributes.topic,
+        attributes.correlation_id,
         attributes.producer_id.as_str(),
-        &attributes.system_id,
-        &attributes.som_version,
+        attributes.system_id,
+        attributes.som_version,
         attributes.trace.as_ref().map(|trace| trace.stored()),
         body,
         workspace,
-    ))?;
+        checksum((workspace, seq), head, body),
+    ])?;
     Ok(())
 }
 
 /// The statement of [`write_message`].
 macro_rules! insert_message {
     ($table:literal) => {
-        concat!("INSERT INTO ", $table, " (", $crate::rows::head_columns!(),
-            ", body, workspace) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16)")
+        concat!(
+            "INSERT OR REPLACE INTO ",
+            $table,
+            " (",
+            $crate::rows::message_columns!(),
+            ") VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)"
+        )
     };
 }
 pub(crate) use insert_message;

@@ -21,12 +21,16 @@ const MIGRATIONS: &[&str] = &[
     include_str!("schema/007_audit.sql"),
     include_str!("schema/008_snapshots.sql"),
     include_str!("schema/009_changes.sql"),
+    include_str!("schema/010_commit_log.sql"),
 ];
 
 /// Brings the database to this program's version.
 pub(crate) fn migrate(connection: &mut Connection) -> Result<(), OpenError> {
     migrate_to(connection, MIGRATIONS)
 }
+
+/// The first version whose rows of messages have checksums.
+pub(crate) const WITH_CHECKSUMS: i64 = 10;
 
 /// The version that this program works with.
 pub(crate) fn known() -> i64 {

@@ -1,12 +1,12 @@
-//! Copies of the snapshots that were their story's last when they left the table `message`.
+//! Copies of the snapshots that are their story's last, or were when the copy was made.
 
 use bytes::Bytes;
 use rusqlite::Statement;
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::message::MAX_BODY;
 
-use crate::error::Failure;
-use crate::rows::{self, Rows, head_columns, read_archived};
+use crate::error::{Damage, Failure};
+use crate::rows::{self, Rows, message_columns, read_archived};
 use crate::zstd_context;
 
 /// The statement of [`SnapshotCopy::insert`].
@@ -20,39 +20,17 @@ pub(crate) struct SnapshotCopy {
 }
 
 impl SnapshotCopy {
-    /// The copy of a message, if it is its story's last snapshot.
-    pub(crate) fn of(
-        rows: &impl Rows,
-        workspace: i64,
-        seq: i64,
-        message: &Archived,
-    ) -> Result<Option<Self>, Failure> {
-        let head = &message.head;
-        let sql = "SELECT 1 FROM snapshot WHERE workspace = ?1 AND story = ?2 AND message = ?3";
-        if !head.attributes.is_snapshot()
-            || rows
-                .find(sql, (workspace, head.about.story, seq), |_| Ok(()))?
-                .is_none()
-        {
-            return Ok(None);
-        }
-        let body = zstd_context::compress(&message.body);
-        Ok(Some(Self {
+    pub(crate) fn new(workspace: i64, seq: i64, message: &Archived) -> Result<Self, Failure> {
+        Ok(Self {
             place: (workspace, seq),
-            head: head.clone(),
-            body: body.map_err(|error| Failure::Stored(format!("compression failed: {error}")))?,
-        }))
+            head: message.head.clone(),
+            body: zstd_context::compress(&message.body)?,
+        })
     }
 
     pub(crate) fn insert(&self, statement: &mut Statement<'_>) -> Result<(), Failure> {
-        let head = &self.head;
-        let published = (head.message_id, head.published_at);
         Ok(rows::write_message(
-            statement,
-            self.place,
-            published,
-            (&head.attributes, &head.about),
-            &self.body,
+            statement, self.place, &self.head, &self.body,
         )?)
     }
 }
@@ -61,17 +39,14 @@ impl SnapshotCopy {
 pub(crate) fn load(rows: &impl Rows, workspace: i64, seq: i64) -> Result<Option<Archived>, Failure> {
     let sql = concat!(
         "SELECT ",
-        head_columns!(),
-        ", body FROM snapshot_copy WHERE seq = ?1 AND workspace = ?2"
+        message_columns!(),
+        " FROM snapshot_copy WHERE seq = ?1 AND workspace = ?2"
     );
     let Some((_, mut message)) = rows.find(sql, [seq, workspace], read_archived)? else {
         return Ok(None);
     };
-    let damaged = |error| {
-        Failure::Stored(format!(
-            "the copy of snapshot {seq} is damaged: {error}; restore a backup"
-        ))
-    };
+    let id = message.head.message_id;
+    let damaged = |error| Failure::Damaged(Damage::of_message(seq, Some(id), &format!("its copy: {error}")));
     message.body = Bytes::from(zstd_context::decompress(&message.body, MAX_BODY).map_err(damaged)?);
     Ok(Some(message))
 }

@@ -1,7 +1,7 @@
 //! The last snapshot of each story.
 //!
-//! A publish only points the story's row to its message. A snapshot that is still the last when it moves
-//! into a block gets [a copy](crate::snapshot_copy), so a read never decompresses a block.
+//! A publish only points the story's row to its message. A snapshot that stays the last in its block gets
+//! [a copy](crate::snapshot_copy), so most reads decompress no block. Lists leave out a damaged snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::{Snapshots, StoreError};
 use storybus_protocol::id::WorkspaceId;
 
-use crate::error::Failure;
+use crate::error::{Damage, Failure};
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::Tx;
 use crate::{archive, messages};
 
 /// [`Snapshots`] on SQLite. A position names the story's row and the message.
@@ -56,7 +56,13 @@ impl Pointer {
 
     fn load(&self, view: &View<'_>, workspace: i64) -> Result<Archived, Failure> {
         let Self { id, message, .. } = *self;
-        let gone = || Failure::Stored(format!("message {message} of a snapshot is not there"));
+        let gone = || {
+            Failure::Damaged(Damage::of_message(
+                message,
+                None,
+                "a story's last snapshot is not there",
+            ))
+        };
         let mut snapshot = messages::load(view, workspace, message)?.ok_or_else(gone)?;
         snapshot.head.position = Position(format!("s{id}.{message}"));
         Ok(snapshot)
@@ -99,12 +105,15 @@ impl Snapshots for SqliteSnapshots {
         let found = self.inner.history.call(move |view| {
             let workspace = view.known_number(&workspace)?.unwrap_or_default();
             let sql = "SELECT id, message, begun_at FROM snapshot INDEXED BY snapshot_change
-                       WHERE workspace = ?1 AND message < ?2 ORDER BY message DESC LIMIT ?3";
-            let pointers = view.all(sql, (workspace, before, rows::limit(limit)), Pointer::read)?;
-            pointers
-                .iter()
-                .map(|pointer| pointer.load(view, workspace))
-                .collect()
+                       WHERE workspace = ?1 AND message < ?2 ORDER BY message DESC";
+            let (mut statement, mut snapshots) = (view.prepare(sql)?, Vec::new());
+            let mut pointers = statement.query_map((workspace, before), Pointer::read)?;
+            while snapshots.len() < limit
+                && let Some(pointer) = pointers.next()
+            {
+                snapshots.extend(view.unless_damaged(pointer?.load(view, workspace))?);
+            }
+            Ok(snapshots)
         });
         found.await
     }
@@ -112,25 +121,26 @@ impl Snapshots for SqliteSnapshots {
 
 fn read(view: &View<'_>, workspace: i64, query: &SnapshotQuery) -> Result<SnapshotPart, Failure> {
     let after = query.after.as_ref().and_then(place).map_or(0, |(id, _)| id);
-    let mut pointers = Vec::new();
-    if query.stories.is_empty() {
-        let sql = "SELECT id, message, begun_at FROM snapshot INDEXED BY snapshot_workspace
-                   WHERE workspace = ?1 AND id > ?2 ORDER BY id LIMIT ?3";
-        pointers = view.all(
-            sql,
-            (workspace, after, rows::limit(query.limit.max(1))),
-            Pointer::read,
-        )?;
-    }
+    let sql = "SELECT id, message, begun_at FROM snapshot INDEXED BY snapshot_workspace WHERE workspace = ?1 AND id > ?2 ORDER BY id";
+    let mut statement = view.prepare(sql)?;
+    let all = statement
+        .query_map((workspace, after), Pointer::read)?
+        .take_while(|_| query.stories.is_empty());
+    let mut named = Vec::new();
     for story in &query.stories {
-        pointers.extend(Pointer::find(view, workspace, story)?);
+        named.extend(Pointer::find(view, workspace, story)?.filter(|pointer| pointer.id > after));
     }
-    // Rows are in the order of `begun_at`, so none is missed behind those that are left out.
-    pointers.retain(|pointer| pointer.id > after && pointer.begun_at <= query.begun_by.0);
-    pointers.sort_unstable_by_key(|pointer| pointer.id);
+    named.sort_unstable_by_key(|pointer| pointer.id);
     let (mut part, mut last) = (SnapshotPart::default(), after);
-    for pointer in pointers {
-        if !part.add(pointer.load(view, workspace)?, query) {
+    for pointer in all.chain(named.into_iter().map(Ok)) {
+        let pointer = pointer?;
+        // Rows are in the order of `begun_at`, so none is missed behind this one.
+        if pointer.begun_at > query.begun_by.0 || part.snapshots.len() >= query.limit.max(1) {
+            break;
+        }
+        if let Some(snapshot) = view.unless_damaged(pointer.load(view, workspace))?
+            && !part.add(snapshot, query)
+        {
             break;
         }
         last = pointer.id;
@@ -144,16 +154,6 @@ fn read(view: &View<'_>, workspace: i64, query: &SnapshotQuery) -> Result<Snapsh
         .and_then(|it| u16::try_from(it).ok())
         .unwrap_or(0);
     Ok(part)
-}
-
-/// Makes a message that is being published its story's last snapshot.
-pub(crate) fn point_to(tx: &Tx<'_>, workspace: i64, story: &[u8; 16], seq: i64) -> Result<(), Failure> {
-    tx.execute(
-        "INSERT INTO snapshot (id, workspace, story, begun_at, message, published_at) VALUES (?1, ?2, ?3, ?4, ?1, ?4)
-         ON CONFLICT (workspace, story) DO UPDATE SET message = ?1, published_at = ?4",
-        (seq, workspace, story, tx.now().0),
-    )?;
-    Ok(())
 }
 
 /// Whether the row of a position still points to its message.

@@ -16,7 +16,7 @@ use storybus_protocol::id::{MessageId, WorkspaceId};
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 const COLUMNS: &str = "SELECT id, story_id, begun_at, state, head, version FROM story";
 

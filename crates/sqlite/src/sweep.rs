@@ -1,34 +1,32 @@
 //! The sweeper: removes expired rows, a few at a time.
 //!
-//! No result depends on it, because every read checks the times itself. It works on the writer's
-//! thread between two batches, in short transactions.
+//! No result depends on it, because every read checks the times itself. It works on the applier's
+//! thread, in short transactions. The live rows of queues are the writer's: see [`Round`](crate::queues::open::Round).
 
 use std::time::Duration;
 
 use storybus_core::ports::queues::RECEIVE_ATTEMPT_LIFETIME;
 use storybus_core::ports::topic::DEDUPLICATION;
 
+use crate::applier::database::Sweep;
 use crate::archive::Retention;
 use crate::error::Failure;
 use crate::queues::purge::Removal;
-use crate::queues::{drop_expired, redeliver, show_due};
+use crate::queues::redeliver;
 use crate::rows::{self, Rows as _};
 use crate::snapshots::Expiry;
-use crate::writer::{Sweep, Tx};
+use crate::tx::Tx;
 use crate::{activity, dead_letters, jobs};
 
 /// Rows of one kind in one step.
 const BUDGET: usize = 100;
-/// Purged messages in one step: they lie in a row.
-const PURGED: usize = 500;
-/// Queues looked at in one step.
-const QUEUES: usize = 16;
+/// The same for rows of which each message has one, so that the sweeper keeps up with a busy bus.
+const BULK: usize = 2000;
 
 /// Where the sweeper is.
 #[derive(Debug, Clone)]
 pub(crate) struct Sweeper {
     more: bool,
-    queue: i64,
     record: i64,
     purged: Removal,
     archive: Retention,
@@ -41,7 +39,6 @@ impl Sweeper {
     pub(crate) fn new(archive_retention: Duration) -> Self {
         Self {
             more: false,
-            queue: 0,
             record: 0,
             purged: Removal::default(),
             archive: Retention::new(archive_retention),
@@ -53,35 +50,19 @@ impl Sweeper {
     /// Whether a round is over, with nothing left.
     pub(crate) fn is_at_start(&self) -> bool {
         !self.more
-            && self.queue == 0
             && self.record == 0
             && self.purged.is_at_start()
             && self.archive.is_at_start()
             && self.snapshots.is_at_start()
     }
 
-    /// Looks at the next few queues. A round over all of them is made of several steps, each a
-    /// second after the other unless there is more to do.
-    fn queues(&mut self, tx: &mut Tx<'_>) -> Result<bool, Failure> {
-        for _ in 0..QUEUES {
-            let Some(queue) = tx.registry().queue_after(self.queue) else {
-                self.queue = 0;
-                return Ok(false);
-            };
-            if show_due(tx, queue.id(), BUDGET)? | drop_expired(tx, &queue, BUDGET)? {
-                return Ok(true);
-            }
-            self.queue = queue.id();
-        }
-        Ok(false)
-    }
-
     /// Rows are in the order of their making, and few are written again much later: so the expired
     /// ones are at the front, with some live ones among them.
     fn records(&mut self, tx: &mut Tx<'_>) -> Result<bool, Failure> {
+        let budget = if self.record == 0 { BUDGET } else { BULK };
         let rows = tx.all(
             "SELECT id, expires_at <= ?2 AND coalesce(topic_at, ?3) <= ?3 FROM record WHERE id > ?1 ORDER BY id LIMIT ?4",
-            (self.record, tx.now().0, rows::before(tx.now(), DEDUPLICATION).0, rows::limit(BUDGET)),
+            (self.record, tx.now().0, rows::before(tx.now(), DEDUPLICATION).0, rows::limit(budget)),
             |row| Ok((row.get::<_, i64>(0)?, row.get::<_, bool>(1)?)),
         )?;
         let expired: Vec<i64> = rows
@@ -92,7 +73,7 @@ impl Sweeper {
         for id in &expired {
             tx.execute("DELETE FROM record WHERE id = ?1", [id])?;
         }
-        let more = !expired.is_empty() && rows.len() == BUDGET;
+        let more = !expired.is_empty() && rows.len() == budget;
         self.record = rows.last().filter(|_| more).map_or(0, |(id, _)| *id);
         Ok(more)
     }
@@ -104,12 +85,11 @@ impl Sweep for Sweeper {
             | attempts(tx)?
             | dead_letters::drop_expired(tx, BUDGET)?
             | closed_queue(tx)?
-            | self.purged.step(tx, PURGED)?
+            | self.purged.step(tx, BULK)?
             | stories(tx)?
             | jobs::sweep(tx, BUDGET)?
             | redeliver::sweep(tx, BUDGET)?
             | activity::sweep(tx, BUDGET)?
-            | self.queues(tx)?
             | self.records(tx)?
             | self.snapshots.step(tx, self.archive_retention, BUDGET)?
             | self.archive.step(tx)?;
@@ -127,19 +107,12 @@ impl Sweep for Sweeper {
 
 /// Rows that were kept for their handles.
 fn settled(tx: &Tx<'_>) -> Result<bool, Failure> {
-    let over = tx.all(
-        "SELECT queue, position FROM queue_message INDEXED BY queue_settled WHERE state >= 3 AND visible_at <= ?1
-         ORDER BY visible_at LIMIT ?2",
-        (tx.now().0, rows::limit(BUDGET)),
-        |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)),
+    let deleted = tx.execute(
+        "DELETE FROM queue_message WHERE (queue, position) IN
+         (SELECT queue, position FROM queue_message INDEXED BY queue_settled WHERE state >= 3 AND visible_at <= ?1 LIMIT ?2)",
+        (tx.now().0, rows::limit(BULK)),
     )?;
-    for key in &over {
-        tx.execute(
-            "DELETE FROM queue_message WHERE queue = ?1 AND position = ?2",
-            *key,
-        )?;
-    }
-    Ok(over.len() == BUDGET)
+    Ok(deleted == BULK)
 }
 
 /// Receives that can no longer be repeated.
@@ -148,7 +121,7 @@ fn attempts(tx: &Tx<'_>) -> Result<bool, Failure> {
         "SELECT queue, attempt FROM receive_attempt WHERE at <= ?1 LIMIT ?2",
         (
             rows::before(tx.now(), RECEIVE_ATTEMPT_LIFETIME).0,
-            rows::limit(BUDGET),
+            rows::limit(BULK),
         ),
         |row| Ok((row.get::<_, i64>(0)?, row.get::<_, String>(1)?)),
     )?;
@@ -158,7 +131,7 @@ fn attempts(tx: &Tx<'_>) -> Result<bool, Failure> {
             (key.0, &key.1),
         )?;
     }
-    Ok(over.len() == BUDGET)
+    Ok(over.len() == BULK)
 }
 
 /// A deleted consumer's queue.
@@ -175,7 +148,7 @@ fn closed_queue(tx: &Tx<'_>) -> Result<bool, Failure> {
         "DELETE FROM receive_attempt WHERE queue = ?1 AND attempt IN
          (SELECT attempt FROM receive_attempt WHERE queue = ?1 ORDER BY attempt LIMIT ?2)",
     ] {
-        if tx.execute(sql, (queue, rows::limit(BUDGET)))? > 0 {
+        if tx.execute(sql, (queue, rows::limit(BULK)))? > 0 {
             return Ok(true);
         }
     }

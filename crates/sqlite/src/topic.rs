@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{RecordState, Story, StoryKey, Token};
+use storybus_core::domain::record::{RecordState, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{NewRecord, Recorded};
 use storybus_core::ports::topic::{DEDUPLICATION, PublishError, PublishTransaction};
@@ -13,14 +15,13 @@ use storybus_core::ports::{StoreError, Topic};
 
 use crate::error::Failure;
 use crate::inner::Inner;
-use crate::ledger::{self, RECORDED};
-use crate::queues::{Arrival, enqueue};
+use crate::ledger::{steps, story};
+use crate::log::change::{Change, Message};
 use crate::registry::Route;
-use crate::rows::{self, Rows as _};
-use crate::snapshots;
-use crate::writer::Tx;
+use crate::rows;
+use crate::writer::State;
 
-/// [`Topic`] on SQLite: the message and its place in every queue are one transaction, which also checks the claim.
+/// [`Topic`] on SQLite: the message and its place in every queue are one decision, which also checks the claim.
 #[derive(Clone)]
 pub struct SqliteTopic {
     inner: Arc<Inner>,
@@ -35,13 +36,13 @@ impl SqliteTopic {
 #[async_trait]
 impl Topic for SqliteTopic {
     async fn publish(&self, publication: &Publication, timeout: Duration) -> Result<(), PublishError> {
-        let publication = publication.clone();
-        // What has not begun by then never does. What has begun ends: a transaction waits for nobody.
+        let publication = detached(publication.clone());
+        // What has not begun by then never does. What has begun ends: a decision waits for nobody.
         let latest = self.inner.clock.now().plus(timeout);
         let published = self
             .inner
             .writer
-            .grow(move |tx| publish(tx, &publication, latest))
+            .admit(move |state| publish(state, publication, latest))
             .await;
         match published {
             Ok(Ok(())) => Ok(()),
@@ -73,7 +74,9 @@ impl Topic for SqliteTopic {
 #[async_trait]
 impl PublishTransaction for SqliteTopic {
     fn guess(&self, story: &StoryKey) -> Option<Story> {
-        self.inner.recent_stories.get(story)
+        self.inner
+            .recent_stories
+            .get((self.inner.registry.number(&story.workspace)?, story.digest))
     }
 
     async fn record_and_publish(
@@ -83,27 +86,35 @@ impl PublishTransaction for SqliteTopic {
     ) -> Result<Recorded, StoreError> {
         new.record.state = RecordState::Published;
         new.record.published_at = Some(new.now);
-        let state = ledger::encoded_state(&new)?;
-        let state_bytes = state.as_ref().map_or(0, Vec::len);
-        let (head, moved) = (new.key.message_id, new.story.clone());
-        let command = move |tx: &mut Tx<'_>| {
-            let Some(routes) = tx.registry().routes(&publication.workspace) else {
-                return Ok(Err("no such workspace"));
-            };
-            if tx.now() >= publication.claim.until {
-                return Ok(Err("the publication came too late"));
-            }
-            let publish = |tx: &mut Tx<'_>| deliver(tx, &publication, &routes).map(|()| Some(tx.now()));
-            ledger::record(tx, &new, state.as_deref(), publish).map(Ok)
-        };
-        let recorded = self.inner.writer.grow(command).await?;
-        if let (Ok(Recorded::Done), Some(moved)) = (&recorded, moved) {
+        let publication = detached(publication);
+        let workspace = self.inner.number(&publication.workspace).await?;
+        let encoded = new
+            .story
+            .as_ref()
+            .map(|moved| story::encode(&moved.state))
+            .transpose()?;
+        // The writer needs only the encoded state.
+        let recent = new.story.as_mut().zip(encoded.as_ref()).map(|(moved, encoded)| {
             let story = Story {
-                state: moved.state,
-                head,
+                state: std::mem::take(&mut moved.state),
+                head: publication.message_id,
                 version: moved.version,
             };
-            self.inner.recent_stories.insert(moved.key, story, state_bytes);
+            ((workspace, moved.key.digest), story, encoded.len())
+        });
+        let decision = move |state: &mut State| {
+            let Some(routes) = state.registry().routes(&publication.workspace) else {
+                return Ok(Err("no such workspace"));
+            };
+            if state.now() >= publication.claim.until {
+                return Ok(Err("the publication came too late"));
+            }
+            let publish = |state: &mut State| Some(deliver(state, workspace, publication, &routes));
+            steps::record(state, workspace, new, encoded, publish).map(Ok)
+        };
+        let recorded = self.inner.writer.admit(decision).await?;
+        if let (Ok(Recorded::Done), Some((key, story, bytes))) = (&recorded, recent) {
+            self.inner.recent_stories.insert(key, story, bytes);
         }
         recorded.map_err(|reason| StoreError::Unavailable {
             reason: reason.to_owned(),
@@ -111,96 +122,74 @@ impl PublishTransaction for SqliteTopic {
     }
 }
 
+/// The body stays in memory until it is applied, and must not keep the buffer of its request from other requests.
+fn detached(mut publication: Publication) -> Publication {
+    publication.body = Bytes::copy_from_slice(&publication.body);
+    publication
+}
+
 /// Publishes, or says why not.
 fn publish(
-    tx: &mut Tx<'_>,
-    publication: &Publication,
+    state: &mut State,
+    publication: Publication,
     latest: Millis,
 ) -> Result<Result<(), &'static str>, Failure> {
-    let now = tx.now();
-    let Some(routes) = tx.registry().routes(&publication.workspace) else {
+    let (now, claim) = (state.now(), &publication.claim);
+    let Some(routes) = state.registry().routes(&publication.workspace) else {
         return Ok(Err("no such workspace"));
     };
-    let workspace = tx.number(&publication.workspace)?;
-    let record = tx.find(
-        "SELECT id, state, attempt, expires_at, topic_at FROM record WHERE workspace = ?1 AND message_id = ?2",
-        (workspace, publication.message_id.as_bytes()),
-        |row| {
-            Ok(Right {
-                record: row.get(0)?,
-                state: row.get(1)?,
-                attempt: Token(row.get(2)?),
-                expires_at: rows::millis(row, 3)?,
-                topic_at: row.get::<_, Option<i64>>(4)?.map(Millis),
-            })
-        },
-    )?;
-    let claim = &publication.claim;
-    let Some(right) = record.filter(|right| {
-        right.state == RECORDED
-            && right.attempt == claim.attempt
-            && now < right.expires_at
-            && now < claim.until
-    }) else {
+    let workspace = state
+        .registry()
+        .number(&publication.workspace)
+        .unwrap_or_default();
+    let key = (workspace, *publication.message_id.as_bytes());
+    let record = steps::live_record(state, key, now)?;
+    let Some(mut row) = record.filter(|row| row.is_held_by(claim.attempt) && now < claim.until) else {
         return Ok(Err("the claim is lost or over"));
     };
     if now > latest {
         return Ok(Err("the publication came too late"));
     }
-    if right.topic_at.is_some_and(|at| now < at.plus(DEDUPLICATION)) {
-        return Ok(Ok(()));
+    if row.topic_at.is_none_or(|at| now >= at.plus(DEDUPLICATION)) {
+        row.topic_at = Some(deliver(state, workspace, publication, &routes));
+        steps::put_record(state, key, row);
     }
-    deliver(tx, publication, &routes)?;
-    tx.execute(
-        "UPDATE record SET topic_at = ?2 WHERE id = ?1",
-        [right.record, now.0],
-    )?;
     Ok(Ok(()))
 }
 
-/// Writes the message once, and a row for each consumer whose filter matches.
-fn deliver(tx: &mut Tx<'_>, publication: &Publication, routes: &[Route]) -> Result<(), Failure> {
-    let workspace = tx.number(&publication.workspace)?;
-    let message = insert(tx, workspace, publication)?;
-    for route in routes
+/// Logs the message once, with the queues whose filters match. Returns its time.
+fn deliver(state: &mut State, workspace: i64, publication: Publication, routes: &[Route]) -> Millis {
+    let (seq, group) = (
+        state.status().next_position(),
+        *publication.correlation_id.as_bytes(),
+    );
+    let matching = routes
         .iter()
-        .filter(|route| route.filter.matches(&publication.attributes))
-    {
-        let arrival = Arrival {
-            position: message,
-            message,
-            message_id: publication.message_id,
-            group: &publication.correlation_id,
-            redelivery: None,
-        };
-        enqueue(tx, route.queue, arrival)?;
+        .filter(|route| route.filter.matches(&publication.attributes));
+    let queues: Vec<i64> = matching.map(|route| route.queue).collect();
+    for queue in &queues {
+        if let Some(window) = state.windows().get_mut(queue) {
+            window.arrive(seq, group);
+        }
+        state.stir(*queue);
     }
-    Ok(())
-}
-
-/// What a record says of the right to publish its message.
-struct Right {
-    record: i64,
-    state: i64,
-    attempt: Token,
-    expires_at: Millis,
-    topic_at: Option<Millis>,
-}
-
-fn insert(tx: &mut Tx<'_>, workspace: i64, publication: &Publication) -> Result<i64, Failure> {
-    let (attributes, about) = (&publication.attributes, &publication.about);
-    let seq = tx.next_position()?;
-    let (place, published) = ((workspace, seq), (publication.message_id, tx.now()));
-    let mut statement = tx.prepare(rows::insert_message!("message"))?;
-    rows::write_message(
-        &mut statement,
-        place,
-        published,
-        (attributes, about),
-        &publication.body,
-    )?;
-    if let Some(story) = about.story.as_ref().filter(|_| attributes.is_snapshot()) {
-        snapshots::point_to(tx, workspace, story, seq)?;
-    }
-    Ok(seq)
+    let head = Head {
+        position: rows::position(seq),
+        message_id: publication.message_id,
+        published_at: state.now(),
+        attributes: publication.attributes,
+        about: publication.about,
+    };
+    let archived = Archived {
+        head,
+        body: publication.body,
+    };
+    state.change(Change::Published(Arc::new(Message {
+        workspace,
+        seq,
+        archived,
+        group,
+        queues,
+    })));
+    state.now()
 }

@@ -13,7 +13,7 @@ use crate::audit;
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::rows::Rows as _;
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// What a command of the registry decided.
 pub(crate) type Decision = Result<Result<(), RegistryError>, Failure>;

@@ -6,6 +6,8 @@ use std::io;
 
 use zstd::bulk::{Compressor, Decompressor};
 
+use crate::error::Failure;
+
 /// Measured, see `bench/src/bin/archive`. Higher levels take twice the time and save nothing.
 const LEVEL: i32 = 1;
 
@@ -14,18 +16,18 @@ thread_local! {
     static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
 }
 
-/// A compressor whose frames have a checksum.
-pub(crate) fn compressor() -> io::Result<Compressor<'static>> {
-    let mut compressor = Compressor::new(LEVEL)?;
-    compressor.include_checksum(true)?;
-    Ok(compressor)
-}
-
-pub(crate) fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    COMPRESSOR.with_borrow_mut(|kept| match kept {
+/// Makes a frame with a checksum.
+pub(crate) fn compress(bytes: &[u8]) -> Result<Vec<u8>, Failure> {
+    let new = || {
+        let mut compressor = Compressor::new(LEVEL)?;
+        compressor.include_checksum(true)?;
+        io::Result::Ok(compressor)
+    };
+    let compressed = COMPRESSOR.with_borrow_mut(|kept| match kept {
         Some(kept) => kept.compress(bytes),
-        None => kept.insert(compressor()?).compress(bytes),
-    })
+        None => kept.insert(new()?).compress(bytes),
+    });
+    compressed.map_err(|error| Failure::Stored(format!("compression failed: {error}")))
 }
 
 /// Fails if the result would have more than `most` bytes.

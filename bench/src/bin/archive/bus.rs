@@ -79,7 +79,7 @@ impl Bus {
         self.next.fetch_add(count, Ordering::Relaxed)
     }
 
-    /// RECORD, PUBLISH, MARK, and the barrier before the answer.
+    /// RECORD, PUBLISH, and MARK.
     pub(crate) async fn publish(&self) -> Duration {
         let n = self.take(1);
         let snapshot = Snapshot::new(n, self.stories, true);
@@ -131,7 +131,6 @@ impl Bus {
             expires_at: now.plus(RECORD_LIFETIME),
         };
         assert_eq!(ledger.mark(&marking).await.unwrap(), Written::Done);
-        self.store.barrier().await.unwrap();
         begun.elapsed()
     }
 

@@ -17,7 +17,7 @@ all accepted messages, all queues and the keys that sign access tokens. It is ve
 A backup contains SECRETS: the signing keys, and credentials.json if it is in the data directory. Only its owner can read the files
 (mode 600); keep them protected when you move them.
 
-Exit codes: 0 done; 1 failed, and DEST was not created; 2 a directory cannot be used.
+Exit codes: 0 done; 1 failed, and DEST was not created, or DEST has damaged messages; 2 a directory cannot be used.
 
 Example:
   storybus backup storybus-data /mnt/backup/storybus-monday"
@@ -29,7 +29,7 @@ pub struct BackupArgs {
     /// Directory to create, preferably on another disk. Its parent must exist
     #[arg(value_name = "DEST")]
     destination: PathBuf,
-    /// Print the result as one line of JSON: from, to, files, bytes, seconds
+    /// Print the result as one line of JSON: from, to, files, bytes, seconds, damaged
     #[arg(long)]
     json: bool,
 }

@@ -15,7 +15,7 @@ and restore again.
 The restored bus has the state of the backup. Messages accepted later are missing: producers that still have them can publish them
 again. Messages acknowledged later are delivered again. Stop the old bus for good before you start the restored one.
 
-Exit codes: 0 done; 1 failed; 2 a directory cannot be used.
+Exit codes: 0 done; 1 failed, or the backup has damaged messages; 2 a directory cannot be used.
 
 Example:
   storybus restore /mnt/backup/storybus-monday storybus-data"
@@ -27,7 +27,7 @@ pub struct RestoreArgs {
     /// Data directory to create. It must be missing or empty
     #[arg(value_name = "DATA-DIR")]
     data: PathBuf,
-    /// Print the result as one line of JSON: from, to, files, bytes, seconds
+    /// Print the result as one line of JSON: from, to, files, bytes, seconds, damaged
     #[arg(long)]
     json: bool,
 }

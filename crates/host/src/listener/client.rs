@@ -3,11 +3,15 @@
 //! The parts of a connection share one [`Client`]: the socket reports bytes, the service reports requests and answers, and the
 //! connection's task looks at the deadline. Each request carries it as an extension.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
@@ -143,9 +147,50 @@ impl Client {
         }))
     }
 
+    /// Runs the work on a request of this client in the caller's task, which is cheaper than a task of its own. If the
+    /// caller is dropped and the work `outlives` it, it goes on as with [`spawn`](Self::spawn). `None` if it panics.
+    pub async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl Future<Output = T> + Send + 'static,
+        outlives: bool,
+    ) -> Option<T> {
+        let mut unfinished = Unfinished {
+            work: Some(Box::pin(work)),
+            heir: outlives.then_some(self),
+        };
+        let result = poll_fn(|context| {
+            let poll = || {
+                unfinished
+                    .work
+                    .as_mut()
+                    .map_or(Poll::Pending, |work| work.as_mut().poll(context))
+            };
+            catch_unwind(AssertUnwindSafe(poll)).map_or(Poll::Ready(None), |poll| poll.map(Some))
+        });
+        let result = CLIENT.scope(self.clone(), result).await;
+        unfinished.work = None;
+        result
+    }
+
     async fn left(&self) {
         // The sender lives as long as this.
         let _ = self.leaving.subscribe().wait_for(|leaving| *leaving).await;
+    }
+}
+
+/// Work that becomes a task of its heir if it is dropped before its end.
+struct Unfinished<'a, F: Future<Output: Send> + Send + 'static> {
+    work: Option<Pin<Box<F>>>,
+    heir: Option<&'a Arc<Client>>,
+}
+
+impl<F: Future<Output: Send> + Send + 'static> Drop for Unfinished<'_, F> {
+    fn drop(&mut self) {
+        if let Some((work, client)) = self.work.take().zip(self.heir)
+            && Handle::try_current().is_ok()
+        {
+            client.spawn(work);
+        }
     }
 }
 

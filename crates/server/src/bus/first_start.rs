@@ -50,10 +50,8 @@ struct Note {
 }
 
 /// The first start of a data directory, or a later one that finds it done.
-pub(super) struct FirstStart<B> {
+pub(super) struct FirstStart {
     bus: Bus,
-    /// Returns when everything that was created so far is on disk.
-    durable: B,
     path: PathBuf,
     note: Note,
     /// The ids that definitions give to what this start creates.
@@ -70,9 +68,9 @@ pub(super) fn said(refusal: Refusal) -> anyhow::Error {
     anyhow::anyhow!("{}", why.join("; "))
 }
 
-impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
+impl FirstStart {
     /// With the note at `path`.
-    pub(super) fn open(bus: &Bus, durable: B, path: PathBuf) -> Result<Self> {
+    pub(super) fn open(bus: &Bus, path: PathBuf) -> Result<Self> {
         let content = private_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let note = match content {
             None => Note::default(),
@@ -92,7 +90,6 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
         };
         Ok(Self {
             bus: bus.clone(),
-            durable,
             path,
             note,
             ids: HashMap::new(),
@@ -122,9 +119,8 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
         }
     }
 
-    /// Writes the note, once everything that it names is on disk.
-    async fn save(&self) -> Result<()> {
-        (self.durable)().await?;
+    /// Writes the note.
+    fn save(&self) -> Result<()> {
         let content = serde_json::to_vec_pretty(&self.note)?;
         private_file::write(&self.path, &content)
             .with_context(|| format!("cannot write {}", self.path.display()))
@@ -171,10 +167,10 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
     }
 
     /// The secrets have been handed out.
-    pub(super) async fn done(&mut self) -> Result<()> {
+    pub(super) fn done(&mut self) -> Result<()> {
         if self.note.clients.holds_secrets() {
             self.note.clients = self.note.clients.shut();
-            self.save().await?;
+            self.save()?;
         }
         Ok(())
     }
@@ -200,7 +196,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             Some(operator) => self.reissue(&operator).await?,
             None => {
                 self.note.operator_begun = true;
-                self.save().await?;
+                self.save()?;
                 match self
                     .bus
                     .operator_bootstrap(FIRST_OPERATOR, self.fixed(Kind::Operator))
@@ -213,7 +209,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             }
         };
         self.note.clients.operator = Some(client);
-        self.save().await
+        self.save()
     }
 
     /// Creates one more operator, unless this start hands one out anyway. If the process ends before the note is written, that
@@ -238,7 +234,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
             .await
             .map_err(said)?;
         self.note.clients.operator = Some(with_secret(&issued.connection, issued.secret.secret));
-        self.save().await
+        self.save()
     }
 
     async fn demo(&mut self) -> Result<()> {
@@ -252,7 +248,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                 };
                 if found.is_none() {
                     self.note.demo_begun = true;
-                    self.save().await?;
+                    self.save()?;
                 }
                 let tenant = match found {
                     Some(tenant) => tenant,
@@ -270,7 +266,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                     }
                 };
                 self.note.clients.tenant = Some(tenant.clone());
-                self.save().await?;
+                self.save()?;
                 tenant
             }
         };
@@ -285,7 +281,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                 Some(producer) => self.reissue(producer).await?,
                 None => self.demo_producer(&tenant).await?,
             });
-            self.save().await?;
+            self.save()?;
         }
         if self.note.clients.consumer.is_none() {
             let found = self
@@ -309,7 +305,7 @@ impl<B: AsyncFn() -> Result<()>> FirstStart<B> {
                     with_secret(&issued.written.connection, issued.written.secret.secret)
                 }
             });
-            self.save().await?;
+            self.save()?;
         }
         Ok(())
     }

@@ -8,13 +8,11 @@
 //! - `bound_answers` limits the memory of answers that their clients have not taken yet.
 //! - `read_body` reads the request's body, within limits.
 //! - `complete` runs the request. A publish that has begun outlives its client, a receive does not. A panic becomes a refusal.
-//!   No answer leaves before every commit that it may report is on disk.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Request, State};
@@ -25,9 +23,7 @@ use http::{HeaderMap, HeaderValue, Method, Uri, Version};
 use http_body_util::{BodyExt as _, Collected};
 use prometheus_client::metrics::gauge::Gauge;
 use storybus_api::{Context, Iam, Outcome, ReceiveLimit, ReceivePlace};
-use storybus_core::ports::{Clock, StoreError};
-use storybus_sqlite::Store;
-use tokio::task::JoinHandle;
+use storybus_core::ports::Clock;
 
 use super::limits::{AnswerMemory, Bodies, FREE_ANSWER, Limits, Receives, keeping};
 use super::log::RequestLog;
@@ -35,24 +31,8 @@ use super::metrics::Metrics;
 use crate::refusals::{self, Refused};
 use storybus_host::listener::Client;
 
-/// Where the bus commits.
-#[async_trait]
-pub trait Disk: Send + Sync {
-    /// Returns when everything that was committed before the call is on disk. After an error nothing can be promised any more.
-    async fn sync(&self) -> Result<(), StoreError>;
-}
-
-#[async_trait]
-impl Disk for Store {
-    async fn sync(&self) -> Result<(), StoreError> {
-        self.barrier().await
-    }
-}
-
 /// What the layers need to know.
 pub struct Options {
-    /// Where the bus commits.
-    pub disk: Arc<dyn Disk>,
     /// The bus's clock.
     pub clock: Arc<dyn Clock>,
     /// How long a publish may take.
@@ -235,44 +215,19 @@ async fn read_body<F: Future<Output = Response>>(
     next(Request::from_parts(head, Body::empty())).await
 }
 
-/// Runs the request as a task, and holds its answer back until every commit that it may report is on disk.
+/// Runs the request. Half a publish would only hinder the next attempt, so it goes on when its client has left. A request
+/// that only reads ends: a receive would hide messages for a client that does not get them.
 async fn complete(shared: &Shared, client: &Arc<Client>, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let disk = shared.options.disk.clone();
-    let mut task = Task {
-        ends_with_client: method.is_safe() || super::sqs::is_receive(&request),
-        handle: client.spawn(async move {
-            let response = next.run(request).await;
-            let synced = disk.sync().await;
-            (response, synced)
-        }),
-    };
-    match (&mut task.handle).await {
-        Ok((response, Ok(()))) => response,
-        Ok((response, Err(_))) => replace(&response, refusals::store_failed(), &method, &uri),
-        Err(error) => {
-            if error.is_panic() {
-                // The panic hook has logged where.
-                shared.options.metrics.panics.inc();
-            }
+    let outlives_client = !method.is_safe() && !super::sqs::is_receive(&request);
+    client
+        .run(next.run(request), outlives_client)
+        .await
+        .unwrap_or_else(|| {
+            // The panic hook has logged where.
+            shared.options.metrics.panics.inc();
             refusals::internal().answer(&method, &uri)
-        }
-    }
-}
-
-/// A request that is worked on. Half a publish would only hinder the next attempt, so it goes on when its client has left. A
-/// request that only reads ends: a receive would hide messages for a client that does not get them.
-struct Task<T> {
-    ends_with_client: bool,
-    handle: JoinHandle<T>,
-}
-
-impl<T> Drop for Task<T> {
-    fn drop(&mut self) {
-        if self.ends_with_client {
-            self.handle.abort();
-        }
-    }
+        })
 }
 
 /// Another answer to the same request. The log still shows the route and the client of the first one.

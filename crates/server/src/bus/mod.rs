@@ -34,7 +34,7 @@ use storybus_api::Api;
 use storybus_core::domain::connection::Credential;
 use storybus_core::domain::networks::Networks;
 use storybus_core::{Bus, Ports, Settings};
-use storybus_sqlite::{OpenError, Store, StoreOptions};
+use storybus_sqlite::{OpenError, Store, StoreOptions, SyncHook};
 use storybus_webhook::HttpEndpoints;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc, watch};
@@ -45,7 +45,6 @@ use self::counted::{CountedControl, CountedQueues, CountedTopic};
 pub use self::first_start::DEMO_SYSTEM;
 use self::first_start::FirstStart;
 use self::jobs::WakingJobs;
-use self::layers::Disk;
 use self::metrics::Metrics;
 use self::monitoring::Monitoring;
 use self::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
@@ -213,10 +212,10 @@ impl Running {
 pub async fn prepare(
     options: &Options,
 ) -> Result<impl Future<Output = Result<Running, StartError>>, StartError> {
-    prepare_on(options, |store| Arc::new(store.clone())).await
+    prepare_on(options, None).await
 }
 
-/// The same, with answers that wait for the disk that `disk` makes of the store. For tests.
+/// The same, with a function that runs instead of each sync of the store's log. For tests.
 ///
 /// # Errors
 ///
@@ -224,7 +223,7 @@ pub async fn prepare(
 #[doc(hidden)]
 pub async fn prepare_on(
     options: &Options,
-    disk: impl FnOnce(&Store) -> Arc<dyn Disk>,
+    sync: Option<SyncHook>,
 ) -> Result<impl Future<Output = Result<Running, StartError>>, StartError> {
     let wanted = options.connections;
     // If open files are short, pushes get a quarter of them.
@@ -267,7 +266,7 @@ pub async fn prepare_on(
     let base_url =
         (options.public_url.clone()).unwrap_or_else(|| own_url(address, options.certificate.as_ref()));
     let clock = Arc::new(SystemClock::new());
-    let store = open(&options.data, clock.clone()).await?;
+    let store = open(&options.data, clock.clone(), sync).await?;
     clock.not_before(store.last_time());
     let keys = FileKeys::open(options.data.join(KEYS))?;
 
@@ -287,10 +286,7 @@ pub async fn prepare_on(
     let http = Arc::new(HttpEndpoints::new(options.push_networks.clone()).with_connections(for_pushes));
     let bus = Bus::new(ports, settings).with_test_endpoints(http.clone());
 
-    let durable = store.clone();
-    let on_disk = async move || durable.barrier().await.map_err(anyhow::Error::from);
-    let mut first =
-        FirstStart::open(&bus, on_disk, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
+    let mut first = FirstStart::open(&bus, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
         .with_ids_of(options.definitions.as_ref())
         .run(options.demo, options.new_operator)
@@ -301,10 +297,6 @@ pub async fn prepare_on(
             .await
             .map_err(StartError::Definitions)?;
     }
-    store
-        .barrier()
-        .await
-        .map_err(|error| StartError::Disk(error.to_string()))?;
 
     Ok(async move {
         let jobs = jobs::start(bus.clone(), wake, stopping.subscribe());
@@ -314,10 +306,9 @@ pub async fn prepare_on(
             evicted: metrics.connections_evicted.clone(),
             refused: metrics.connections_refused.clone(),
         };
-        let (disk, stop) = (disk(&store), stopping.subscribe());
+        let stop = stopping.subscribe();
         let for_pushers = push::Shared {
             http,
-            disk: disk.clone(),
             metrics: metrics.clone(),
             connections: for_pushes,
         };
@@ -325,14 +316,13 @@ pub async fn prepare_on(
         if !options.pushes {
             tracing::warn!("started without pushes: messages for push endpoints wait in their queues");
         }
-        let router = router(bus.clone(), &store, disk, metrics, sso, options);
+        let router = router(bus.clone(), &store, metrics, sso, options);
         let listener = Listener::start(socket, router, limits, counts, stopping);
         tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");
 
         let (credentials, credentials_file) = hand_over(options, &base_url, &clients)?;
         first
             .done()
-            .await
             .map_err(|error| StartError::Disk(format!("{error:#}")))?;
         Ok(Running {
             ticket: if options.demo {
@@ -368,13 +358,11 @@ async fn demo_ticket(bus: &Bus, credentials: &Credentials) -> Option<String> {
 fn router(
     bus: Bus,
     store: &Store,
-    disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,
     sso: Option<sso::FileSettings>,
     options: &Options,
 ) -> Router {
     let layers = layers::Options {
-        disk,
         clock: bus.ports().clock.clone(),
         // As a function on AWS would end by itself, long before its claim does.
         publish_time: bus.settings().window / 2,
@@ -492,10 +480,11 @@ fn check_credentials_file(file: &Path, data: &Path) -> Result<(), StartError> {
 }
 
 /// Opens the store, on a thread that may block.
-async fn open(data: &Path, clock: Arc<SystemClock>) -> Result<Store, StartError> {
+async fn open(data: &Path, clock: Arc<SystemClock>, sync: Option<SyncHook>) -> Result<Store, StartError> {
     let directory = data.to_owned();
     let mut options = StoreOptions::new(clock);
     options.traces = vec![FIRST_START];
+    options.sync = sync;
     tokio::task::spawn_blocking(move || Store::open(&directory, options))
         .await
         .map_err(|_| StartError::Aborted)?

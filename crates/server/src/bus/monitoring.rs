@@ -64,9 +64,12 @@ async fn healthz(State(shared): State<Arc<Shared>>) -> Response {
 
 async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let Monitoring {
-        metrics, bus, data, ..
+        metrics,
+        bus,
+        data,
+        store,
     } = &shared.monitoring;
-    match metrics.render(&store_metrics::read(bus, data).await) {
+    match metrics.render(&store_metrics::read(bus, store, data).await) {
         Ok(text) => answer("/metrics", StatusCode::OK, METRICS_TYPE, text),
         Err(_) => refusals::internal().answer(request.method(), request.uri()),
     }

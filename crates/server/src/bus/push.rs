@@ -20,7 +20,6 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
 use super::consumers;
-use super::layers::Disk;
 use super::metrics::Metrics;
 
 /// How long running requests may take when the bus stops. What is cut off is pushed again.
@@ -75,8 +74,8 @@ impl<C: Connections> Connections for ReportingConnections<C> {
     }
 }
 
-/// Posts only what is on disk, and counts the results.
-struct DurableEndpoints {
+/// Counts the results of posts.
+struct CountedEndpoints {
     shared: Shared,
     queue: QueueKey,
 }
@@ -85,28 +84,17 @@ struct DurableEndpoints {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) http: Arc<HttpEndpoints>,
-    pub(super) disk: Arc<dyn Disk>,
     pub(super) metrics: Arc<Metrics>,
     /// How many requests may run at a time.
     pub(super) connections: usize,
 }
 
 #[async_trait]
-impl Endpoints for DurableEndpoints {
+impl Endpoints for CountedEndpoints {
     async fn post(&self, request: Request<'_>, limit: Duration) -> Reply {
-        // After a power cut, neither this message nor the acknowledgement of the one before it may
-        // be missing.
-        let (
-            Shared {
-                http, disk, metrics, ..
-            },
-            began,
-        ) = (&self.shared, Instant::now());
+        let (Shared { http, metrics, .. }, began) = (&self.shared, Instant::now());
         metrics.pushes_in_flight.inc();
-        let reply = match timeout(limit, disk.sync()).await {
-            Ok(Ok(())) => http.post(request, limit.saturating_sub(began.elapsed())).await,
-            Ok(Err(_)) | Err(_) => Reply::Silent("not sent: the bus cannot write to its disk".to_owned()),
-        };
+        let reply = http.post(request, limit).await;
         metrics.pushes_in_flight.dec();
         metrics.pushed(&self.queue, reply.outcome().into(), began.elapsed());
         reply
@@ -187,7 +175,7 @@ impl Pushers {
                 consumer: id.clone(),
             };
             self.shared.metrics.show_endpoint(&queue, true);
-            let endpoints = Arc::new(DurableEndpoints {
+            let endpoints = Arc::new(CountedEndpoints {
                 shared: self.shared.clone(),
                 queue: queue.clone(),
             });

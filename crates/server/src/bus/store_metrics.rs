@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -12,6 +13,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
 use storybus_protocol::push::{PushState, PushStatus};
+use storybus_sqlite::Store;
 use tokio::time::timeout;
 
 use super::consumers;
@@ -34,11 +36,16 @@ const PUSH_STATES: [(PushState, &str); 5] = [
 ];
 
 /// Reads them. `data` is the data directory.
-pub(super) async fn read(bus: &Bus, data: &Path) -> Registry {
+pub(super) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
     let mut queues = Vec::new();
     let complete = timeout(QUEUES_TIME, count(bus, &mut queues)).await == Ok(Ok(true));
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues);
+    registry.register(
+        "damaged_reads",
+        "Reads that found a damaged message and did not deliver it",
+        ConstCounter::new(store.damage_found()),
+    );
     let mut gauge =
         |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     gauge(
@@ -46,12 +53,12 @@ pub(super) async fn read(bus: &Bus, data: &Path) -> Registry {
         "1 if these metrics show every consumer",
         complete.into(),
     );
-    let files = ["bus.db", "bus.db-wal"]
+    let files = ["bus.db", "bus.db-wal", "bus.db-commits"]
         .iter()
         .filter_map(|name| data.join(name).metadata().ok());
     gauge(
         "database_bytes",
-        "Size of the database with its write-ahead log",
+        "Size of the database with its logs",
         files.map(|file| file.len()).sum(),
     );
     if let Ok(disk) = rustix::fs::statvfs(data) {

@@ -3,10 +3,9 @@
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::Router;
 use axum::extract::{Extension, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -15,8 +14,7 @@ use axum::routing::{any, get};
 use bytes::Bytes;
 use http::StatusCode;
 use storybus_api::{Body, Context, ReceiveLimit};
-use storybus_core::ports::StoreError;
-use storybus_server::bus::layers::{self, Disk, Options};
+use storybus_server::bus::layers::{self, Options};
 use storybus_server::bus::limits::Limits as RequestLimits;
 use storybus_server::bus::metrics::Metrics;
 use storybus_server::bus::ports::SystemClock;
@@ -27,21 +25,8 @@ use tokio::sync::watch;
 /// What the routes share with the test.
 pub(crate) struct Backend {
     stopping: watch::Receiver<bool>,
-    pub(crate) disk_failed: AtomicBool,
     pub(crate) begun: AtomicUsize,
     pub(crate) finished: AtomicUsize,
-}
-
-#[async_trait]
-impl Disk for Backend {
-    async fn sync(&self) -> Result<(), StoreError> {
-        match self.disk_failed.load(Ordering::SeqCst) {
-            true => Err(StoreError::Unknown {
-                reason: "the disk failed".to_owned(),
-            }),
-            false => Ok(()),
-        }
-    }
 }
 
 /// `/echo` answers with the body, `/source` with what failed log-ins count for, `/panic` not at all, `/big` with 8 MiB, `/take`
@@ -200,13 +185,11 @@ impl Running {
         let stopping = watch::Sender::new(false);
         let backend = Arc::new(Backend {
             stopping: stopping.subscribe(),
-            disk_failed: AtomicBool::new(false),
             begun: AtomicUsize::new(0),
             finished: AtomicUsize::new(0),
         });
         let metrics = Arc::new(Metrics::default());
         let options = Options {
-            disk: backend.clone(),
             clock: Arc::new(SystemClock::new()),
             publish_time: Duration::from_secs(15),
             proxies,

@@ -1,39 +1,35 @@
 //! What holds for every answer, on a bus that runs: its store, routes, layers and listener.
 
-use std::io::ErrorKind;
-use std::sync::Arc;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use storybus_core::ports::StoreError;
-use storybus_server::bus::layers::Disk;
+use storybus_host::credentials;
 use storybus_server::bus::{Options, Running, prepare_on};
-use storybus_sqlite::Store;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::client::{Answer, Client};
 
-/// A disk that can be held up.
+/// A disk that can be held up, and can fail.
 struct SlowDisk {
-    store: Store,
-    is_held: AtomicBool,
-    /// One for each answer that waits.
-    waiting: Semaphore,
-    /// One for each that may go on.
-    released: Semaphore,
+    /// A sync waits while this is locked.
+    held: Mutex<()>,
+    /// One for each sync that has begun.
+    syncs: Semaphore,
+    fails: AtomicBool,
 }
 
-#[async_trait]
-impl Disk for SlowDisk {
-    async fn sync(&self) -> Result<(), StoreError> {
-        if self.is_held.load(Ordering::SeqCst) {
-            self.waiting.add_permits(1);
-            self.released.acquire().await.unwrap().forget();
+impl SlowDisk {
+    fn sync(&self) -> io::Result<()> {
+        self.syncs.add_permits(1);
+        drop(self.held.lock());
+        match self.fails.load(Ordering::SeqCst) {
+            true => Err(io::Error::other("the disk is gone")),
+            false => Ok(()),
         }
-        self.store.barrier().await
     }
 }
 
@@ -52,7 +48,7 @@ async fn serve() -> Served {
         certificate: None,
         data: folder.path().join("data"),
         credentials_file: None,
-        demo: false,
+        demo: true,
         sso: None,
         new_operator: false,
         in_flight: Duration::from_secs(30),
@@ -67,27 +63,25 @@ async fn serve() -> Served {
         #[cfg(feature = "faults")]
         faults: false,
     };
-    let mut disk = None;
-    let start = prepare_on(&options, |store| {
-        let slow = Arc::new(SlowDisk {
-            store: store.clone(),
-            is_held: AtomicBool::new(false),
-            waiting: Semaphore::new(0),
-            released: Semaphore::new(0),
-        });
-        disk = Some(slow.clone());
-        slow
-    })
-    .await
-    .unwrap();
+    let disk = Arc::new(SlowDisk {
+        held: Mutex::new(()),
+        syncs: Semaphore::new(0),
+        fails: AtomicBool::new(false),
+    });
+    let slow = disk.clone();
+    let start = prepare_on(&options, Some(Arc::new(move || slow.sync())))
+        .await
+        .unwrap();
     let bus = start.await.unwrap();
     let mut served = Served {
         _folder: folder,
         bus,
-        disk: disk.unwrap(),
+        disk,
         token: String::new(),
     };
-    served.log_in().await;
+    served
+        .log_in(served.bus.credentials.clients.operator.clone())
+        .await;
     served
 }
 
@@ -97,12 +91,12 @@ impl Served {
         Client::connect(address.trim_end_matches("/v1/").parse().unwrap()).await
     }
 
-    async fn log_in(&mut self) {
-        let operator = self.bus.credentials.clients.operator.as_ref().unwrap();
+    async fn log_in(&mut self, client: Option<credentials::Client>) {
+        let client = client.unwrap();
         let form = format!(
             "grant_type=client_credentials&client_id={}&client_secret={}",
-            operator.client_id,
-            operator.client_secret.as_ref().unwrap()
+            client.client_id,
+            client.client_secret.as_ref().unwrap()
         );
         let request = format!(
             "POST /v1/oauth/token HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-www-form-urlencoded\r\ncontent-length: {}\r\n\r\n{form}",
@@ -119,7 +113,7 @@ impl Served {
         client.answer().await.unwrap()
     }
 
-    /// A request of the operator.
+    /// A request of the client that logged in last.
     fn request(&self, method: &str, path: &str, body: &str) -> String {
         format!(
             "{method} {path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {}\r\ncontent-length: {}\r\n\r\n{body}",
@@ -129,37 +123,67 @@ impl Served {
     }
 }
 
+/// An event of the demo's producer.
+const EVENT: &str = r#"{"som_version":"1.0.0","message_id":"0b0e5b0a-6f0c-4c55-9d36-0d6f3a1f0001","correlation_id":"0b0e5b0a-6f0c-4c55-9d36-0d6f3a1f0002","message_type":"x.test","timestamp":"2026-10-05T12:00:00Z","originating_system":{"system_id":"demo-ncs","system_type":"ncs","system_name":"Test"},"topic":"som.x.test","payload":{}}"#;
+
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::await_holding_lock, reason = "the lock holds up the store's thread")]
 async fn no_answer_leaves_before_what_it_tells_of_is_on_disk() {
-    let served = serve().await;
-    served.disk.is_held.store(true, Ordering::SeqCst);
-    let mut clients = Vec::new();
-    // The second tells only of the first one's commit.
-    for (method, body, status) in [("POST", "{\"name\":\"desk\"}", 201), ("GET", "", 200)] {
-        let mut client = served.connect().await;
-        client
-            .send(served.request(method, "/v1/admin/tenants", body))
-            .await;
-        let waits = served.disk.waiting.acquire();
-        timeout(Duration::from_secs(60), waits)
-            .await
-            .unwrap()
-            .unwrap()
-            .forget();
-        clients.push((client, status));
-    }
+    let mut served = serve().await;
+    served
+        .log_in(served.bus.credentials.clients.producer.clone())
+        .await;
+    let (disk, publish) = (
+        served.disk.clone(),
+        served.request("POST", "/v1/jwt/messages", EVENT),
+    );
+    let held = disk.held.lock().unwrap();
+    disk.syncs.forget_permits(usize::MAX);
+    let mut clients = [(served.connect().await, 202), (served.connect().await, 200)];
+    clients[0].0.send(&publish).await;
+    timeout(Duration::from_secs(60), disk.syncs.acquire())
+        .await
+        .unwrap()
+        .unwrap()
+        .forget();
+    // The duplicate tells only of the first one's frame.
+    clients[1].0.send(&publish).await;
+    assert_eq!(
+        served.ask(served.request("GET", "/v1/nothing", "")).await.status,
+        404
+    );
     for (client, _) in &clients {
         let read = client.stream.try_read(&mut [0; 1]);
         assert_eq!(read.unwrap_err().kind(), ErrorKind::WouldBlock);
     }
-    served.disk.released.add_permits(clients.len());
+    drop(held);
     for (client, status) in &mut clients {
         let answer = client.answer().await.unwrap();
         assert_eq!(answer.status, *status, "{answer:?}");
-        assert!(answer.body.contains("desk"), "{answer:?}");
     }
-    served.disk.is_held.store(false, Ordering::SeqCst);
     served.bus.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_failed_sync_nothing_is_promised() {
+    let mut served = serve().await;
+    served
+        .log_in(served.bus.credentials.clients.producer.clone())
+        .await;
+    served.disk.fails.store(true, Ordering::SeqCst);
+    // Not even the retry, which the writer knows from its memory.
+    for _ in 0..2 {
+        let answer = served
+            .ask(served.request("POST", "/v1/jwt/messages", EVENT))
+            .await;
+        assert!(
+            answer.status == 503 && answer.head.contains("retry-after"),
+            "{answer:?}"
+        );
+        served.disk.fails.store(false, Ordering::SeqCst);
+    }
+    assert!(served.bus.failed().await.contains("the disk is gone"));
+    served.bus.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -113,14 +113,3 @@ async fn only_a_request_that_may_write_goes_on_without_its_client() {
     pause(400).await;
     assert_eq!(backend.finished.load(Ordering::SeqCst), 1);
 }
-
-#[tokio::test]
-async fn after_a_failed_disk_nothing_is_promised() {
-    let bus = Running::start(short()).await;
-    let mut client = Client::connect(bus.address).await;
-    assert_eq!(client.post("/echo", b"x").await.unwrap().status, 200);
-    bus.backend.disk_failed.store(true, Ordering::SeqCst);
-    let answer = client.post("/echo", b"x").await.unwrap();
-    assert_eq!((answer.status, answer.rule().as_str()), (503, "bus.unavailable"));
-    assert!(answer.head.contains("retry-after"));
-}

@@ -1,19 +1,14 @@
 //! Blocks: messages of one workspace, one behind another, compressed.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
-use std::rc::Rc;
-
 use bytes::Bytes;
 use rusqlite::{Params, Row};
 use storybus_core::domain::archived::{Archived, Head};
 use storybus_core::domain::time::Millis;
-use zstd::bulk::Compressor;
 
 use super::heads::{Encoder, HeadRef, Heads};
-use crate::error::Failure;
+use crate::error::{Damage, Failure};
 use crate::rows::{self, Rows};
-use crate::writer::Tx;
+use crate::tx::Tx;
 use crate::zstd_context;
 
 /// What is not believed of a block's size, in bytes: only damage says so.
@@ -33,7 +28,7 @@ pub(super) struct Block {
     pub(super) first_at: Millis,
     pub(super) last_at: Millis,
     heads_bytes: i64,
-    bodies_bytes: i64,
+    pub(super) bodies_bytes: i64,
 }
 
 impl Block {
@@ -78,11 +73,32 @@ impl Block {
         Ok(BlockHeads { block: self, bytes })
     }
 
-    /// Reads its messages.
+    /// Reads its messages, whose bodies share one buffer.
     pub(super) fn messages(self, rows: &impl Rows) -> Result<Vec<Placed>, Failure> {
-        let (heads, bodies) = (self.heads(rows)?, self.bodies(rows)?);
-        let message = |head: HeadRef<'_>| Ok((head.seq, heads.archived(&head, &bodies)?));
-        heads.iter().map(|head| head.and_then(message)).collect()
+        let (heads, bodies) = (self.heads(rows)?, Bytes::from(self.bodies(rows)?));
+        let message = |head: HeadRef<'_>| {
+            let body = bodies
+                .get(head.body.clone())
+                .ok_or_else(|| self.damaged("its bodies end early"))?;
+            Ok((
+                head.seq,
+                Archived {
+                    head: heads.head(&head)?,
+                    body: bodies.slice_ref(body),
+                },
+            ))
+        };
+        let messages: Vec<_> = heads
+            .iter()
+            .map(|head| head.and_then(message))
+            .collect::<Result<_, _>>()?;
+        // The heads count from the row's first position and time, which no checksum covers.
+        if messages.last().map(|(seq, last)| (*seq, last.head.published_at))
+            != Some((self.last_seq, self.last_at))
+        {
+            return Err(self.damaged("its heads are not those of its row"));
+        }
+        Ok(messages)
     }
 
     /// Reads its bodies, as one.
@@ -114,9 +130,9 @@ impl Block {
             last_seq,
             ..
         } = self;
-        Failure::Stored(format!(
-            "archive block {id} (messages {first_seq} to {last_seq}) is damaged: {what}; restore a backup"
-        ))
+        Failure::Damaged(Damage(format!(
+            "archive block {id} (messages {first_seq} to {last_seq}) is damaged: {what}"
+        )))
     }
 }
 
@@ -146,170 +162,63 @@ impl BlockHeads {
     pub(super) fn head(&self, head: &HeadRef<'_>) -> Result<Head, Failure> {
         head.to_head().map_err(|_| self.block.damaged("its heads"))
     }
-
-    /// A head with its body.
-    pub(super) fn archived(&self, head: &HeadRef<'_>, bodies: &[u8]) -> Result<Archived, Failure> {
-        let body = bodies.get(head.body.clone());
-        Ok(Archived {
-            head: self.head(head)?,
-            body: Bytes::copy_from_slice(body.ok_or_else(|| self.block.damaged("its bodies end early"))?),
-        })
-    }
-
-    fn size(&self) -> usize {
-        self.bytes.len()
-    }
-}
-
-/// A block that is wholly decompressed.
-pub(super) struct Whole {
-    pub(super) heads: BlockHeads,
-    pub(super) bodies: Vec<u8>,
-}
-
-/// The blocks that were read last. No id is used twice, and a block changes only by an erasure, which makes it
-/// smaller.
-pub(crate) struct BlockCache {
-    kept: RefCell<VecDeque<Rc<Whole>>>,
-    most_bytes: usize,
-}
-
-impl Default for BlockCache {
-    /// For reading in the order of publication.
-    fn default() -> Self {
-        Self::of(4 * 1024 * 1024)
-    }
-}
-
-impl BlockCache {
-    /// A receive from a backlog takes ten messages of one story, each from another block. With the
-    /// default size, blocks are evicted before their other stories are received.
-    pub(crate) fn for_receives() -> Self {
-        Self::of(12 * 1024 * 1024)
-    }
-
-    fn of(most_bytes: usize) -> Self {
-        Self {
-            kept: RefCell::default(),
-            most_bytes,
-        }
-    }
-
-    pub(super) fn whole(&self, rows: &impl Rows, block: Block) -> Result<Rc<Whole>, Failure> {
-        let mut kept = self.kept.borrow_mut();
-        if let Some(at) = kept.iter().position(|whole| {
-            (whole.heads.block.id, whole.heads.block.bodies_bytes) == (block.id, block.bodies_bytes)
-        }) && let Some(whole) = kept.remove(at)
-        {
-            kept.push_front(Rc::clone(&whole));
-            return Ok(whole);
-        }
-        let whole = Rc::new(Whole {
-            heads: block.heads(rows)?,
-            bodies: block.bodies(rows)?,
-        });
-        kept.push_front(Rc::clone(&whole));
-        let mut bytes = 0;
-        kept.retain(|whole| {
-            let fits = bytes < self.most_bytes;
-            bytes += whole.heads.size() + whole.bodies.len();
-            fits
-        });
-        Ok(whole)
-    }
 }
 
 /// A message with its place.
 pub(super) type Placed = (i64, Archived);
 
-/// A block to be written.
+/// A block to be written, of messages of one workspace.
+#[derive(Default)]
 pub(super) struct NewBlock {
-    workspace: i64,
-    first: (i64, Millis),
-    last: (i64, Millis),
+    /// With the positions and times of the first and the last message.
+    heads: Option<(Encoder, [(i64, Millis); 2])>,
     count: usize,
-    sizes: (usize, usize),
-    heads: Vec<u8>,
     bodies: Vec<u8>,
 }
 
-/// Makes blocks.
-pub(super) struct Packer(Compressor<'static>);
-
-impl Packer {
-    pub(super) fn new() -> std::io::Result<Self> {
-        zstd_context::compressor().map(Self)
-    }
-
-    /// Makes one of messages of a workspace, with their places; `None` of none.
-    pub(super) fn pack(&mut self, workspace: i64, messages: &[Placed]) -> std::io::Result<Option<NewBlock>> {
-        let place = |(seq, message): &Placed| (*seq, message.head.published_at);
-        let (Some(first), Some(last)) = (messages.first().map(place), messages.last().map(place)) else {
-            return Ok(None);
-        };
-        let mut heads = Encoder::new(first.0, first.1);
-        let mut bodies = Vec::with_capacity(messages.iter().map(|(_, message)| message.body.len()).sum());
-        for (seq, message) in messages {
-            heads.push(*seq, &message.head, message.body.len());
-            bodies.extend_from_slice(&message.body);
-        }
-        let heads = heads.finish();
-        Ok(Some(NewBlock {
-            workspace,
-            first,
-            last,
-            count: messages.len(),
-            sizes: (heads.len(), bodies.len()),
-            heads: self.0.compress(&heads)?,
-            bodies: self.0.compress(&bodies)?,
-        }))
-    }
-}
-
 impl NewBlock {
-    /// Puts it in the place of its messages' rows; whether they were all there.
-    pub(super) fn replace(&self, tx: &Tx<'_>) -> Result<bool, Failure> {
-        let range = (self.workspace, self.first.0, self.last.0);
-        let there = tx.find(
-            "SELECT count(*) FROM message INDEXED BY message_workspace WHERE workspace = ?1 AND seq BETWEEN ?2 AND ?3",
-            range,
-            |row| row.get::<_, i64>(0),
-        )?;
-        if there != Some(rows::limit(self.count)) {
-            return Ok(false);
+    pub(super) fn add(&mut self, seq: i64, message: &Archived) {
+        let place = (seq, message.head.published_at);
+        let (heads, [_, last]) = self
+            .heads
+            .get_or_insert_with(|| (Encoder::new(place.0, place.1), [place; 2]));
+        *last = place;
+        heads.push(seq, &message.head, message.body.len());
+        if self.bodies.is_empty() {
+            self.bodies
+                .reserve(message.body.len().saturating_mul(64).min(256 * 1024));
         }
-        // first: where there is no room, the block finds the rows'
-        tx.execute(
-            "DELETE FROM message WHERE seq IN (SELECT seq FROM message INDEXED BY message_workspace
-                                               WHERE workspace = ?1 AND seq BETWEEN ?2 AND ?3)",
-            range,
-        )?;
-        self.insert(tx)?;
-        Ok(true)
+        self.bodies.extend_from_slice(&message.body);
+        self.count += 1;
     }
 
-    /// Adds it.
-    pub(super) fn insert(&self, tx: &Tx<'_>) -> Result<(), Failure> {
-        self.insert_as(tx, None)
+    /// Its messages, and the bytes of their bodies.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.count, self.bodies.len())
     }
 
-    /// Adds it with the id of a block that was deleted, so that the index finds it.
-    pub(super) fn insert_as(&self, tx: &Tx<'_>, id: Option<i64>) -> Result<(), Failure> {
+    /// Adds it, unless it is empty. With the `id` of a block that was deleted, the index finds it.
+    pub(super) fn insert(self, tx: &Tx<'_>, workspace: i64, id: Option<i64>) -> Result<(), Failure> {
+        let Some((heads, [first, last])) = self.heads else {
+            return Ok(());
+        };
+        let heads = heads.finish();
         tx.execute(
             "INSERT INTO archive_block (workspace, first_seq, last_seq, first_at, last_at, count, heads_bytes, bodies_bytes,
                                         heads, bodies, id)
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
             (
-                self.workspace,
-                self.first.0,
-                self.last.0,
-                self.first.1.0,
-                self.last.1.0,
+                workspace,
+                first.0,
+                last.0,
+                first.1.0,
+                last.1.0,
                 rows::limit(self.count),
-                rows::limit(self.sizes.0),
-                rows::limit(self.sizes.1),
-                &self.heads,
-                &self.bodies,id,
+                rows::limit(heads.len()),
+                rows::limit(self.bodies.len()),
+                zstd_context::compress(&heads)?,
+                zstd_context::compress(&self.bodies)?,
+                id,
             ),
         )?;
         Ok(())

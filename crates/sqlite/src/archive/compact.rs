@@ -1,6 +1,6 @@
 //! The compactor: a thread that moves published messages into compressed blocks, and merges the indexes of the blocks.
 //!
-//! It changes the database only through small commands of the writer, each a whole step, so that a crash leaves the state before
+//! It changes the database only through small commands of the applier, each a whole step, so that a crash leaves the state before
 //! or after one. It waits for each command before it sends the next: under load it gets no more than its share.
 
 use std::sync::Weak;
@@ -11,14 +11,18 @@ use rusqlite::Connection;
 use storybus_core::ports::StoreError;
 use tokio::sync::oneshot;
 
-use super::block::{BlockCache, Packer, Placed};
-use super::index::{self, ArchiveLimits, Archiving};
+use super::append::pack_rows;
+use super::cache::BlockCache;
+use super::copies;
+use super::index::{self, Archiving};
+use super::limits::ArchiveLimits;
 use crate::error::{Failure, closed};
 use crate::inner::Inner;
 use crate::reader::View;
-use crate::rows::{self, Rows as _, head_columns, read_archived};
-use crate::snapshot_copy::{self, SnapshotCopy};
+use crate::rows::{self, Rows};
 
+/// Blocks of one transaction.
+const BLOCKS: usize = 8;
 /// How often it looks whether there is something to do. Pacing alone: nothing waits for it.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How many looks it leaves out after a failure (there is no room, most likely).
@@ -77,7 +81,7 @@ impl Orders {
                 }
                 Ok(Order::Stop) | Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) if pause > 0 => {
-                    // not at the end, when the writer goes first
+                    // not at the end, when the applier goes first
                     if let Some(error) = failed.take() {
                         tracing::warn!(%error, "archiving failed; it goes on later");
                     }
@@ -120,71 +124,36 @@ fn work(
     archiving.index()
 }
 
+/// Whether the table has so many rows.
+fn has_messages(rows: &impl Rows, count: usize) -> Result<bool, Failure> {
+    let sql = "SELECT count(*) FROM (SELECT 1 FROM message INDEXED BY message_workspace LIMIT ?1)";
+    Ok(rows.find(sql, [rows::limit(count)], |row| row.get(0))? >= Some(rows::limit(count)))
+}
+
 impl Archiving<'_> {
-    /// Makes blocks until no more than so many messages are left.
+    /// Makes blocks until no more than so many rows are left. With none left, it also copies the snapshots at once.
     fn compact(&self, tail: usize) -> Result<(), StoreError> {
+        let (writer, limits) = (&self.inner.writer, self.limits);
         // a few blocks at a time, not a message
-        let worth_it = tail.saturating_add(tail / 8).saturating_add(1);
-        if !self.has_messages(worth_it)? {
-            return Ok(());
-        }
-        let failed = |error| Failure::Stored(format!("compression failed: {error}"));
-        let mut packer = Packer::new().map_err(failed)?;
-        while self.has_messages(tail.saturating_add(1))? {
-            let Some((workspace, messages)) = self.oldest()? else {
-                break;
-            };
-            let Some(block) = packer.pack(workspace, &messages).map_err(failed)? else {
-                break;
-            };
-            let mut copies = Vec::new();
-            for (seq, message) in &messages {
-                copies.extend(SnapshotCopy::of(&self.view, workspace, *seq, message)?);
-            }
-            // when they were not all there any more, the sweeper has been faster, and the next look sees what it left
-            self.inner.writer.call_blocking(move |tx| {
-                if block.replace(tx)? {
-                    let mut statement = tx.prepare(snapshot_copy::INSERT)?;
-                    copies.iter().try_for_each(|copy| copy.insert(&mut statement))?;
+        let mut more = has_messages(&self.view, tail.saturating_add(tail / 8).saturating_add(1))?;
+        while more {
+            more = writer.call_blocking(move |tx| {
+                for _ in 0..BLOCKS {
+                    let oldest =
+                        tx.find("SELECT workspace FROM message ORDER BY seq LIMIT 1", [], |row| {
+                            row.get(0)
+                        })?;
+                    match oldest {
+                        Some(of)
+                            if has_messages(tx, tail.saturating_add(1))? && pack_rows(tx, of, limits)? => {}
+                        _ => return Ok(false),
+                    }
                 }
-                Ok(())
+                Ok(true)
             })?;
         }
+        while tail == 0 && writer.call_blocking(|tx| copies::until(tx, tx.now()))? {}
         Ok(())
-    }
-
-    fn has_messages(&self, count: usize) -> Result<bool, StoreError> {
-        let sql = "SELECT count(*) FROM (SELECT 1 FROM message INDEXED BY message_workspace LIMIT ?1)";
-        let found = self
-            .view
-            .find(sql, [rows::limit(count)], |row| row.get::<_, i64>(0))?;
-        Ok(found >= Some(rows::limit(count)))
-    }
-
-    /// The oldest message's workspace, and its first messages: of a workspace in which little happens, all there are.
-    fn oldest(&self) -> Result<Option<(i64, Vec<Placed>)>, StoreError> {
-        let sql = "SELECT workspace FROM message ORDER BY seq LIMIT 1";
-        let Some(workspace) = self.view.find(sql, [], |row| row.get::<_, i64>(0))? else {
-            return Ok(None);
-        };
-        let mut statement = self.view.prepare(concat!(
-            "SELECT ",
-            head_columns!(),
-            ", body FROM message INDEXED BY message_workspace WHERE workspace = ?1 ORDER BY seq LIMIT ?2"
-        ))?;
-        let mut found = statement
-            .query((workspace, rows::limit(self.limits.block_messages)))
-            .map_err(Failure::from)?;
-        let (mut messages, mut bytes) = (Vec::new(), 0);
-        while let Some(row) = found.next().map_err(Failure::from)? {
-            let (seq, message) = read_archived(row).map_err(Failure::from)?;
-            bytes += message.body.len();
-            if bytes > self.limits.block_bytes && !messages.is_empty() {
-                break;
-            }
-            messages.push((seq, message));
-        }
-        Ok(Some((workspace, messages)))
     }
 
     fn index(&self) -> Result<(), StoreError> {

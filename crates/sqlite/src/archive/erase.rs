@@ -3,11 +3,11 @@
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_protocol::id::MessageId;
 
-use super::block::{Block, Packer};
+use super::block::{Block, NewBlock};
 use super::index::{self, Kind, hash};
 use crate::error::Failure;
 use crate::reader::View;
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// The ids of the blocks from `from` on that may hold messages of the story, in order.
 pub(crate) fn candidates(
@@ -40,12 +40,10 @@ pub(crate) fn from_block(
     if erased.is_empty() {
         return Ok(Vec::new());
     }
-    let packed = Packer::new().and_then(|mut packer| packer.pack(workspace, &kept));
-    let packed = packed.map_err(|error| Failure::Stored(format!("compression failed: {error}")))?;
+    let mut rest = NewBlock::default();
+    kept.iter().for_each(|(seq, message)| rest.add(*seq, message));
     tx.execute("DELETE FROM archive_block WHERE id = ?1", [id])?;
-    if let Some(rest) = packed {
-        rest.insert_as(tx, Some(id))?;
-    }
+    rest.insert(tx, workspace, Some(id))?;
     for (seq, _) in &erased {
         tx.execute("INSERT OR IGNORE INTO erased_message (seq) VALUES (?1)", [seq])?;
     }

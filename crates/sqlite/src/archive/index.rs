@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use storybus_core::ports::StoreError;
 
 use super::block::{Block, COLUMNS};
+use super::limits::ArchiveLimits;
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// A hash and a block, big-endian: 8 bytes, and 4 as the distance from the run's first block.
 const PAIR_BYTES: usize = 12;
@@ -26,33 +27,6 @@ const PAGE_PAIRS: usize = 330;
 const STEP_PAGES: usize = 64;
 /// Runs of this level are not merged any more: with the usual limits one holds two million messages.
 const LAST_LEVEL: i64 = 3;
-
-/// How the archive is laid out. Only tests and measurements have a reason to change it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ArchiveLimits {
-    /// The newest messages, of all workspaces together, that are left as they are.
-    pub tail: usize,
-    /// Messages of one block, at most.
-    pub block_messages: usize,
-    /// Bytes of their bodies, at most, unless one alone has more.
-    pub block_bytes: usize,
-    /// Blocks that a first run is made of.
-    pub run_blocks: usize,
-    /// Runs of which a longer one is made.
-    pub fan: usize,
-}
-
-impl Default for ArchiveLimits {
-    fn default() -> Self {
-        Self {
-            tail: 2048,
-            block_messages: 64,
-            block_bytes: 256 * 1024,
-            run_blocks: 64,
-            fan: 8,
-        }
-    }
-}
 
 /// The thread at work.
 pub(super) struct Archiving<'a> {

@@ -10,7 +10,7 @@ use super::block::{Block, BlockHeads};
 use super::heads::HeadRef;
 use super::index::{self, Kind, hash};
 use crate::error::Failure;
-use crate::rows::{self, Rows as _, head_columns, read_archived, read_head};
+use crate::rows::{self, Rows as _, head_columns, message_columns, read_archived, read_head};
 
 fn is_about(head: &HeadRef<'_>, story: [u8; 16], correlation: Option<CorrelationId>) -> bool {
     head.story == Some(story) || correlation.is_some_and(|id| head.correlation() == Some(*id.as_bytes()))
@@ -119,8 +119,8 @@ impl Look<'_> {
     pub(super) fn get(&self, seq: i64) -> Result<Option<Archived>, Failure> {
         let sql = concat!(
             "SELECT ",
-            head_columns!(),
-            ", body FROM message WHERE seq = ?1 AND workspace = ?2"
+            message_columns!(),
+            " FROM message WHERE seq = ?1 AND workspace = ?2"
         );
         let message = match self.view.find(sql, [seq, self.workspace], read_archived)? {
             Some((_, message)) => Some(message),

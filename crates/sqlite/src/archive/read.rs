@@ -1,4 +1,4 @@
-//! A range of time, part by part.
+//! A range of time, part by part. Damaged messages are reported and left out, so that a replay goes on behind them.
 
 use std::ops::ControlFlow;
 
@@ -10,7 +10,7 @@ use storybus_core::ports::archive::PartLimits;
 use super::Look;
 use super::block::Block;
 use crate::error::Failure;
-use crate::rows::{BODY, head_columns, read_head};
+use crate::rows::{self, Rows as _, message_columns, read_archived};
 
 /// The part of a range in which there is nothing.
 pub(super) fn nothing() -> Part {
@@ -70,26 +70,36 @@ impl Look<'_> {
             if block.first_at >= reading.range.to {
                 return Ok(ControlFlow::Break(true));
             }
-            let heads = block.heads(self.view)?;
-            for head in heads.iter() {
-                let place = head?;
-                if place.seq <= reading.after {
-                    continue;
-                }
-                let flow = reading.offer(
-                    place.published_at,
-                    place.body.len(),
-                    || heads.head(&place),
-                    || {
-                        let whole = self.view.blocks().whole(self.view, block)?;
-                        Ok(whole.heads.archived(&place, &whole.bodies)?.body)
-                    },
-                )?;
-                if flow.is_break() {
-                    return Ok(flow);
-                }
+            let read = self.read_block(block, reading);
+            match self.view.unless_damaged(read)? {
+                Some(flow) if flow.is_break() => return Ok(flow),
+                Some(_) => {}
+                None => reading.pass(block.last_seq),
             }
             next = self.block_behind(block.last_seq)?;
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn read_block(&self, block: Block, reading: &mut Reading<'_>) -> Result<ControlFlow<bool>, Failure> {
+        let heads = block.heads(self.view)?;
+        for head in heads.iter() {
+            let place = head?;
+            if place.seq <= reading.after {
+                continue;
+            }
+            let flow = reading.offer(
+                place.published_at,
+                place.body.len(),
+                || heads.head(&place),
+                || {
+                    let message = self.view.blocks().message(self.view, block, place.seq)?;
+                    Ok(message.ok_or_else(|| block.damaged("its heads"))?.body)
+                },
+            )?;
+            if flow.is_break() {
+                return Ok(flow);
+            }
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -103,21 +113,24 @@ impl Look<'_> {
     }
 
     fn read_rows(&self, reading: &mut Reading<'_>) -> Result<ControlFlow<bool>, Failure> {
-        let mut statement = self.view.prepare(concat!(
-            "SELECT ",
-            head_columns!(),
-            ", body FROM message INDEXED BY message_workspace WHERE workspace = ?1 AND seq > ?2 ORDER BY seq"
-        ))?;
+        let sql = "SELECT seq, published_at FROM message INDEXED BY message_workspace WHERE workspace = ?1 AND seq > ?2 ORDER BY seq";
+        let whole = concat!("SELECT ", message_columns!(), " FROM message WHERE seq = ?1");
+        let mut statement = self.view.prepare(sql)?;
         let mut found = statement.query([self.workspace, reading.after])?;
         while let Some(row) = found.next()? {
-            let head = read_head(row)?;
-            let body = row.get_ref(BODY)?.as_blob().map_err(rusqlite::Error::from)?;
-            let flow = reading.offer(
-                head.published_at,
-                body.len(),
-                || Ok(head.clone()),
-                || Ok(Bytes::copy_from_slice(body)),
-            )?;
+            let seq = row.get(0)?;
+            if rows::millis(row, 1)? < reading.range.from {
+                continue;
+            }
+            let Some((_, Archived { head, body })) = self
+                .view
+                .unless_damaged(self.view.find(whole, [seq], read_archived))?
+                .flatten()
+            else {
+                reading.pass(seq);
+                continue;
+            };
+            let flow = reading.offer(head.published_at, body.len(), || Ok(head), || Ok(body))?;
             if flow.is_break() {
                 return Ok(flow);
             }
@@ -137,6 +150,11 @@ struct Reading<'s> {
 }
 
 impl Reading<'_> {
+    /// Goes on behind damage.
+    fn pass(&mut self, seq: i64) {
+        self.part.last = Some(rows::position(seq));
+    }
+
     /// Looks at the next message. Breaks before one that is behind the range, or does not fit.
     fn offer(
         &mut self,

@@ -9,17 +9,18 @@ use std::time::Duration;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::queues::RETENTION;
 
+use super::append::sound_row;
 use super::block::{Block, COLUMNS};
-use super::index;
+use super::{copies, index};
 use crate::error::Failure;
-use crate::rows::{self, BODY, Rows as _, head_columns, read_archived};
+use crate::rows::{self, Rows as _};
 use crate::snapshot_copy::{self, SnapshotCopy};
-use crate::writer::Tx;
+use crate::tx::Tx;
 
 /// Messages looked at in one step.
 const MESSAGES: usize = 100;
 /// Blocks looked at in one step: freeing one takes a look at each of its pages.
-const BLOCKS: usize = 4;
+const BLOCKS: usize = 16;
 /// A receive may be about to load what its queue has just let go.
 const MARGIN: Duration = Duration::from_secs(3600);
 
@@ -48,7 +49,11 @@ impl Retention {
 
     /// One step; whether there is more to do.
     pub(crate) fn step(&mut self, tx: &Tx<'_>) -> Result<bool, Failure> {
-        Ok(self.messages(tx)? | self.blocks(tx)? | index::sweep(tx)?)
+        tx.execute(
+            "DELETE FROM damaged_message WHERE found_at <= ?1",
+            [self.cutoff(tx).0],
+        )?;
+        Ok(self.messages(tx)? | copies::step(tx)? | self.blocks(tx)? | index::sweep(tx)?)
     }
 
     fn cutoff(&self, tx: &Tx<'_>) -> Millis {
@@ -89,6 +94,7 @@ impl Retention {
         )?;
         for block in &old {
             if !holds_what_is_referred_to(tx, *block)? {
+                copies::of_block(tx, *block)?;
                 tx.execute("DELETE FROM archive_block WHERE id = ?1", [block.id])?;
             }
         }
@@ -101,16 +107,11 @@ impl Retention {
 
 /// A story's last snapshot may be kept longer than the archive.
 fn copy_snapshot(tx: &Tx<'_>, seq: i64) -> Result<(), Failure> {
-    let sql = concat!(
-        "SELECT ",
-        head_columns!(),
-        ", body, workspace FROM message WHERE seq = ?1"
-    );
-    let found = tx.find(sql, [seq], |row| Ok((row.get(BODY + 1)?, read_archived(row)?.1)))?;
-    if let Some((workspace, message)) = found
-        && let Some(copy) = SnapshotCopy::of(tx, workspace, seq, &message)?
+    let sql = "SELECT 1 FROM message CROSS JOIN snapshot USING (workspace, story) WHERE seq = ?1 AND snapshot.message = ?1";
+    if tx.find(sql, [seq], |_| Ok(()))?.is_some()
+        && let Some((workspace, message)) = sound_row(tx, seq)?
     {
-        copy.insert(&mut *tx.prepare(snapshot_copy::INSERT)?)?;
+        SnapshotCopy::new(workspace, seq, &message)?.insert(&mut *tx.prepare(snapshot_copy::INSERT)?)?;
     }
     Ok(())
 }

@@ -1,12 +1,29 @@
-//! A look at every block: whether it says what its row says.
+//! A look at every stored message: whether it is what was written.
+
+use storybus_core::ports::StoreError;
 
 use super::block::{Block, COLUMNS};
 use crate::error::Failure;
 use crate::reader::View;
-use crate::rows::{self, Rows as _};
+use crate::rows::{self, Rows as _, message_columns, read_archived};
 
-/// Reads all blocks, one after another; tells of each that is not whole.
-pub(crate) fn verify(view: &View<'_>, mut report: impl FnMut(&Failure)) -> Result<(), Failure> {
+/// Reads all of them, and names each row and block that is damaged. Rows have checksums only if `has_checksums`.
+pub(crate) fn verify(
+    view: &View<'_>,
+    has_checksums: bool,
+    mut report: impl FnMut(String),
+) -> Result<(), Failure> {
+    let mut report = |failure: Failure| match failure {
+        Failure::Damaged(damage) => report(damage.0),
+        other => report(StoreError::from(other).to_string()),
+    };
+    for table in ["message", "snapshot_copy"].into_iter().filter(|_| has_checksums) {
+        let mut statement = view.prepare(&format!("SELECT {} FROM {table}", message_columns!()))?;
+        let mut found = statement.query([])?;
+        while let Some(row) = found.next()? {
+            read_archived(row).map_err(|error| report(error.into())).ok();
+        }
+    }
     let mut last = 0;
     loop {
         let next = view.find(
@@ -18,7 +35,7 @@ pub(crate) fn verify(view: &View<'_>, mut report: impl FnMut(&Failure)) -> Resul
             return Ok(());
         };
         if let Err(failure) = one(view, block, count) {
-            report(&failure);
+            report(failure);
         }
         last = block.id;
     }

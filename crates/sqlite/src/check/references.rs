@@ -2,7 +2,7 @@
 
 use storybus_core::domain::time::Millis;
 
-use super::{Checked, DEAD, PURGE, REPORT};
+use super::{Checked, DAMAGED, REPORT};
 use crate::error::Failure;
 use crate::messages;
 use crate::reader::View;
@@ -79,21 +79,19 @@ pub(super) fn counters(checked: &mut Checked, view: &View<'_>, queues: &[Queue])
 /// Everything that waits, and every dead letter, has its message.
 pub(super) fn messages(checked: &mut Checked, view: &View<'_>, queues: &[Queue]) -> Result<(), Failure> {
     for queue in queues {
-        for (sql, from, what, advice) in [
+        for (sql, from, what) in [
             (
                 "SELECT message, enqueued_at FROM queue_message WHERE queue = ?1 AND position >= ?2 AND +state < 3",
                 queue.purged_below,
                 "a message in the queue",
-                PURGE,
             ),
             (
                 "SELECT message, dead_at FROM dead_letter WHERE queue = ?1 AND position >= ?2",
                 0,
                 "a dead letter",
-                DEAD,
             ),
         ] {
-            let mut kind = checked.kind(advice);
+            let mut kind = checked.kind(DAMAGED);
             let mut statement = view.prepare(sql)?;
             let mut rows = statement.query([queue.id, from])?;
             while let Some(row) = rows.next()? {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use storybus_core::ports::audit::AuditEntry;
 
+use super::row::Counters;
 use crate::audit;
 use crate::error::Failure;
 use crate::registry::Queue;
 use crate::rows::{self, Rows as _};
-use crate::writer::{Change, Tx};
+use crate::tx::{Touch, Tx};
 
 /// Empties it; how many messages went. `None` when there is no such queue.
 pub(crate) fn purge(tx: &mut Tx<'_>, queue: &Arc<Queue>, audit: &AuditEntry) -> Result<Option<u64>, Failure> {
@@ -26,7 +27,7 @@ pub(crate) fn purge(tx: &mut Tx<'_>, queue: &Arc<Queue>, audit: &AuditEntry) -> 
     };
     audit::write(tx, audit)?;
     // Taken, not looked up: only a position that this transaction uses is sure to be known after a restart.
-    let below = tx.next_position()?;
+    let below = tx.next_position();
     tx.execute(
         "UPDATE queue SET purged_at = ?2, purged_below = ?3, purging = 1 WHERE id = ?1",
         [id, tx.now().0, below],
@@ -35,13 +36,14 @@ pub(crate) fn purge(tx: &mut Tx<'_>, queue: &Arc<Queue>, audit: &AuditEntry) -> 
     let (visible, in_flight) = (visible + change.visible, in_flight + change.in_flight);
     tx.count(
         id,
-        Change {
+        Counters {
             visible: -visible,
             in_flight: -in_flight,
-            ..Change::default()
+            dead_lettered: 0,
         },
     );
     tx.live_only_from(queue, below);
+    tx.touch(id, Touch::Removed);
     Ok(Some(u64::try_from(visible + in_flight).unwrap_or(0)))
 }
 

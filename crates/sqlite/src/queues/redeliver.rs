@@ -1,5 +1,6 @@
 //! What jobs put into a queue.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_core::domain::archived::Position;
@@ -7,20 +8,17 @@ use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queue_control::{Redelivered, Redelivery};
-use storybus_protocol::id::{CorrelationId, JobId, MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
-use super::{Arrival, enqueue};
+use super::row::{self, Counters, QueueRow};
 use crate::error::Failure;
 use crate::rows::{self, Rows as _};
-use crate::writer::Tx;
+use crate::tx::{Touch, Tx};
 use crate::{dead_letters, jobs, messages, snapshots};
 
 /// How long it is remembered how far a job has delivered, from its last delivery on: longer than anything that could be
 /// delivered again is kept.
 const MEMORY: Duration = Duration::from_secs(30 * 24 * 3600);
-
-/// How many messages of a job one transaction puts in.
-pub(crate) const PART: usize = 25;
 
 /// One message of a job, without its body: that is stored already.
 struct Source {
@@ -37,10 +35,8 @@ struct Source {
 pub(crate) struct Redeliver {
     queue: Option<i64>,
     workspace: WorkspaceId,
-    job: JobId,
-    /// Looked at, if it is there.
-    turn: Option<Turn>,
-    mark: String,
+    turn: Turn,
+    mark: Arc<str>,
     sources: Vec<Source>,
 }
 
@@ -48,8 +44,7 @@ impl Redeliver {
     pub(crate) fn new(
         queue: Option<i64>,
         key: &QueueKey,
-        job: &JobId,
-        turn: Option<&Turn>,
+        turn: &Turn,
         mark: &str,
         messages: &[Redelivery],
     ) -> Result<Self, StoreError> {
@@ -68,17 +63,14 @@ impl Redeliver {
         Ok(Self {
             queue,
             workspace: key.workspace.clone(),
-            job: job.clone(),
-            turn: turn.cloned(),
-            mark: mark.to_owned(),
+            turn: turn.clone(),
+            mark: mark.into(),
             sources: messages.iter().map(source).collect::<Result<_, StoreError>>()?,
         })
     }
 
     pub(crate) fn run(&self, tx: &mut Tx<'_>) -> Result<Redelivered, Failure> {
-        if let Some(turn) = &self.turn
-            && !jobs::has_turn(tx, turn)?
-        {
+        if !jobs::has_turn(tx, &self.turn)? {
             return Ok(Redelivered::Overtaken);
         }
         // the registry is as of the last commit
@@ -86,7 +78,7 @@ impl Redeliver {
         let Some(queue) = tx.find(open, [self.queue], |row| row.get::<_, i64>(0))? else {
             return Ok(Redelivered::NoQueue);
         };
-        let job = self.job.as_str();
+        let job = self.turn.job.as_str();
         let through: i64 = tx
             .find(
                 "SELECT through FROM redelivered WHERE job = ?1 AND queue = ?2",
@@ -109,14 +101,18 @@ impl Redeliver {
             if source.is_latest && !snapshots::is_last(tx, source.place, source.message)? {
                 continue;
             }
-            let arrival = Arrival {
-                position: tx.next_position()?,
-                message: source.message,
-                message_id: source.message_id,
-                group: &source.group,
-                redelivery: Some(&self.mark),
+            let row = QueueRow {
+                redelivery: Some(Arc::clone(&self.mark)),
+                ..QueueRow::new(
+                    *source.group.as_bytes(),
+                    source.message,
+                    source.message_id,
+                    tx.now(),
+                )
             };
-            enqueue(tx, queue, arrival)?;
+            row.write(&mut *tx.prepare(row::WRITE)?, (queue, tx.next_position()))?;
+            tx.count(queue, Counters::of(row.state, 1));
+            tx.touch(queue, Touch::Appended);
         }
         if last > through {
             tx.execute(

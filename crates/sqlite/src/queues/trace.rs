@@ -7,8 +7,7 @@ use storybus_core::domain::trace::{QueueTrace, Trace, TraceState};
 use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::{ConnectionId, MessageId};
 
-use super::group::{ACKNOWLEDGED, HIDDEN, REJECTED};
-use super::retention_cutoff;
+use super::row::RowState;
 use crate::error::Failure;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
@@ -81,7 +80,7 @@ use row_columns;
 
 /// A row of the queue; `None` when the queue has done with it, or when it is a dead letter now.
 fn live(row: &Row<'_>, now: Millis) -> rusqlite::Result<Option<Stop>> {
-    let state: i64 = row.get(1)?;
+    let state = RowState::of_code(row.get(1)?);
     let receive_count: u32 = row.get(2)?;
     let enqueued_at = rows::millis(row, 3)?;
     let received_at: Option<i64> = row.get(4)?;
@@ -89,17 +88,17 @@ fn live(row: &Row<'_>, now: Millis) -> rusqlite::Result<Option<Stop>> {
     let redelivery: Option<String> = row.get(6)?;
     let hidden = visible_at.is_some_and(|at| at > now.0);
     let gone = match state {
-        REJECTED => true,
-        ACKNOWLEDGED => !hidden,
-        _ => enqueued_at <= retention_cutoff(now),
+        Some(RowState::Rejected) => true,
+        Some(RowState::Acknowledged) => !hidden,
+        _ => enqueued_at <= rows::before(now, RETENTION),
     };
     if gone {
         return Ok(None);
     }
     let (state, at) = match state {
-        ACKNOWLEDGED => (TraceState::Acknowledged, None),
-        HIDDEN if hidden => (TraceState::InFlight, received_at.map(Millis)),
-        HIDDEN => (TraceState::Waiting, visible_at.map(Millis)),
+        Some(RowState::Acknowledged) => (TraceState::Acknowledged, None),
+        Some(RowState::Hidden) if hidden => (TraceState::InFlight, received_at.map(Millis)),
+        Some(RowState::Hidden) => (TraceState::Waiting, visible_at.map(Millis)),
         // when it came back is not kept
         _ => (TraceState::Waiting, (receive_count == 0).then_some(enqueued_at)),
     };

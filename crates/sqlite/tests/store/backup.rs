@@ -14,7 +14,7 @@ use storybus_testkit::executor::run;
 use storybus_testkit::suite::{World, sample};
 use tempfile::TempDir;
 
-use crate::engine::{database, open, world};
+use crate::engine::{open, world};
 
 const BESIDE: &[&str] = &["keys.json", "credentials.json"];
 
@@ -54,10 +54,6 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-fn rows(data: &Path, sql: &str) -> i64 {
-    database(data).query_row(sql, [], |row| row.get(0)).unwrap()
-}
-
 /// What is in a restored bus: everything answered before the backup, in order, and nothing that was acknowledged before.
 async fn goes_on(
     data: &Path,
@@ -66,9 +62,6 @@ async fn goes_on(
     acknowledged: &BTreeSet<u64>,
     answered: u64,
 ) {
-    let unpublished = "SELECT count(*) FROM record WHERE state = 1
-         AND NOT EXISTS (SELECT 1 FROM message WHERE message_id = record.message_id)";
-    assert_eq!(rows(data, unpublished), 0, "what is published is in the archive");
     let store = open(data, clock);
     let world = world(&store, clock);
     let mut last: BTreeMap<u64, u64> = BTreeMap::new();
@@ -247,14 +240,6 @@ fn a_check_finds_what_does_not_fit() {
             "UPDATE queue SET dead_lettered = 0",
             "`dead_lettered` is 0, and 2 are there",
         ),
-        (
-            "UPDATE queue_message SET state = 0 WHERE state = 1",
-            "not in a state to be received",
-        ),
-        (
-            "UPDATE queue_message SET state = 1 WHERE state = 0",
-            "not in a state to be received",
-        ),
         ("UPDATE job SET entry = '{}'", "job j1 cannot be read"),
         ("UPDATE job SET version = 7", "job j1 does not agree"),
         (
@@ -266,7 +251,7 @@ fn a_check_finds_what_does_not_fit() {
             "has position",
         ),
         ("UPDATE connection SET entry = 'x'", "workspaces and connections"),
-        ("DROP INDEX queue_group", "cannot read the order groups"),
+        ("UPDATE message SET topic = 'som.other'", "its checksum is wrong"),
     ]
     .into_iter()
     .enumerate()

@@ -5,16 +5,15 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{database, open, world};
+use crate::engine::{database, open, options, world};
 use storybus_core::domain::delivery::{QueueKey, Settled};
 use storybus_core::domain::filter::Filter;
 use storybus_core::ports::ledger::Recorded;
 use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::{Ledger as _, StoreError};
-use storybus_sqlite::{Store, StoreOptions};
+use storybus_sqlite::{OpenError, Store};
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::World;
@@ -52,6 +51,13 @@ async fn fill(world: &World, queue: &QueueKey, first: u64) -> u64 {
 
 /// What is in the database agrees with itself, and with what was answered.
 async fn check(directory: &Path, world: &World, queue: &QueueKey, published: u64) {
+    // A read waits until the database has everything.
+    let archived = world
+        .archive()
+        .latest(&queue.workspace, None, usize::MAX)
+        .await
+        .unwrap();
+    assert_eq!(u64::try_from(archived.len()).unwrap(), published);
     let database = database(directory);
     let count = |sql: &str| {
         database
@@ -59,7 +65,6 @@ async fn check(directory: &Path, world: &World, queue: &QueueKey, published: u64
             .unwrap()
             .cast_unsigned()
     };
-    assert_eq!(count("SELECT count(*) FROM message"), published);
     assert_eq!(count("SELECT count(*) FROM queue_message"), published);
     assert_eq!(
         count("SELECT count(*) FROM record WHERE topic_at IS NOT NULL"),
@@ -78,7 +83,7 @@ async fn check(directory: &Path, world: &World, queue: &QueueKey, published: u64
 fn a_database_that_may_not_grow_is_unavailable() {
     run(async {
         let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
-        let mut options = StoreOptions::new(Arc::new(clock.clone()));
+        let mut options = options(&clock);
         options.max_pages = Some(200);
         let store = Store::open(directory.path(), options).unwrap();
         let queue = world(&store, &clock).queue().await;
@@ -111,7 +116,7 @@ fn a_database_that_may_not_grow_is_unavailable() {
 fn consumers_go_on_without_room() {
     run(async {
         let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
-        let mut options = StoreOptions::new(Arc::new(clock.clone()));
+        let mut options = options(&clock);
         options.max_pages = Some(1000);
         let store = Store::open(directory.path(), options).unwrap();
         let world = world(&store, &clock);
@@ -143,6 +148,43 @@ fn consumers_go_on_without_room() {
         assert_eq!(world.drain(&queue).await.len(), 1);
         store.try_write().await.unwrap();
         assert_eq!(storybus_sqlite::check(directory.path()).unwrap().findings, []);
+        store.close().await;
+    });
+}
+
+/// Without a reserve, the disk is full only after the answer: the log has messages that the database cannot take.
+#[test]
+fn what_the_database_cannot_take_stays_in_the_log() {
+    run(async {
+        let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
+        let mut tight = options(&clock);
+        (tight.max_pages, tight.reserve) = (Some(200), 0);
+        let store = Store::open(directory.path(), tight.clone()).unwrap();
+        let world = world(&store, &clock);
+        let queue = world.queue().await;
+        let published = fill(&world, &queue, 0).await;
+        assert!(matches!(
+            store.applied().await,
+            Err(StoreError::Unavailable { .. })
+        ));
+        assert_eq!(world.counts(&queue).await.visible, published);
+        let received = world.receive(&queue, 3).await;
+        assert_eq!(world.acknowledge(&queue, &received).await, [Settled::Done; 3]);
+        let copy = TempDir::new().unwrap();
+        storybus_sqlite::backup(directory.path(), &copy.path().join("b"), &[]).unwrap();
+        assert_eq!(
+            storybus_sqlite::check(&copy.path().join("b")).unwrap().queued,
+            published - 3
+        );
+        store.close().await;
+
+        assert!(matches!(
+            Store::open(directory.path(), tight),
+            Err(OpenError::NoRoom)
+        ));
+        let store = open(directory.path(), &clock);
+        let left = engine::world(&store, &clock).drain(&queue).await;
+        assert_eq!(u64::try_from(left.len()).unwrap(), published - 3);
         store.close().await;
     });
 }
@@ -193,7 +235,7 @@ impl Drop for Mount {
 #[test]
 #[ignore = "needs the right to mount a file system: .ci/run full_disk"]
 fn a_full_file_system_is_unavailable_until_there_is_room() {
-    let mount = Mount::new("6m");
+    let mount = Mount::new("8m");
     run(async {
         let clock = FakeClock::new();
         let directory = mount.0.path();
@@ -211,10 +253,9 @@ fn a_full_file_system_is_unavailable_until_there_is_room() {
                 matches!(refused, Ok(Recorded::Done) | Err(StoreError::Unavailable { .. })),
                 "{refused:?}"
             );
-            mount.resize(&format!("{}m", 6 + 6 * round));
+            mount.resize(&format!("{}m", 8 + 6 * round));
             published += fill(&world, &queue, 2_000 * round).await - 2_000 * round;
             check(directory, &world, &queue, published).await;
-            store.barrier().await.unwrap();
         }
         mount.resize("100m");
         assert_eq!(u64::try_from(world.drain(&queue).await.len()).unwrap(), published);

@@ -5,14 +5,14 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::engine::{open, world};
+use crate::engine::{open, publish, world};
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::record::{RecordKey, RecordState};
 use storybus_core::ports::Ledger as _;
 use storybus_sqlite::Store;
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
-use storybus_testkit::suite::sample;
+use storybus_testkit::suite::sample::{self, Letter};
 use tempfile::TempDir;
 
 /// Names the directory to the process that is to be killed.
@@ -50,6 +50,7 @@ fn a_process_at_work() {
     let (directory, life) = directory.split_once('#').unwrap();
     let life: u64 = life.parse().unwrap();
     let clock = FakeClock::new();
+    say("starting now");
     let store = open(Path::new(directory), &clock);
     std::thread::scope(|scope| {
         for sender in 0..SENDERS {
@@ -59,8 +60,10 @@ fn a_process_at_work() {
                 let first = (life * SENDERS + sender) * MOST;
                 for n in first..first + MOST {
                     run(async {
-                        world.send_to(&queue(), n, n % 50).await;
-                        store.barrier().await.unwrap();
+                        // Large ones, so that the applier is always at work and the log goes round.
+                        let letter =
+                            Letter::new(n, n % 50).of_size(if n.is_multiple_of(4) { 60_000 } else { 300 });
+                        publish(store, &world, &queue().workspace, &letter).await.unwrap();
                     });
                     say(&format!("published {n}"));
                 }
@@ -71,7 +74,6 @@ fn a_process_at_work() {
             let received = run(async {
                 let received = world.receive(&queue(), 5).await;
                 world.acknowledge(&queue(), &received).await;
-                store.barrier().await.unwrap();
                 received
             });
             received
@@ -87,7 +89,7 @@ struct Told {
     acknowledged: BTreeSet<u64>,
 }
 
-/// Lets a process work until it has said so many lines, and kills it.
+/// Lets a process work until it has said so many lines, and kills it. With none, it is killed some way into its start.
 fn live(directory: &Path, life: u64, lines: usize, told: &mut Told) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "kill::a_process_at_work", "--ignored", "--nocapture"])
@@ -103,6 +105,12 @@ fn live(directory: &Path, life: u64, lines: usize, told: &mut Told) {
         _ => false,
     };
     let mut count = 0;
+    said.find(|line| line.as_ref().unwrap().ends_with("starting now"))
+        .unwrap()
+        .unwrap();
+    if lines == 0 {
+        (0..life % 10 * 150_000).for_each(|_| std::hint::spin_loop());
+    }
     while count < lines {
         count += usize::from(take(said.next().unwrap().unwrap()));
     }
@@ -142,13 +150,16 @@ fn what_a_killed_process_answered_holds() {
         store.close().await;
     });
     let mut told = Told::default();
-    for life in 0..8 {
+    for round in 0..8 {
         live(
             directory.path(),
-            life,
-            20 + 67 * usize::try_from(life).unwrap(),
+            3 * round,
+            20 + 67 * usize::try_from(round).unwrap(),
             &mut told,
         );
+        for start in 1..3 {
+            live(directory.path(), 3 * round + start, 0, &mut told);
+        }
     }
     run(async {
         let store = open(directory.path(), &clock);
@@ -175,6 +186,7 @@ fn what_a_killed_process_answered_holds() {
             told.published.len() > 1000 && told.acknowledged.len() > 100,
             "the processes did work"
         );
+        assert_eq!(storybus_sqlite::check(directory.path()).unwrap().findings, []);
         store.close().await;
     });
 }

@@ -5,11 +5,12 @@ use std::task::Poll;
 use std::thread::yield_now;
 use std::time::{Duration, Instant};
 
+use storybus_core::ports::Queues as _;
 use storybus_core::ports::queues::Receive;
-use storybus_core::ports::{Queues as _, StoreError};
 use storybus_protocol::id::MessageId;
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::{poll_once, run};
+use storybus_testkit::suite::sample;
 use tempfile::TempDir;
 
 use crate::engine::{database, open, world};
@@ -25,6 +26,7 @@ fn nothing_stays_hidden_for_a_client_that_has_left() {
         run(world.send_to(&queue, n, n % 2));
     }
     let hidden = || {
+        run(store.applied()).unwrap();
         let sql = "SELECT count(*) FROM queue_message WHERE state = 2";
         let count = database(directory.path()).query_row(sql, [], |row| row.get::<_, i64>(0));
         count.unwrap()
@@ -84,33 +86,40 @@ fn nothing_stays_hidden_for_a_client_that_has_left() {
 /// Else all of them would count as received until they are dead letters that no consumer has seen.
 #[test]
 fn a_message_that_cannot_be_read_keeps_no_other_back() {
-    for attempt in [None, Some("a")] {
+    let second = "seq = (SELECT seq FROM message ORDER BY seq LIMIT 1 OFFSET 1)";
+    for (attempt, damage) in [
+        (None, format!("DELETE FROM message WHERE {second}")),
+        (
+            Some("a".to_owned()),
+            format!("UPDATE message SET body = x'7b7d' WHERE {second}"),
+        ),
+    ] {
         let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
         let store = open(directory.path(), &clock);
         let world = world(&store, &clock);
         let queue = run(world.queue());
         for n in 0..4 {
-            run(world.send_to(&queue, n, n));
+            run(world.send_to(&queue, n, n % 2));
         }
-        let damage =
-            "DELETE FROM message WHERE seq = (SELECT seq FROM message ORDER BY seq LIMIT 1 OFFSET 1)";
+        run(store.applied()).unwrap();
         let file = rusqlite::Connection::open(directory.path().join("bus.db")).unwrap();
-        assert_eq!(file.execute(damage, []).unwrap(), 1);
-        let received = [1, 2, 3].map(|n| {
-            let receive = Receive {
-                max: 10,
-                wait: Duration::ZERO,
-                visibility: Duration::from_secs(60),
-                max_receives: 3,
-                attempt: attempt.map(|name| format!("{name}{n}")),
-            };
-            let received = run(store.queues().receive(&queue, &receive));
-            received.map(|all| all.iter().map(|d| d.receive_count).collect::<Vec<_>>())
-        });
-        let [first, damaged, rest] = received;
-        assert_eq!(first.unwrap(), [1]);
-        assert!(matches!(damaged, Err(StoreError::Internal { .. })), "{damaged:?}");
-        assert_eq!(rest.unwrap(), [1, 1]);
+        assert_eq!(file.execute(&damage, []).unwrap(), 1);
+        let receive = Receive {
+            max: 10,
+            wait: Duration::ZERO,
+            visibility: Duration::from_secs(60),
+            max_receives: 3,
+            attempt,
+        };
+        let received = run(store.queues().receive(&queue, &receive)).unwrap();
+        assert_eq!(
+            Vec::from_iter(received.iter().map(|it| it.message_id)),
+            [0, 2, 3].map(sample::message_id)
+        );
+        assert_eq!(
+            (run(world.counts(&queue)).dead_lettered, store.damage_found()),
+            (1, 1)
+        );
         run(store.close());
     }
 }

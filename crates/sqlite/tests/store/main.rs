@@ -9,6 +9,7 @@ mod archive;
 mod attempts;
 mod backup;
 mod conformance;
+mod damage;
 mod durability;
 mod engine;
 mod explore;

@@ -40,6 +40,8 @@ struct Pair {
     worlds: [World; 2],
     held: Vec<[Delivery; 2]>,
     queue: QueueKey,
+    /// Whether the queue is longer than its window.
+    is_long: bool,
 }
 
 /// What must be equal of two deliveries.
@@ -56,7 +58,7 @@ impl Pair {
     async fn new() -> Self {
         let clock = FakeClock::new();
         let memory = World::new(MemoryFactory.engine(clock.clone()).await, clock.clone());
-        let sqlite = World::new(Box::new(SqliteEngine::new(&clock)), clock.clone());
+        let sqlite = World::new(Box::new(SqliteEngine::crashing(&clock)), clock.clone());
         let queue = memory.queue().await;
         assert_eq!(sqlite.queue().await, queue);
         Self {
@@ -64,6 +66,23 @@ impl Pair {
             worlds: [memory, sqlite],
             held: Vec::new(),
             queue,
+            is_long: false,
+        }
+    }
+
+    /// In separate steps or in one.
+    async fn send(&self, n: u64, group: u64) {
+        let ([memory, sqlite], workspace, letter) =
+            (&self.worlds, &self.queue.workspace, Letter::new(n, group));
+        memory.send(workspace, &letter).await;
+        let topic = sqlite.ports().topic;
+        match topic.transaction().filter(|_| !n.is_multiple_of(3)) {
+            Some(topic) => {
+                let new = sqlite.record_of(workspace, &letter);
+                let publication = sqlite.publication(workspace, &letter, new.record.attempt);
+                topic.record_and_publish(new, publication).await.unwrap();
+            }
+            None => sqlite.send(workspace, &letter).await,
         }
     }
 
@@ -71,17 +90,17 @@ impl Pair {
         let [memory, sqlite] = &self.worlds;
         match dice.below(20) {
             0..5 => {
-                let group = dice.below(4);
-                memory.send_to(&self.queue, n, group).await;
-                sqlite.send_to(&self.queue, n, group).await;
+                let group = dice.below(if self.is_long { 30 } else { 4 });
+                self.send(n, group).await;
                 format!("send {n} to {group}")
             }
             5..11 => {
                 let receive = Receive {
-                    max: dice.of(&[1, 2, 3, 10]),
+                    // The rules leave open how many of a group one receive takes, and the window does not have all.
+                    max: if self.is_long { 1 } else { dice.of(&[1, 2, 3, 10]) },
                     wait: Duration::ZERO,
                     visibility: Duration::from_secs(dice.of(&[1, 20, 60, 43_200])),
-                    max_receives: dice.of(&[1, 3, 5]),
+                    max_receives: if self.is_long { 1000 } else { dice.of(&[1, 3, 5]) },
                     attempt: dice.of(&[None, None, Some("a"), Some("b")]).map(str::to_owned),
                 };
                 let ours = sqlite.receive_as(&self.queue, &receive).await;
@@ -134,7 +153,28 @@ impl Pair {
                 self.clock.advance(span);
                 format!("{span:?} pass")
             }
-            _ if dice.below(8) == 0 => {
+            _ if dice.below(3) == 0 => {
+                // These reads wait until the database has everything.
+                let mut seen = Vec::new();
+                for world in &self.worlds {
+                    let dead = world.dead_letters(&self.queue).await.into_iter();
+                    seen.push(Vec::from_iter(
+                        dead.map(|it| (it.message_id, it.receive_count, it.dead_at, it.cause)),
+                    ));
+                }
+                assert_eq!(seen[0], seen[1]);
+                "read the dead letters".to_owned()
+            }
+            _ if dice.below(20) == 0 && !self.is_long => {
+                let audit = sample::audit("consumer.purge", &["w1", "c1"], memory.now());
+                let purged = sqlite.queue_control().purge(&self.queue, &audit).await.unwrap();
+                assert_eq!(
+                    purged,
+                    memory.queue_control().purge(&self.queue, &audit).await.unwrap()
+                );
+                "purge".to_owned()
+            }
+            _ if dice.below(2) == 0 => {
                 for world in &mut self.worlds {
                     world.reopen().await;
                 }
@@ -157,6 +197,19 @@ fn histories(seeds: std::ops::Range<u64>) {
             let dice = Dice(SeededRandom::new(seed));
             let mut pair = Pair::new().await;
             let mut history = vec![format!("seed {seed}")];
+            pair.is_long = seed % 4 == 1;
+            for n in 1000..if pair.is_long { 1900 } else { 1000 } {
+                // A few long stories, which block most of the queue, and some short ones far behind.
+                pair.send(
+                    n,
+                    if dice.below(40) == 0 {
+                        dice.below(30)
+                    } else {
+                        dice.below(2)
+                    },
+                )
+                .await;
+            }
             for n in 0..STEPS {
                 history.push(pair.step(u64::try_from(n).unwrap(), &dice).await);
                 if dice.below(4) == 0 {

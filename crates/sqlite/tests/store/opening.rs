@@ -89,6 +89,11 @@ fn a_database_that_is_gone_is_not_begun_anew() {
     }
     // put back, all of it is there
     fs::copy(directory.path().join("bus.db"), &database).unwrap();
+    fs::copy(
+        directory.path().join("bus.db-commits"),
+        copy.path().join("bus.db-commits"),
+    )
+    .unwrap();
     let clock = FakeClock::new();
     let found = open(copy.path(), &clock);
     assert!(
@@ -115,7 +120,9 @@ fn a_directory_that_was_in_use_without_its_database_is_not_begun_anew() {
         "{refused:?}"
     );
     assert!(!directory.path().join("bus.db").exists());
-    run(try_open(directory.path()).unwrap().close());
+    assert!(
+        matches!(try_open(directory.path()), Err(OpenError::DatabaseGone { left }) if left == "bus.db-commits")
+    );
 }
 
 #[test]
@@ -202,7 +209,7 @@ fn time_never_goes_back_over_a_restart() {
         assert_eq!(store.last_time(), START.plus(Duration::from_secs(100)));
         // as if it had been killed: nothing more is written down
         let copy = TempDir::new().unwrap();
-        for file in ["bus.db", "bus.db-wal"] {
+        for file in ["bus.db", "bus.db-wal", "bus.db-commits"] {
             fs::copy(directory.path().join(file), copy.path().join(file)).unwrap();
         }
         store.close().await;

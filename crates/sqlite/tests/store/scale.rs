@@ -49,11 +49,11 @@ fn filled(
         };
         tx.prepare_cached(
             "INSERT INTO queue_message (queue, position, grp, message, enqueued_at, state, visible_at, received_at, receipt,
-                                        receives)
-             VALUES (1, ?1 + 1, ?2, 1, ?3, ?4, ?5, ?3, ?1, 1)",
+                                        receives, message_id)
+             VALUES (1, ?1 + 1, ?2, 1, ?3, ?4, ?5, ?3, ?1, 1, ?6)",
         )
         .unwrap()
-        .execute((n, group, clock.now().0, state, hidden_until))
+        .execute((n, group, clock.now().0, state, hidden_until, sample::message_id(0).as_bytes()))
         .unwrap();
     }
     // the next publication takes its position behind them
@@ -101,6 +101,27 @@ fn one_long_story_is_as_fast_as_many_short_ones() {
     run(async {
         let store = open(directory.path(), &clock);
         assert_eq!(receive_all(&store, &clock, &queue, 300).await, 3000);
+        store.close().await;
+    });
+}
+
+#[test]
+fn a_blocked_story_is_passed_once() {
+    let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
+    let queue = filled(directory.path(), &clock, 100_000, 1, None);
+    run(async {
+        let store = open(directory.path(), &clock);
+        let world = world(&store, &clock);
+        assert_eq!(world.receive(&queue, 1).await.len(), 1);
+        for n in 500_000..500_300 {
+            world.send_to(&queue, n, n).await;
+            let received = world.receive(&queue, 10).await;
+            assert_eq!(
+                Vec::from_iter(received.iter().map(|it| it.message_id)),
+                [sample::message_id(n)]
+            );
+            world.acknowledge(&queue, &received).await;
+        }
         store.close().await;
     });
 }

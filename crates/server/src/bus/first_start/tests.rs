@@ -37,10 +37,6 @@ fn bus() -> Bus {
     Bus::new(ports, Settings::default())
 }
 
-async fn on_disk() -> Result<()> {
-    Ok(())
-}
-
 async fn logs_in(bus: &Bus, client: &Client) -> bool {
     let request = TokenRequest {
         client_id: client.client_id.clone(),
@@ -67,7 +63,7 @@ async fn all_log_in(bus: &Bus, clients: &Clients) -> bool {
 async fn secrets_are_handed_out_once_and_again_only_while_nobody_has_them() {
     let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
     let path = folder.path().join("note.json");
-    let first = FirstStart::open(&bus, on_disk, path.clone())
+    let first = FirstStart::open(&bus, path.clone())
         .unwrap()
         .run(true, false)
         .await
@@ -77,10 +73,10 @@ async fn secrets_are_handed_out_once_and_again_only_while_nobody_has_them() {
             && first.producer.as_ref().unwrap().system_id.as_deref() == Some("demo-ncs")
     );
     // It ends before the credentials file is written.
-    let mut second = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    let mut second = FirstStart::open(&bus, path.clone()).unwrap();
     assert_eq!(second.run(true, false).await.unwrap(), first);
-    second.done().await.unwrap();
-    let third = FirstStart::open(&bus, on_disk, path.clone())
+    second.done().unwrap();
+    let third = FirstStart::open(&bus, path.clone())
         .unwrap()
         .run(true, false)
         .await
@@ -94,11 +90,11 @@ async fn secrets_are_handed_out_once_and_again_only_while_nobody_has_them() {
 async fn a_demo_can_come_later_once() {
     let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
     let path = folder.path().join("note.json");
-    let mut start = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    let mut start = FirstStart::open(&bus, path.clone()).unwrap();
     let plain = start.run(false, false).await.unwrap();
     assert!(plain.tenant.is_none() && plain.producer.is_none());
-    start.done().await.unwrap();
-    let mut start = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    start.done().unwrap();
+    let mut start = FirstStart::open(&bus, path.clone()).unwrap();
     let demo = start.run(true, false).await.unwrap();
     assert!(
         demo.operator.as_ref().unwrap().client_secret.is_none(),
@@ -108,13 +104,13 @@ async fn a_demo_can_come_later_once() {
         logs_in(&bus, demo.producer.as_ref().unwrap()).await
             && logs_in(&bus, demo.consumer.as_ref().unwrap()).await
     );
-    start.done().await.unwrap();
+    start.done().unwrap();
     // An operator takes the demo away: it does not come back.
     let tenant = demo.tenant.clone().unwrap();
     bus.producer_delete(&Actor::bus(), &tenant, &demo.producer.unwrap().client_id)
         .await
         .unwrap();
-    let later = FirstStart::open(&bus, on_disk, path)
+    let later = FirstStart::open(&bus, path)
         .unwrap()
         .run(true, false)
         .await
@@ -127,7 +123,7 @@ async fn it_may_end_between_any_creation_and_its_note() {
     for lost in 0..4 {
         let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
         let path = folder.path().join("note.json");
-        let mut start = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+        let mut start = FirstStart::open(&bus, path.clone()).unwrap();
         let made = start.run(true, false).await.unwrap();
         // The note as it was just before it learnt of one client, and of all after that one.
         let clients = &mut start.note.clients;
@@ -149,8 +145,8 @@ async fn it_may_end_between_any_creation_and_its_note() {
             .await
             .unwrap();
         }
-        start.save().await.unwrap();
-        let again = FirstStart::open(&bus, on_disk, path)
+        start.save().unwrap();
+        let again = FirstStart::open(&bus, path)
             .unwrap()
             .run(true, false)
             .await
@@ -180,7 +176,7 @@ async fn a_directory_of_somebody_else_s_is_left_alone() {
         .await
         .unwrap()
         .unwrap();
-    let clients = FirstStart::open(&bus, on_disk, folder.path().join("note.json"))
+    let clients = FirstStart::open(&bus, folder.path().join("note.json"))
         .unwrap()
         .run(false, false)
         .await
@@ -214,7 +210,7 @@ async fn a_taken_system_id_is_told() {
     bus.producer_create(&Actor::bus(), tenant.as_str(), &members)
         .await
         .unwrap();
-    let mut start = FirstStart::open(&bus, on_disk, folder.path().join("note.json")).unwrap();
+    let mut start = FirstStart::open(&bus, folder.path().join("note.json")).unwrap();
     let error = format!("{:#}", start.run(true, false).await.unwrap_err());
     assert!(error.contains("demo-ncs belongs to"), "{error}");
 }
@@ -223,21 +219,21 @@ async fn a_taken_system_id_is_told() {
 async fn a_lost_secret_is_replaced_by_a_new_operator() {
     let (bus, folder) = (bus(), tempfile::tempdir().unwrap());
     let path = folder.path().join("note.json");
-    let mut first = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    let mut first = FirstStart::open(&bus, path.clone()).unwrap();
     let lost = first.run(false, true).await.unwrap().operator;
     assert_eq!(
         bus.operator_list(None, 9).await.unwrap().entries.len(),
         1,
         "one is enough"
     );
-    first.done().await.unwrap();
-    let mut second = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    first.done().unwrap();
+    let mut second = FirstStart::open(&bus, path.clone()).unwrap();
     let new = second.run(false, true).await.unwrap();
     assert!(all_log_in(&bus, &new).await && new.operator != lost);
     // It ends before the file is written: the same is handed out again.
-    let mut third = FirstStart::open(&bus, on_disk, path.clone()).unwrap();
+    let mut third = FirstStart::open(&bus, path.clone()).unwrap();
     assert_eq!(third.run(false, true).await.unwrap(), new);
-    third.done().await.unwrap();
-    let mut fourth = FirstStart::open(&bus, on_disk, path).unwrap();
+    third.done().unwrap();
+    let mut fourth = FirstStart::open(&bus, path).unwrap();
     assert_eq!(fourth.run(false, false).await.unwrap(), new.shut());
 }

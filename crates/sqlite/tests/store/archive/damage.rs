@@ -1,10 +1,11 @@
 //! Something in the archive is broken: the error says what, and everything else goes on.
 
+use storybus_core::domain::archived::Position;
 use storybus_core::ports::{Archive as _, StoreError};
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::sample;
 
-use crate::archive::place::{Place, everything, letter, number, numbers, part};
+use crate::archive::place::{Place, everything, letter, number, numbers};
 
 /// Forty messages in blocks of at most four, with runs.
 async fn filled() -> (Place, storybus_protocol::id::WorkspaceId) {
@@ -45,13 +46,19 @@ fn damaged_bodies_hide_no_other_block() {
         // its heads are whole
         let archive = place.store.archive();
         assert_eq!(archive.latest(&workspace, None, 100).await.unwrap().len(), 40);
-        let first = part(&place.store, &workspace, None).await;
-        names_block_2(&first.unwrap_err());
-        // behind it one can read on
+        let whole = place.number("SELECT sum(count) FROM archive_block WHERE id <> 2");
+        assert_eq!(
+            everything(&place.store, &workspace).await.len(),
+            usize::try_from(whole).unwrap()
+        );
+        assert_eq!(place.store.damage_found(), 1);
         let last = place.number("SELECT last_seq FROM archive_block WHERE id = 2");
-        let after = storybus_core::domain::archived::Position(last.to_string());
-        let behind = part(&place.store, &workspace, Some(&after)).await.unwrap();
-        assert!(!behind.messages.is_empty());
+        names_block_2(
+            &archive
+                .get(&workspace, &Position(last.to_string()))
+                .await
+                .unwrap_err(),
+        );
         place.store.close().await;
     });
 }

@@ -43,7 +43,6 @@ fn a_compactor_at_work() {
         for n in first..first + MOST {
             run(async {
                 world.send(&workspace, &letter(n, n % 20)).await;
-                store.barrier().await.unwrap();
             });
             let mut out = std::io::stdout().lock();
             out.write_all(format!("published {n}\n").as_bytes()).unwrap();

@@ -7,5 +7,5 @@ mod keeping;
 mod killed;
 mod migration;
 mod model;
-mod place;
+pub(crate) mod place;
 mod snapshots;

@@ -33,7 +33,11 @@ struct History {
 
 impl History {
     async fn new(seed: u64) -> Self {
-        let place = Place::with(|options| options.archive_retention = RETENTION);
+        let place = Place::with(|options| {
+            options.archive_retention = RETENTION;
+            // Every other history puts some batches straight into blocks.
+            options.archive.direct = if seed.is_multiple_of(2) { 3 } else { usize::MAX };
+        });
         let mut workspaces = Vec::new();
         for id in ["w1", "w2", "w3"] {
             workspaces.push(place.world().workspace(id).await);

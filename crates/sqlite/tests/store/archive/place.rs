@@ -1,7 +1,6 @@
 //! A store whose archive has small blocks and short runs, and what the tests ask it.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
@@ -14,12 +13,13 @@ use storybus_testkit::suite::World;
 use storybus_testkit::suite::sample::Letter;
 use tempfile::TempDir;
 
-use crate::engine::{open_with, world};
+use crate::engine::{applied, open_with, options, world};
 
 /// Layout in which a few messages make many blocks and some runs.
 pub(crate) fn small() -> ArchiveLimits {
     ArchiveLimits {
         tail: 1_000_000,
+        direct: usize::MAX,
         block_messages: 4,
         block_bytes: 2000,
         run_blocks: 3,
@@ -63,6 +63,7 @@ impl Place {
 
     /// A number that a query finds.
     pub(crate) fn number(&self, sql: &str) -> i64 {
+        applied(&self.store);
         crate::engine::database(self.directory.path())
             .query_row(sql, [], |row| row.get(0))
             .unwrap()
@@ -70,7 +71,7 @@ impl Place {
 }
 
 pub(crate) fn open(directory: &Path, clock: &FakeClock, change: impl FnOnce(&mut StoreOptions)) -> Store {
-    let mut options = StoreOptions::new(Arc::new(clock.clone()));
+    let mut options = options(clock);
     options.archive = small();
     change(&mut options);
     open_with(directory, &options)

@@ -1,22 +1,23 @@
 //! Work on the files that cannot run in a transaction. All writes wait for it.
 
 use std::path::Path;
+use std::time::Duration;
 
 use rusqlite::Connection;
 use storybus_core::ports::StoreError;
 
-use super::tx::Tx;
 use crate::error::Failure;
+use crate::tx::Tx;
 
-/// What the writer does between two batches.
+/// What the applier does between two transactions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Maintenance {
     /// Writes the database again from its live rows, if that was asked for since the last time.
     /// `secure_delete` would not do: it knows nothing of what was freed before, and it makes every
     /// compaction write its pages twice. <https://www.sqlite.org/lang_vacuum.html>
     Rewrite,
-    /// Copies the write-ahead log into the database and cuts it to nothing, with its old frames.
-    EmptyLog,
+    /// Copies the write-ahead log into the database and cuts it to nothing. The writer then wipes the commit log.
+    EmptyLogs,
 }
 
 impl Maintenance {
@@ -61,4 +62,15 @@ pub(super) fn rewrite(connection: &Connection, directory: &Path) -> rusqlite::Re
     connection.pragma_update(None, "temp_store_directory", "")?;
     connection.pragma_update(None, "temp_store", "MEMORY")?;
     rewritten
+}
+
+/// Runs a checkpoint of a mode that waits for readers. `false` if one is still in the way after that time.
+pub(super) fn checkpoint(connection: &Connection, mode: &str, wait: Duration) -> rusqlite::Result<bool> {
+    let usual: u32 = connection.pragma_query_value(None, "busy_timeout", |row| row.get(0))?;
+    connection.busy_timeout(wait)?;
+    let is_busy = connection.query_row(&format!("PRAGMA wal_checkpoint({mode})"), [], |row| {
+        row.get::<_, bool>(0)
+    });
+    connection.busy_timeout(Duration::from_millis(usual.into()))?;
+    is_busy.map(|is_busy| !is_busy)
 }

@@ -1,24 +1,23 @@
-//! A transaction of the writer, as a command sees it.
+//! A transaction of the applier, as a command sees it.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Row};
+use rusqlite::{CachedStatement, Connection, Params, Row};
 use storybus_core::domain::time::Millis;
 use storybus_protocol::id::WorkspaceId;
 
-use super::positions::Positions;
 use crate::error::Failure;
+use crate::queues::row::Counters;
 use crate::registry::{Queue, Registry};
 use crate::rows::Rows;
+use crate::status::Status;
 
-/// How a queue's counters change.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Change {
-    pub(crate) visible: i64,
-    pub(crate) in_flight: i64,
-    pub(crate) dead_lettered: i64,
+/// What a transaction did to the rows of a queue, which the writer must learn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Touch {
+    Appended,
+    Removed,
 }
 
 type AfterCommit = Box<dyn FnOnce(&Registry)>;
@@ -26,42 +25,42 @@ type AfterCommit = Box<dyn FnOnce(&Registry)>;
 /// What is to be done once the transaction is committed.
 #[derive(Default)]
 pub(crate) struct Effects {
-    counters: HashMap<i64, Change>,
-    pub(super) ready: Vec<i64>,
-    pub(super) hidden: Vec<(i64, Millis)>,
-    pub(super) numbers: Vec<(WorkspaceId, i64)>,
-    pub(super) reserved: i64,
+    counters: HashMap<i64, Counters>,
+    pub(crate) touched: Vec<(i64, Touch)>,
     /// Queues of which this transaction has let go everything before a position.
     floors: Vec<(i64, i64)>,
-    pub(super) after: Vec<AfterCommit>,
+    pub(crate) after: Vec<AfterCommit>,
 }
 
 /// One transaction.
 pub(crate) struct Tx<'a> {
     connection: &'a Connection,
     registry: &'a Registry,
-    numbers: &'a HashMap<WorkspaceId, i64>,
-    positions: &'a Positions,
+    status: &'a Status,
     now: Millis,
+    last_position: Option<i64>,
     effects: Effects,
 }
 
 impl<'a> Tx<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         connection: &'a Connection,
         registry: &'a Registry,
-        numbers: &'a HashMap<WorkspaceId, i64>,
-        positions: &'a Positions,
+        status: &'a Status,
         now: Millis,
     ) -> Self {
         Self {
             connection,
             registry,
-            numbers,
-            positions,
+            status,
             now,
+            last_position: None,
             effects: Effects::default(),
         }
+    }
+
+    pub(crate) fn status(&self) -> &'a Status {
+        self.status
     }
 
     /// The engine's time, the same for the whole transaction.
@@ -111,38 +110,40 @@ impl<'a> Tx<'a> {
             "INSERT INTO workspace_number (workspace) VALUES (?1)",
             [workspace.as_str()],
         )?;
-        let number = self.last_id();
-        self.effects.numbers.push((workspace.clone(), number));
+        let (number, workspace) = (self.last_id(), workspace.clone());
+        self.after_commit(move |registry| registry.put_number(workspace, number));
         Ok(number)
     }
 
-    /// The next position: behind all that any queue has or had, and all that was published.
-    pub(crate) fn next_position(&mut self) -> Result<i64, Failure> {
-        let position = self.positions.next();
-        if let Some(until) = self.positions.reservation(position, self.effects.reserved) {
-            self.execute("UPDATE meta SET value = ?1 WHERE name = 'positions'", [until])?;
-            self.effects.reserved = until;
-        }
-        Ok(position)
+    /// The next position: behind all that any queue has or had, and all that was published. Only for a command that
+    /// the writer waits for.
+    pub(crate) fn next_position(&mut self) -> i64 {
+        *self.last_position.insert(self.status.next_position())
+    }
+
+    /// Makes a later start go on behind this position.
+    pub(crate) fn used_position(&self, position: i64) -> Result<(), Failure> {
+        self.execute(
+            "UPDATE meta SET value = max(value, ?1) WHERE name = 'positions'",
+            [position],
+        )
+        .map(drop)
+    }
+
+    /// Makes a later start go on from this time, whatever its clock says.
+    pub(crate) fn save_time(&self, time: Millis) -> Result<(), Failure> {
+        let sql = "INSERT INTO meta (name, value) VALUES ('last_time', ?1)
+                   ON CONFLICT (name) DO UPDATE SET value = max(value, excluded.value)";
+        self.execute(sql, [time.0]).map(drop)
     }
 
     /// Changes a queue's counters.
-    pub(crate) fn count(&mut self, queue: i64, change: Change) {
-        match self.effects.counters.entry(queue) {
-            Entry::Occupied(mut entry) => {
-                let sum = entry.get_mut();
-                sum.visible += change.visible;
-                sum.in_flight += change.in_flight;
-                sum.dead_lettered += change.dead_lettered;
-            }
-            Entry::Vacant(entry) => {
-                entry.insert(change);
-            }
-        }
+    pub(crate) fn count(&mut self, queue: i64, change: Counters) {
+        *self.effects.counters.entry(queue).or_default() += change;
     }
 
     /// How the transaction has changed a queue's counters so far; it is added to them at its end.
-    pub(crate) fn counted(&self, queue: i64) -> Change {
+    pub(crate) fn counted(&self, queue: i64) -> Counters {
         self.effects.counters.get(&queue).copied().unwrap_or_default()
     }
 
@@ -162,17 +163,11 @@ impl<'a> Tx<'a> {
         self.after_commit(move |_| queue.raise_floor(position));
     }
 
-    /// After the commit, one of those who wait at the queue looks again.
-    pub(crate) fn wake(&mut self, queue: i64) {
-        // the publications of a batch mostly name the same few queues, one after another
-        if !self.effects.ready.contains(&queue) {
-            self.effects.ready.push(queue);
+    /// Tells the writer, which must be waiting for this command, that its window of a queue is out of date.
+    pub(crate) fn touch(&mut self, queue: i64, how: Touch) {
+        if self.effects.touched.last() != Some(&(queue, how)) {
+            self.effects.touched.push((queue, how));
         }
-    }
-
-    /// After the commit, those who wait at the queue know that something is hidden until then.
-    pub(crate) fn hidden_until(&mut self, queue: i64, time: Millis) {
-        self.effects.hidden.push((queue, time));
     }
 
     /// Does something in memory after the commit, before anyone is answered.
@@ -181,7 +176,10 @@ impl<'a> Tx<'a> {
     }
 
     /// Writes what was collected; what is left is for after the commit.
-    pub(super) fn finish(mut self) -> Result<Effects, Failure> {
+    pub(crate) fn finish(mut self) -> Result<Effects, Failure> {
+        if let Some(position) = self.last_position {
+            self.used_position(position)?;
+        }
         for (queue, change) in std::mem::take(&mut self.effects.counters) {
             self.execute(
                 "UPDATE queue SET visible = visible + ?2, in_flight = in_flight + ?3, dead_lettered = dead_lettered + ?4
@@ -200,14 +198,13 @@ impl Rows for Tx<'_> {
         params: impl Params,
         read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Option<T>, Failure> {
-        Ok(self.prepare(sql)?.query_row(params, read).optional()?)
+        self.connection.find(sql, params, read)
     }
 
     fn known_number(&self, workspace: &WorkspaceId) -> Result<Option<i64>, Failure> {
-        if let Some(number) = self.numbers.get(workspace) {
-            return Ok(Some(*number));
+        if let Some(number) = self.registry.number(workspace) {
+            return Ok(Some(number));
         }
-        let sql = "SELECT number FROM workspace_number WHERE workspace = ?1";
-        self.find(sql, [workspace.as_str()], |row| row.get(0))
+        self.connection.known_number(workspace)
     }
 }

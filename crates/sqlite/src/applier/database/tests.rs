@@ -1,12 +1,8 @@
 use std::sync::Mutex;
 
-use storybus_core::ports::audit::AuditEntry;
 use storybus_testkit::FakeClock;
 
 use super::*;
-use crate::checkpoint::CheckpointLimits;
-use crate::queues::purge::purge;
-use crate::registry::Queue;
 use crate::rows::Rows as _;
 
 type Answers = Arc<Mutex<Vec<(&'static str, Result<(), StoreError>)>>>;
@@ -36,38 +32,33 @@ impl Command for Step {
     }
 }
 
-fn batches(directory: &tempfile::TempDir) -> Batches {
+fn database(directory: &tempfile::TempDir) -> Database {
     let mut connection = Connection::open(directory.path().join("bus.db")).unwrap();
     connection
         .pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))
         .unwrap();
     crate::schema::migrate(&mut connection).unwrap();
-    let durability = Arc::new(Durability::new());
-    let checkpoints = Arc::new(Checkpoints::new(CheckpointLimits::default(), durability));
-    let clock = Arc::new(EngineClock::new(Arc::new(FakeClock::new()), Millis(0)));
+    let shared = Shared {
+        registry: Arc::default(),
+        clock: Arc::new(EngineClock::new(Arc::new(FakeClock::new()), Millis(0))),
+        status: Arc::default(),
+        notes: Arc::default(),
+    };
     let room = Room::open(directory.path(), 0, None, &connection).unwrap();
-    Batches::new(
-        connection,
-        Arc::new(Registry::default()),
-        clock,
-        checkpoints,
-        Arc::default(),
-        room,
-    )
-    .unwrap()
+    Database::new(connection, shared, room, ArchiveLimits::default())
 }
 
 #[test]
 fn a_command_that_fails_takes_no_other_with_it() {
     let directory = tempfile::tempdir().unwrap();
-    let mut batches = batches(&directory);
+    let mut database = database(&directory);
     let answers = Answers::default();
     let steps = ["w1", "fails", "w2", "panics", "is broken", "w3"];
-    let mut waiting: Vec<Box<dyn Command>> = steps
+    let waiting: Vec<Box<dyn Command>> = steps
         .iter()
         .map(|step| Box::new(Step(step, Arc::clone(&answers))) as Box<dyn Command>)
         .collect();
-    batches.run(&mut waiting);
+    database.run(waiting);
     let answers = std::mem::take(&mut *answers.lock().unwrap());
     assert_eq!(answers.iter().map(|(step, _)| *step).collect::<Vec<_>>(), steps);
     for (step, outcome) in answers {
@@ -77,7 +68,7 @@ fn a_command_that_fails_takes_no_other_with_it() {
             "{step}: {outcome:?}"
         );
     }
-    let written = batches.transaction(|tx| {
+    let written = database.transaction(false, |tx| {
         let names = tx.all(
             "SELECT workspace FROM workspace_number ORDER BY number",
             [],
@@ -94,72 +85,33 @@ fn a_command_that_fails_takes_no_other_with_it() {
     assert!(written.is_ok());
 }
 
-/// Else the consumer would never get the messages that are published after the restart.
-#[test]
-fn positions_after_a_restart_lie_behind_a_purge() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut before = batches(&directory);
-    let failed = before.transaction(|tx| {
-        for _ in 0..3 {
-            tx.next_position()?;
-        }
-        Err(Failure::Stored("no room on the disk".to_owned()))
-    });
-    assert!(failed.is_err());
-    let audit = AuditEntry {
-        person: None,
-        via: None,
-        previous: None,
-        at: Millis(0),
-        actor: "o1".to_owned(),
-        action: "consumer.purge".to_owned(),
-        subject: Vec::new(),
-        details: serde_json::Value::Null,
-    };
-    let purged = before.transaction(|tx| {
-        tx.execute("INSERT INTO queue (consumer) VALUES ('c1')", [])?;
-        let queue = Arc::new(Queue::new(tx.last_id(), 0));
-        assert_eq!(purge(tx, &queue, &audit)?, Some(0));
-        Ok(())
-    });
-    assert!(purged.is_ok());
-    before.close();
-    let published = batches(&directory).transaction(|tx| {
-        let below: Option<i64> = tx.find("SELECT purged_below FROM queue", [], |row| row.get(0))?;
-        let next = tx.next_position()?;
-        assert!(below.is_some_and(|below| below <= next), "{below:?}, {next}");
-        Ok(())
-    });
-    assert!(published.is_ok());
-}
-
 #[test]
 fn only_what_was_written_is_a_commit() {
     let directory = tempfile::tempdir().unwrap();
-    let mut batches = batches(&directory);
+    let mut database = database(&directory);
     let answers = Answers::default();
-    let commits = |batches: &Batches| batches.durability.last().commit;
-    batches.run(&mut vec![Box::new(Step("w1", Arc::clone(&answers)))]);
-    let before = commits(&batches);
-    batches.run(&mut vec![Box::new(Step("w1", Arc::clone(&answers)))]);
-    assert_eq!(commits(&batches), before, "there was nothing to write");
-    batches.run(&mut vec![Box::new(Step("w2", answers))]);
-    assert_eq!(commits(&batches), before + 1);
+    let commits = |database: &Database| database.status().commits.load(Ordering::Acquire);
+    database.run(vec![Box::new(Step("w1", Arc::clone(&answers)))]);
+    let before = commits(&database);
+    database.run(vec![Box::new(Step("w1", Arc::clone(&answers)))]);
+    assert_eq!(commits(&database), before, "there was nothing to write");
+    database.run(vec![Box::new(Step("w2", answers))]);
+    assert_eq!(commits(&database), before + 1);
 }
 
 #[test]
 fn a_failed_store_does_nothing_more() {
     let directory = tempfile::tempdir().unwrap();
-    let mut batches = batches(&directory);
+    let mut database = database(&directory);
     let answers = Answers::default();
-    batches.fail("the disk is gone");
-    batches.run(&mut vec![Box::new(Step("w1", Arc::clone(&answers)))]);
+    database.status().fail("the disk is gone");
+    database.run(vec![Box::new(Step("w1", Arc::clone(&answers)))]);
     let answers = std::mem::take(&mut *answers.lock().unwrap());
     assert!(
         matches!(&answers[0].1, Err(StoreError::Unavailable { reason }) if reason.contains("gone")),
         "{answers:?}"
     );
-    batches.close();
+    assert!(!database.close());
     let wal = std::fs::metadata(directory.path().join("bus.db-wal"))
         .unwrap()
         .len();

@@ -1,0 +1,104 @@
+//! Into the archive: as rows, or straight into blocks. All blocks of a workspace come before all its rows.
+
+use storybus_core::domain::archived::Archived;
+
+use super::block::NewBlock;
+use super::limits::ArchiveLimits;
+use crate::error::Failure;
+use crate::log::change::Message;
+use crate::rows::{self, Rows as _, message_columns, read_archived};
+use crate::tx::Tx;
+
+/// Adds the messages that a batch has of one workspace.
+pub(crate) fn append(
+    tx: &Tx<'_>,
+    workspace: i64,
+    messages: &[&Message],
+    limits: ArchiveLimits,
+) -> Result<(), Failure> {
+    if messages.len() < limits.direct {
+        let mut insert = tx.prepare(rows::insert_message!("message"))?;
+        for Message { seq, archived, .. } in messages {
+            rows::write_message(&mut insert, (workspace, *seq), &archived.head, &archived.body)?;
+        }
+        return Ok(());
+    }
+    while pack_rows(tx, workspace, limits)? {}
+    let mut filling = Filling::new(limits);
+    for Message { seq, archived, .. } in messages {
+        if !filling.takes(archived) {
+            std::mem::replace(&mut filling, Filling::new(limits)).insert(tx, workspace)?;
+        }
+        filling.add(*seq, archived);
+    }
+    filling.insert(tx, workspace)
+}
+
+/// Moves the first rows of a workspace into one block. Returns whether it had any.
+pub(super) fn pack_rows(tx: &Tx<'_>, workspace: i64, limits: ArchiveLimits) -> Result<bool, Failure> {
+    let sql =
+        "SELECT seq FROM message INDEXED BY message_workspace WHERE workspace = ?1 ORDER BY seq LIMIT ?2";
+    let seqs: Vec<i64> = tx.all(sql, (workspace, rows::limit(limits.block_messages)), |row| {
+        row.get(0)
+    })?;
+    let mut filling = Filling::new(limits);
+    for seq in &seqs {
+        let message = sound_row(tx, *seq)?;
+        if message
+            .as_ref()
+            .is_some_and(|(_, message)| !filling.takes(message))
+        {
+            break;
+        }
+        message.iter().for_each(|(_, message)| filling.add(*seq, message));
+        // First, so that the block finds free pages on a full disk.
+        tx.execute("DELETE FROM message WHERE seq = ?1", [seq])?;
+    }
+    filling.insert(tx, workspace)?;
+    Ok(!seqs.is_empty())
+}
+
+/// A row of `message` that is about to go, with its workspace. A damaged one is noted for `check` instead, because a block
+/// or a copy would give it a new checksum.
+pub(super) fn sound_row(tx: &Tx<'_>, seq: i64) -> Result<Option<(i64, Archived)>, Failure> {
+    let sql = concat!("SELECT ", message_columns!(), " FROM message WHERE seq = ?1");
+    let read = |row: &rusqlite::Row<'_>| {
+        read_archived(row).and_then(|(_, message)| Ok((row.get(rows::WORKSPACE)?, message)))
+    };
+    match tx.find(sql, [seq], read) {
+        Err(Failure::Damaged(damage)) => {
+            tx.status().report_damage(&Failure::Damaged(damage.clone()));
+            let sql = "INSERT OR REPLACE INTO damaged_message (seq, what, found_at) VALUES (?1, ?2, ?3)";
+            tx.execute(sql, (seq, damage.0, tx.now().0))?;
+            Ok(None)
+        }
+        other => other,
+    }
+}
+
+/// A block within the limits.
+struct Filling {
+    block: NewBlock,
+    limits: ArchiveLimits,
+}
+
+impl Filling {
+    fn new(limits: ArchiveLimits) -> Self {
+        let block = NewBlock::default();
+        Self { block, limits }
+    }
+
+    fn takes(&self, message: &Archived) -> bool {
+        let (count, bytes) = self.block.size();
+        count == 0
+            || (count < self.limits.block_messages && bytes + message.body.len() <= self.limits.block_bytes)
+    }
+
+    fn add(&mut self, seq: i64, message: &Archived) {
+        self.block.add(seq, message);
+    }
+
+    fn insert(self, tx: &Tx<'_>, workspace: i64) -> Result<(), Failure> {
+        self.block.insert(tx, workspace, None)
+    }
+}

@@ -1,0 +1,291 @@
+//! Opens a data directory: migrates it, applies what its log has, and starts the threads.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle};
+
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags};
+use storybus_core::domain::time::Millis;
+
+use super::options::StoreOptions;
+use crate::applier::database::{Database, Shared};
+use crate::applier::{self, Applier};
+use crate::apply::apply_alone;
+use crate::archive::cache::BlockCache;
+use crate::archive::{self, Compactor};
+use crate::directory::Directory;
+use crate::error::{Failure, OpenError};
+use crate::inner::Inner;
+use crate::log::mark::{self, Mark};
+use crate::log::read::Unapplied;
+use crate::log::{Log, MIN_RING_BYTES};
+use crate::queues::open::Round;
+use crate::reader::{self, Reader};
+use crate::recent_stories::RecentStories;
+use crate::registry::Registry;
+use crate::room::{self, Room};
+use crate::rows::Rows as _;
+use crate::schema;
+use crate::status::Status;
+use crate::sweep::Sweeper;
+use crate::time::EngineClock;
+use crate::writer::thread::Thread;
+use crate::writer::{self, State, Writer};
+
+/// The page caches, in KiB. A connection that only reads loses its cache at each commit, so a large one would not help.
+const APPLIER_CACHE: i64 = 16 * 1024;
+const READER_CACHE: i64 = 2 * 1024;
+const SMALL_CACHE: i64 = 1024;
+/// When the write-ahead log starts over, its file keeps so many bytes, to be overwritten.
+const WAL_BYTES: i64 = 64 * 1024 * 1024;
+/// Statements kept prepared on a connection: more than there are.
+const STATEMENTS: usize = 128;
+
+pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<(Arc<Inner>, Compactor), OpenError> {
+    let directory = Directory::open(path, &options.traces)?;
+    let file = directory.database_path();
+    let mut connection = connect(&file, APPLIER_CACHE)?;
+    connection.pragma_update(
+        None,
+        "synchronous",
+        if options.sync.is_some() { "OFF" } else { "FULL" },
+    )?;
+    // macOS alone needs it: an fsync leaves the data in the drive's cache there
+    connection.pragma_update(None, "fullfsync", true)?;
+    // what a long reader made it grow by is given back
+    connection.pragma_update_and_check(None, "journal_size_limit", WAL_BYTES, |_| Ok(()))?;
+    if let Some(pages) = options.max_pages {
+        connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
+    }
+    schema::migrate(&mut connection)?;
+    archive::fill_checksums(&connection)?;
+    archive::fill_snapshots(&connection)?;
+    let ring = options
+        .log_bytes
+        .min(room::disk_bytes(path) / 8)
+        .max(MIN_RING_BYTES);
+    let begin = || {
+        recover(path, &connection, options).and_then(|()| begin_log(&directory, &connection, ring, options))
+    };
+    let log = match begin() {
+        Err(OpenError::NoRoom) if room::remove_reserve(path) => begin(),
+        begun => begun,
+    }?;
+    let room = Room::open(path, options.reserve, options.max_pages, &connection)?;
+    // The ring holds two batches and what comes meanwhile. So must the reserve, in the database and its write-ahead log.
+    let batch_weight = (ring / 4).min(room.kept() / 8).max(16 * 1024);
+
+    let status = Arc::new(Status::default());
+    status
+        .commits
+        .store(Mark::read(&connection)?.commits, Ordering::Release);
+    let positions = connection.find("SELECT value FROM meta WHERE name = 'positions'", [], |row| {
+        row.get(0)
+    })?;
+    status
+        .positions
+        .store(positions.unwrap_or_default(), Ordering::Release);
+    let last_time = latest_time(&connection)?;
+    let shared = Shared {
+        registry: Arc::new(Registry::load(&connection)?),
+        clock: Arc::new(EngineClock::new(Arc::clone(&options.clock), last_time)),
+        status,
+        notes: Arc::default(),
+    };
+    let database = Database::new(connection, shared.clone(), room, options.archive);
+    let Shared {
+        registry,
+        clock,
+        status,
+        notes,
+    } = shared;
+    let state = State::new(
+        read_only(&file, READER_CACHE)?,
+        Arc::clone(&registry),
+        Arc::clone(&status),
+        last_time,
+    );
+    let recent_stories = Arc::new(RecentStories::new(read_only(&file, SMALL_CACHE)?));
+
+    let (applier, orders) = applier::channel();
+    let sweeper = Sweeper::new(options.archive_retention);
+    let mut threads = Threads {
+        registry: Arc::clone(&registry),
+        recent_stories: Arc::clone(&recent_stories),
+        readers: Vec::new(),
+        compactor: None,
+        handles: Vec::new(),
+        applier: Some((
+            applier.clone(),
+            spawn("storybus-apply", move || orders.serve(database, sweeper))?,
+        )),
+        _directory: directory,
+    };
+    let (writer, orders) = writer::channel(applier.clone(), Arc::clone(&status));
+    let reader = threads.start_reader(
+        &file,
+        (&writer, &status),
+        BlockCache::for_receives(),
+        "storybus-read",
+    )?;
+    let history = threads.start_reader(
+        &file,
+        (&writer, &status),
+        BlockCache::default(),
+        "storybus-history",
+    )?;
+    let (compactor, compactions) = archive::channel();
+    let (connection, limits) = (read_only(&file, SMALL_CACHE)?, options.archive);
+    threads.handles.push(spawn("storybus-archive", move || {
+        compactions.serve(&connection, limits)
+    })?);
+    threads.compactor = Some(compactor.clone());
+
+    let thread = Thread::new(state, log, applier, Arc::clone(&clock), batch_weight);
+    let mut round = Round::default();
+    // A queue that cannot be read fails its receives too, which log it.
+    let tidy = Box::new(move |state: &mut State| round.step(state).unwrap_or(false));
+    spawn("storybus-write", move || {
+        thread.serve(orders, tidy, |log| threads.end(log))
+    })?;
+    let inner = Arc::new(Inner {
+        registry,
+        clock,
+        notes,
+        status,
+        recent_stories,
+        writer,
+        reader,
+        history,
+    });
+    compactor.begin(Arc::downgrade(&inner));
+    Ok((inner, compactor))
+}
+
+/// Applies what a bus that did not stop cleanly has left in its log.
+fn recover(path: &Path, connection: &Connection, options: &StoreOptions) -> Result<(), OpenError> {
+    let batch = Unapplied::read(path, connection)?.into_batch(Mark::read(connection)?);
+    if batch.end.is_some() {
+        tracing::info!(
+            messages = batch.messages.len(),
+            "applying the commit log of a bus that did not stop cleanly"
+        );
+    }
+    Ok(apply_alone(connection, &batch, options.archive)?)
+}
+
+fn begin_log(
+    directory: &Directory,
+    connection: &Connection,
+    ring: u64,
+    options: &StoreOptions,
+) -> Result<Log, OpenError> {
+    let salt = RandomState::new().hash_one(std::process::id()).cast_signed();
+    let log = Log::create(directory.path(), salt, ring, options.sync.clone())?;
+    if options.sync.is_none() {
+        directory.sync()?;
+    }
+    connection.execute(mark::BEGIN, [salt])?;
+    // So that a copy of bus.db alone knows that it is not whole.
+    connection.execute_batch("PRAGMA wal_checkpoint(PASSIVE)")?;
+    Ok(log)
+}
+
+/// The other threads, which end with the writer's.
+struct Threads {
+    registry: Arc<Registry>,
+    recent_stories: Arc<RecentStories>,
+    readers: Vec<reader::Stop>,
+    compactor: Option<Compactor>,
+    handles: Vec<JoinHandle<()>>,
+    applier: Option<(Applier, JoinHandle<Database>)>,
+    /// Let go of last, with its descriptor of the database.
+    _directory: Directory,
+}
+
+impl Threads {
+    fn start_reader(
+        &mut self,
+        file: &Path,
+        (writer, status): (&Writer, &Arc<Status>),
+        blocks: BlockCache,
+        name: &str,
+    ) -> Result<Reader, OpenError> {
+        let connection = read_only(file, READER_CACHE)?;
+        let (reader, stop, calls) = reader::channel(writer.clone(), Arc::clone(status), blocks);
+        self.handles.push(spawn(name, move || calls.serve(&connection))?);
+        self.readers.push(stop);
+        Ok(reader)
+    }
+
+    /// The applier's connection closes last, because the last one checkpoints. Returns whether the database is whole.
+    fn stop(&mut self) -> bool {
+        self.registry.close_queues();
+        self.recent_stories.close();
+        self.readers.clear();
+        self.compactor.take().iter().for_each(Compactor::stop);
+        let database = self.applier.take().and_then(|(applier, thread)| {
+            applier.send(applier::Order::Close);
+            thread.join().ok()
+        });
+        self.handles.drain(..).for_each(|thread| drop(thread.join()));
+        database.is_some_and(Database::close)
+    }
+
+    fn end(mut self, log: Log) {
+        if self.stop() {
+            log.retire().ok();
+        }
+    }
+}
+
+impl Drop for Threads {
+    // opening failed half-way, or the end
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn spawn<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> std::io::Result<JoinHandle<T>> {
+    thread::Builder::new().name(name.to_owned()).spawn(work)
+}
+
+fn connect(file: &Path, cache: i64) -> Result<Connection, OpenError> {
+    // no two threads use a connection at once
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let connection = Connection::open_with_flags(file, flags)?;
+    connection.set_prepared_statement_cache_capacity(STATEMENTS);
+    // Without it SQLite prepares a statement with `LIMIT ?` again at every run.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+    connection.pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))?;
+    // negative: KiB
+    connection.pragma_update(None, "cache_size", -cache)?;
+    connection.pragma_update(None, "temp_store", "MEMORY")?;
+    Ok(connection)
+}
+
+fn read_only(file: &Path, cache: i64) -> Result<Connection, OpenError> {
+    let connection = connect(file, cache)?;
+    connection.pragma_update(None, "query_only", true)?;
+    Ok(connection)
+}
+
+/// Earlier releases wrote the time down once a second; rows that were written in between tell the rest.
+fn latest_time(connection: &Connection) -> Result<Millis, Failure> {
+    let mut latest = i64::MIN;
+    for sql in [
+        "SELECT value FROM meta WHERE name = 'last_time'",
+        "SELECT recorded_at FROM record ORDER BY id DESC LIMIT 1",
+        "SELECT published_at FROM message ORDER BY seq DESC LIMIT 1",
+        "SELECT last_at FROM archive_block ORDER BY last_at DESC LIMIT 1",
+    ] {
+        latest = latest.max(connection.find(sql, [], |row| row.get(0))?.unwrap_or(i64::MIN));
+    }
+    Ok(Millis(latest))
+}
