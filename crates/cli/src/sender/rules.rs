@@ -37,7 +37,7 @@ What to do: look into the logs of the relays at that time, then storybus outbox 
         "The payload in the outbox is not the one that was enqueued: its SHA-256 differs from payload_hash. It is parked and was not sent.
 
 What to do: check the disk of the database. If an earlier attempt may have arrived, ask the partner. Then storybus outbox drop KEY, and
-enqueue the message again from its source with a new key. Do not use what storybus outbox show --payload prints.",
+enqueue the message again from its source with a new key.",
     ),
     (
         "operator.dropped",

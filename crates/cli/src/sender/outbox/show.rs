@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use anyhow::anyhow;
 use clap::Args;
 use storybus_protocol::rule;
-use storybus_sender::message::{Key, Target};
+use storybus_sender::message::{Key, PayloadHash, Target};
 use storybus_sender::outbox::{Entry, Filter, OperatorError, Outbox, OutboxError, State};
 
 use super::TargetArgs;
@@ -39,6 +39,24 @@ pub(super) fn key(text: &str, target: &TargetArgs) -> Result<Key, Failure> {
     Key::new(text).map_err(|error| Failure::new(exit::UNUSABLE, error))
 }
 
+/// A damaged payload is printed too, because it may be all that is left of the message.
+fn print_payload(bytes: &[u8], entry: &Entry) -> Result<u8, Failure> {
+    let mut out = output::stdout();
+    if let Err(error) = out.write_all(bytes).and_then(|()| out.flush())
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        return Err(anyhow::Error::new(error).context("cannot write").into());
+    }
+    match &entry.payload_hash {
+        Some(hash) if *hash != PayloadHash::of(bytes).to_string() => Err(anyhow!(
+            "this payload is damaged: its SHA-256 differs from payload_hash\n\
+             Do not send it. Enqueue the message again from its source."
+        )
+        .into()),
+        _ => Ok(exit::DONE),
+    }
+}
+
 pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
     let target = settings::target(&args.target.target)?;
     let key = key(&args.key, &args.target)?;
@@ -46,28 +64,21 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         OperatorError::NotFound { .. } => elsewhere(outbox, &key, &error).await,
         other => not_done(outbox, &other),
     };
-    if args.payload {
-        if json {
-            return Err(Failure::unusable(
-                "--payload prints the message's bytes and nothing else: leave out --json",
-            ));
-        }
-        let bytes = match outbox.payload(&target, &key).await {
-            Ok(bytes) => bytes,
-            Err(error) => return Err(wrong(error).await),
-        };
-        let mut out = output::stdout();
-        return match out.write_all(&bytes).and_then(|()| out.flush()) {
-            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-                Err(anyhow::Error::new(error).context("cannot write").into())
-            }
-            _ => Ok(exit::DONE),
-        };
+    if args.payload && json {
+        return Err(Failure::unusable(
+            "--payload prints the message's bytes and nothing else: leave out --json",
+        ));
     }
     let entry = match outbox.show(&target, &key).await {
         Ok(entry) => entry,
         Err(error) => return Err(wrong(error).await),
     };
+    if args.payload {
+        return match outbox.payload(&target, &key).await {
+            Ok(bytes) => print_payload(&bytes, &entry),
+            Err(error) => Err(wrong(error).await),
+        };
+    }
     let exchange = Exchange::of(outbox, &entry).await?;
     if json {
         let mut document = document(&entry);

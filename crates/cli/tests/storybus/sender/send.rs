@@ -57,6 +57,22 @@ fn what_is_delivered_is_not_sent_again() {
         .output()
         .unwrap();
     assert_eq!(shown.stdout, std::fs::read(home.path("0.json")).unwrap());
+    assert!(shown.status.success());
+
+    let outbox = home.path("storybus-outbox.db");
+    let mut file = std::fs::read(&outbox).unwrap();
+    for at in 0..file.len() {
+        if file[at..].starts_with(b"som_version") {
+            file[at] ^= 1;
+        }
+    }
+    std::fs::write(outbox, file).unwrap();
+    let shown = bare(&home, &["outbox", "show", "--payload", &id(&envelopes[0])]).output();
+    let (code, out, err) = told(&shown.unwrap());
+    assert!(
+        code == 1 && out.contains("rom_version") && err.contains("damaged"),
+        "{err}"
+    );
 }
 
 #[test]
