@@ -121,6 +121,11 @@ bench-peers *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/run.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
+# A bus with a million messages: its rate, its memory, and a start after a kill; takes five minutes
+bench-large *ARGS:
+    cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
+    bench/peers/large.py target/dist/storybus target/dist/peers-load {{ ARGS }}
+
 # What docs/benchmarks.md reports of the sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
 bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features

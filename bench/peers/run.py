@@ -39,6 +39,7 @@ COLUMNS = {
     "µs a receive and ack": "{:.0f}",
     "to a waiting consumer, ms": "{:.2f}",
     "memory, MiB": "{:.0f}",
+    "in batches, a second": "{:,.0f}",
 }
 
 
@@ -191,8 +192,9 @@ def measure(system: str, arguments: argparse.Namespace, data: Path) -> list[floa
         waiting = load("latency", 300)
         sent, received = timed("publish"), timed("pull")
         memory = memory_mib(pid)
+        batches = timed("batches")["rate"] if system == "storybus" else 0
     publishes = [sent["rate"], sent["p99"], sent["µs"]]
-    return [*publishes, received["rate"], received["µs"], waiting["p50"], memory]
+    return [*publishes, received["rate"], received["µs"], waiting["p50"], memory, batches]
 
 
 def main() -> None:
@@ -215,7 +217,8 @@ def main() -> None:
     print("| |", " | ".join(COLUMNS), "|\n" + "|---" * (len(COLUMNS) + 1) + "|")
     for system, measured in rows.items():
         medians = map(statistics.median, zip(*measured, strict=True))
-        cells = [form.format(value) for form, value in zip(COLUMNS.values(), medians, strict=True)]
+        pairs = zip(COLUMNS.values(), medians, strict=True)
+        cells = [form.format(value) if value else "" for form, value in pairs]
         print("|", NAMES[system], "|", " | ".join(cells), "|")
 
 

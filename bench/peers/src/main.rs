@@ -1,4 +1,4 @@
-//! The client of `bench/peers/run.py`: `peers-load SYSTEM PORT publish|pull|latency MESSAGES`.
+//! The client of `bench/peers/run.py`: `peers-load SYSTEM PORT publish|batches|pull|latency MESSAGES`.
 //! The variable `STORIES` says how many stories a publish spreads its messages over.
 //!
 //! It shares the processors with the server. So it speaks each protocol itself, with a thread for
@@ -35,7 +35,7 @@ type Connect<'a> = &'a dyn Fn(Purpose) -> Result<Box<dyn Queue>>;
 fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let [system, port, task, messages] = words.as_slice() else {
-        return Err("usage: peers-load SYSTEM PORT publish|pull|latency MESSAGES".into());
+        return Err("usage: peers-load SYSTEM PORT publish|batches|pull|latency MESSAGES".into());
     };
     let connect = |purpose| -> Result<Box<dyn Queue>> {
         let wire = Wire::connect(port.parse()?)?;
@@ -50,7 +50,8 @@ fn main() -> Result<()> {
     };
     let messages = messages.parse()?;
     let (took, mut times) = match task.as_str() {
-        "publish" => publish(&connect, messages)?,
+        "publish" => publish(&connect, messages, 1)?,
+        "batches" => publish(&connect, messages, 100)?,
         "pull" => pull(&connect, messages)?,
         "latency" => latency(&connect, messages)?,
         _ => return Err(format!("unknown task {task}").into()),
@@ -84,18 +85,21 @@ fn on_each<T: Send>(
     })
 }
 
-/// Each connection has one message in flight. Returns the whole time and that of each publish.
-fn publish(connect: Connect<'_>, messages: usize) -> Result<(Duration, Vec<Duration>)> {
+/// Each connection has one request with so many `lines` in flight. Returns the whole time and that of each request.
+fn publish(connect: Connect<'_>, messages: usize, lines: usize) -> Result<(Duration, Vec<Duration>)> {
     let connections = (0..PRODUCERS).map(|_| connect(Purpose::Publish));
     let connections = connections.collect::<Result<_>>()?;
     let stories = std::env::var("STORIES").map_or(Ok(STORIES), |stories| stories.parse())?;
     let (taken, began) = (AtomicUsize::new(0), Instant::now());
     let times = on_each(connections, |queue| {
         let (mut snapshots, mut times) = (Snapshots::new(stories / PRODUCERS), Vec::new());
-        while taken.fetch_add(1, Ordering::Relaxed) < messages {
-            let body = snapshots.next();
+        while taken.fetch_add(lines, Ordering::Relaxed) < messages {
+            let bodies: Vec<String> = (0..lines).map(|_| snapshots.next()).collect();
             let sent = Instant::now();
-            queue.publish(&body)?;
+            match &bodies[..] {
+                [body] => queue.publish(body)?,
+                bodies => queue.publish_batch(bodies)?,
+            }
             times.push(sent.elapsed());
         }
         Ok(times)

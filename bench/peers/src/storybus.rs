@@ -51,6 +51,15 @@ impl Queue for Client {
         request(&mut self.wire, target, &self.producer_token, body, "202").map(drop)
     }
 
+    fn publish_batch(&mut self, bodies: &[String]) -> Result<()> {
+        let (target, lines) = ("POST /v1/jwt/messages:batch", bodies.join("\n"));
+        let answer = request(&mut self.wire, target, &self.producer_token, &lines, "200")?;
+        match answer.matches(r#""status":202"#).count() == bodies.len() {
+            true => Ok(()),
+            false => Err(answer.into()),
+        }
+    }
+
     fn receive(&mut self, most: usize, wait: bool) -> Result<usize> {
         let target = format!("GET {}/messages?max={most}&wait={}", self.queue, u8::from(wait));
         let answer = request(&mut self.wire, &target, &self.consumer_token, "", "200")?;

@@ -23,6 +23,10 @@ pub(crate) enum Purpose {
 pub(crate) trait Queue: Send {
     /// Returns when the server says that the message is on disk.
     fn publish(&mut self, body: &str) -> Result<()>;
+    /// The same for several messages in one request.
+    fn publish_batch(&mut self, _: &[String]) -> Result<()> {
+        Err("batches are measured only for storybus".into())
+    }
     /// Returns the number of messages that it has received.
     fn receive(&mut self, most: usize, wait: bool) -> Result<usize>;
     /// Acknowledges the messages of the last receive.
