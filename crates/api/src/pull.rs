@@ -126,7 +126,8 @@ pub(crate) async fn reject(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
 
 /// `GET …/skills`.
 pub(crate) async fn skills(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let Role::Consumer(consumer) = consumer(bus, call, outcome).await?.connection.role else {
+    let caller = consumer(bus, call, outcome).await?;
+    let Role::Consumer(consumer) = &caller.connection.role else {
         return Err(Refusal::internal());
     };
     json(

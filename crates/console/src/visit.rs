@@ -41,7 +41,7 @@ impl Visit {
     pub(crate) async fn begin(request: Request, session: Session) -> Result<Self, Refusal> {
         let mut workspaces = match &session.access {
             Access::Operator(grants) => request.bus.tenant_list_for(grants, None, MAX_PAGE).await?.entries,
-            Access::Producer(caller) | Access::Consumer(caller) => vec![caller.workspace.clone()],
+            Access::Producer(caller) | Access::Consumer(caller) => vec![caller.workspace.as_ref().clone()],
         };
         workspaces.sort_by_cached_key(|workspace| workspace.name.to_lowercase());
         Ok(Self {

@@ -5,6 +5,7 @@
 //! usual clock types end at nanoseconds and have no leap second.
 
 use std::cmp::Ordering;
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -52,10 +53,15 @@ impl Millis {
         let (days, ms) = (self.0.div_euclid(86_400_000), self.0.rem_euclid(86_400_000));
         let (year, month, day) = date(days);
         let (h, m, s) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
-        format!(
+        // `format!` would grow the text twice.
+        let mut text = String::with_capacity(24);
+        write!(
+            text,
             "{year:04}-{month:02}-{day:02}T{h:02}:{m:02}:{s:02}.{:03}Z",
             ms % 1000
         )
+        .ok();
+        text
     }
 }
 

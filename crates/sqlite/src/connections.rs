@@ -42,6 +42,10 @@ impl Connections for SqliteConnections {
         Ok(self.inner.registry.connection(id).map(Arc::unwrap_or_clone))
     }
 
+    async fn get_shared(&self, id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError> {
+        Ok(self.inner.registry.connection(id))
+    }
+
     async fn list(
         &self,
         workspace: Option<&WorkspaceId>,

@@ -75,7 +75,11 @@ impl SqliteQueues {
     ) -> Result<Vec<Delivery>, StoreError> {
         let workspace = self.inner.registry.number(&key.workspace).unwrap_or_default();
         let at_hand = |ticket: &Ticket| ticket.at_hand(&self.inner.reader.blocks, workspace);
-        if let Some(deliveries) = tickets.iter().map(at_hand).collect() {
+        let deliveries = tickets.iter().map(at_hand).collect();
+        if let Some(read) = self.inner.reader.blocks.read_ahead() {
+            self.inner.reader.leave(read);
+        }
+        if let Some(deliveries) = deliveries {
             hidden.handed_out(tickets.len());
             return Ok(deliveries);
         }

@@ -112,7 +112,12 @@ impl Reader {
         self.read(work).await
     }
 
-    /// The same without waiting for the applier, for what is known not to be in the log.
+    /// Makes a read that nobody waits for.
+    pub(crate) fn leave(&self, work: impl FnOnce(&View<'_>) + Send + 'static) {
+        self.orders.send(Some(Box::new(work))).ok();
+    }
+
+    /// Reads without waiting for the applier, for what is known not to be in the log.
     pub(crate) async fn read<R, W>(&self, work: W) -> Result<R, StoreError>
     where
         R: Send + 'static,

@@ -54,6 +54,10 @@ impl Workspaces for SqliteWorkspaces {
         Ok(self.inner.registry.workspace(id).map(Arc::unwrap_or_clone))
     }
 
+    async fn get_shared(&self, id: &WorkspaceId) -> Result<Option<Arc<Workspace>>, StoreError> {
+        Ok(self.inner.registry.workspace(id))
+    }
+
     async fn list(&self, after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError> {
         Ok(self.inner.registry.workspaces(after, limit))
     }

@@ -37,7 +37,7 @@ impl Try<'_> {
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let producers = match v.producer() {
-        Some(own) => vec![own.connection.clone()],
+        Some(own) => vec![own.connection.as_ref().clone()],
         None => v.bus.producer_list(v.tenant(), None, MAX_PAGE).await?.entries,
     };
     let producer = match v.query.get("producer").filter(|_| v.may_view()) {

@@ -132,10 +132,7 @@ impl Bus {
             .map_err(|e| refused_by_store("workspaces.get", &e))
             .and_then(|workspace| workspace.ok_or_else(unknown))
             .map_err(|refusal| refusal.of_client(&connection.id))?;
-        Ok(Caller {
-            workspace,
-            connection,
-        })
+        Ok(Caller::new(workspace, connection))
     }
 
     /// The consumer that the path names.
@@ -184,7 +181,9 @@ impl Bus {
     pub async fn operator(&self, bearer: Option<&str>) -> Result<Connection, Refusal> {
         let claims = self.claims(bearer, &OPERATOR).await?;
         let operator = self.live(&claims, &OPERATOR).await;
-        operator.map_err(|refusal| refusal.of_client(&claims.sub))
+        operator
+            .map(Arc::unwrap_or_clone)
+            .map_err(|refusal| refusal.of_client(&claims.sub))
     }
 
     /// What the operator of a token logged in with, if the token names it.
@@ -214,14 +213,14 @@ impl Bus {
         })
     }
 
-    async fn live(&self, claims: &Claims, rules: &Rules) -> Result<Connection, Refusal> {
+    async fn live(&self, claims: &Claims, rules: &Rules) -> Result<Arc<Connection>, Refusal> {
         if claims.kind != rules.kind {
             return Err(rules.forbidden("this client is of another kind"));
         }
         let connection = self
             .ports
             .connections
-            .get(&claims.sub)
+            .get_shared(&claims.sub)
             .await
             .map_err(|e| refused_by_store("connections.get", &e))?;
         match connection {
@@ -242,14 +241,11 @@ impl Bus {
         let workspace = self
             .ports
             .workspaces
-            .get(own)
+            .get_shared(own)
             .await
             .map_err(|e| refused_by_store("workspaces.get", &e))?;
         let workspace =
             workspace.ok_or_else(|| rules.forbidden("the workspace of this client was deleted"))?;
-        Ok(Caller {
-            workspace,
-            connection,
-        })
+        Ok(Caller::new(workspace, connection))
     }
 }

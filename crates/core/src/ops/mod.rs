@@ -20,6 +20,8 @@ pub(crate) mod token_cache;
 
 pub use authorise::{Scope, permit};
 
+use std::sync::Arc;
+
 use crate::domain::connection::{Connection, Workspace};
 use crate::domain::refusal::Refusal;
 use crate::ports::StoreError;
@@ -28,9 +30,19 @@ use crate::ports::StoreError;
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// Its workspace.
-    pub workspace: Workspace,
+    pub workspace: Arc<Workspace>,
     /// Itself.
-    pub connection: Connection,
+    pub connection: Arc<Connection>,
+}
+
+impl Caller {
+    /// A client in its workspace.
+    pub fn new(workspace: impl Into<Arc<Workspace>>, connection: impl Into<Arc<Connection>>) -> Self {
+        Self {
+            workspace: workspace.into(),
+            connection: connection.into(),
+        }
+    }
 }
 
 /// A store that fails before anything was written.

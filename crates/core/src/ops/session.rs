@@ -368,12 +368,7 @@ impl Bus {
                     Access::Consumer
                 };
                 let workspace = self.ports.workspaces.get(workspace).await?;
-                workspace.map(|workspace| {
-                    access(Box::new(Caller {
-                        workspace,
-                        connection,
-                    }))
-                })
+                workspace.map(|workspace| access(Box::new(Caller::new(workspace, connection))))
             }
             _ => None,
         };

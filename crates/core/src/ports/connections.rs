@@ -1,5 +1,6 @@
 //! The registry of connections: producers, consumers, operators.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -30,6 +31,11 @@ pub trait Connections: Send + Sync {
     /// Gets a connection. On AWS it may come from a cache that is up to 60 s old; SQLite sees every
     /// write at once.
     async fn get(&self, id: &ConnectionId) -> Result<Option<Connection>, StoreError>;
+
+    /// The same for every request: a store that has it in memory need not copy it.
+    async fn get_shared(&self, id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError> {
+        Ok(self.get(id).await?.map(Arc::new))
+    }
 
     /// Lists up to `limit` connections of one kind after `after`, by id. Operators have no
     /// workspace.

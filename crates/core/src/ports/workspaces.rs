@@ -1,5 +1,7 @@
 //! The registry of workspaces.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use storybus_protocol::id::WorkspaceId;
 
@@ -51,6 +53,11 @@ pub trait Workspaces: Send + Sync {
     /// Gets a workspace. On AWS it may come from a cache that is up to 60 s old; SQLite sees every
     /// write at once.
     async fn get(&self, id: &WorkspaceId) -> Result<Option<Workspace>, StoreError>;
+
+    /// The same for every request: a store that has it in memory need not copy it.
+    async fn get_shared(&self, id: &WorkspaceId) -> Result<Option<Arc<Workspace>>, StoreError> {
+        Ok(self.get(id).await?.map(Arc::new))
+    }
 
     /// Lists up to `limit` workspaces after `after`, by id.
     async fn list(&self, after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError>;

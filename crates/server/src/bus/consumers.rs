@@ -20,10 +20,11 @@ pub(super) async fn list(bus: &Bus, most: usize) -> Result<Vec<Caller>, Refusal>
             Err(refusal) if refusal.kind == RefusalKind::NotFound => continue,
             page => page?.entries,
         };
-        all.extend(consumers.into_iter().map(|connection| Caller {
-            workspace: workspace.clone(),
-            connection,
-        }));
+        all.extend(
+            consumers
+                .into_iter()
+                .map(|connection| Caller::new(workspace.clone(), connection)),
+        );
     }
     Ok(all)
 }

@@ -9,6 +9,7 @@
 //! - `read_body` reads the request's body, within limits.
 //! - `complete` runs the request. A publish that has begun outlives its client, a receive does not. A panic becomes a refusal.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use axum::extract::{Extension, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use http::header::HOST;
-use http::{HeaderMap, HeaderValue, Method, Uri, Version};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, Version};
 use http_body_util::{BodyExt as _, Collected};
 use prometheus_client::metrics::gauge::Gauge;
 use storybus_api::{Context, Iam, Outcome, ReceiveLimit, ReceivePlace};
@@ -30,6 +31,8 @@ use super::log::RequestLog;
 use super::metrics::Metrics;
 use crate::refusals::{self, Refused};
 use storybus_host::listener::Client;
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// What the layers need to know.
 pub struct Options {
@@ -100,7 +103,7 @@ async fn record<F: Future<Output = Response>>(
     shared: &Shared,
     client: &Arc<Client>,
     mut request: Request,
-    next: impl FnOnce(Request, String) -> F,
+    next: impl FnOnce(Request, Source) -> F,
 ) -> Response {
     if client.has_tls() {
         // The routes learn the scheme in one way, whether the listener or a proxy ends TLS.
@@ -113,7 +116,7 @@ async fn record<F: Future<Output = Response>>(
     let source = source(proxies, request.headers(), client.address());
     let mut response = match check_host(&request) {
         Some(refusal) => refusal,
-        None => bound_answers(shared, client, request, |request| next(request, source.clone())).await,
+        None => bound_answers(shared, client, request, |request| next(request, source)).await,
     };
     let outcome = response.extensions_mut().remove::<Outcome>().unwrap_or_default();
     // Without the time that the client took to send the request.
@@ -122,7 +125,7 @@ async fn record<F: Future<Output = Response>>(
     for (status, rule) in &outcome.lines {
         metrics.answered(outcome.route_of_lines(), &method, *status, rule.as_deref(), took);
     }
-    shared.log.request(&method, status, &outcome, took, &source);
+    shared.log.request(&method, status, &outcome, took, source);
     response
 }
 
@@ -189,7 +192,7 @@ async fn bound_answers<F: Future<Output = Response>>(
 /// Reads the request's body, and gives the routes what they need besides the request.
 async fn read_body<F: Future<Output = Response>>(
     shared: &Shared,
-    source: String,
+    source: Source,
     request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response {
@@ -208,7 +211,7 @@ async fn read_body<F: Future<Output = Response>>(
     head.extensions.insert(body);
     head.extensions.insert(shared.receives.clone());
     head.extensions.insert(Context {
-        source,
+        source: source.to_string(),
         deadline: clock.now().plus(*publish_time),
         iam: Iam::Unchecked,
     });
@@ -244,21 +247,18 @@ fn replace(response: &Response, refused: Refused, method: &Method, uri: &Uri) ->
 }
 
 /// Where a request comes from. What one of the known proxies says of its client is believed, what anyone else says is not.
-fn source(proxies: &[IpAddr], headers: &HeaderMap, peer: SocketAddr) -> String {
+fn source(proxies: &[IpAddr], headers: &HeaderMap, peer: SocketAddr) -> Source {
     // Each proxy adds its client to the end. An entry is believed only when a known proxy has written it, so an entry that is
     // no address ends the search.
-    let forwarded = headers.get_all("x-forwarded-for").iter();
-    let entries: Vec<&[u8]> = forwarded
-        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
-        .collect();
-    let mut entries = entries.iter().rev();
+    let forwarded = headers.get_all(FORWARDED_FOR).iter().rev();
+    let mut entries = forwarded.flat_map(|value| value.as_bytes().rsplit(|byte| *byte == b','));
     let mut source = peer.ip().to_canonical();
     while proxies.contains(&source)
-        && let Some(client) = entries.next().and_then(|entry| address(entry))
+        && let Some(client) = entries.next().and_then(address)
     {
         source = client;
     }
-    bucket(source)
+    Source(source)
 }
 
 /// The address of an entry of `X-Forwarded-For`. Some proxies add the port.
@@ -272,13 +272,18 @@ fn address(entry: &[u8]) -> Option<IpAddr> {
     Some(address.to_canonical())
 }
 
-/// The name of an address in the limits. A household or a server has a whole /64 of IPv6.
-fn bucket(address: IpAddr) -> String {
-    match address {
-        IpAddr::V4(v4) => v4.to_string(),
-        IpAddr::V6(v6) => {
-            let [a, b, c, d, ..] = v6.segments();
-            format!("{a:x}:{b:x}:{c:x}:{d:x}::/64")
+/// An address, written as the limits count it. A household or a server has a whole /64 of IPv6.
+#[derive(Clone, Copy)]
+struct Source(IpAddr);
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            IpAddr::V4(v4) => v4.fmt(f),
+            IpAddr::V6(v6) => {
+                let [a, b, c, d, ..] = v6.segments();
+                write!(f, "{a:x}:{b:x}:{c:x}:{d:x}::/64")
+            }
         }
     }
 }
@@ -289,7 +294,7 @@ mod tests {
 
     #[test]
     fn an_address_is_counted_by_what_its_owner_has() {
-        let of = |text: &str| bucket(text.parse().unwrap());
+        let of = |text: &str| Source(text.parse().unwrap()).to_string();
         assert_eq!(of("192.0.2.7"), "192.0.2.7");
         assert_eq!(of("2001:db8:1:2:3:4:5:6"), "2001:db8:1:2::/64");
         assert_eq!(of("2001:db8:1:2::9"), "2001:db8:1:2::/64");

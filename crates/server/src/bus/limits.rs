@@ -113,9 +113,7 @@ impl Bodies {
         declared: u64,
         most: usize,
     ) -> Result<storybus_api::Body, Refused> {
-        // A declared length costs the client nothing, so at most this much is set aside before the bytes come.
-        let expected = usize::try_from(declared).unwrap_or(0).min(FREE_BODY);
-        let mut read = BytesMut::with_capacity(expected);
+        let mut read = BytesMut::new();
         let mut share: Option<OwnedSemaphorePermit> = None;
         let mut paid = FREE_BODY;
         while let Some(frame) = body.frame().await {
@@ -123,6 +121,13 @@ impl Bodies {
             let Ok(data) = frame.into_data() else { continue };
             if read.len() + data.len() > self.most_read(most) {
                 return Ok(storybus_api::Body::TooLarge);
+            }
+            if read.is_empty() {
+                if data.len() as u64 == declared && data.len() <= FREE_BODY && body.is_end_stream() {
+                    return Ok(storybus_api::Body::Complete(data));
+                }
+                // A declared length costs the client nothing, so at most this much is set aside before the bytes come.
+                read.reserve(usize::try_from(declared).unwrap_or(0).min(FREE_BODY));
             }
             read.extend_from_slice(&data);
             if read.capacity() > paid {

@@ -3,6 +3,7 @@
 //! A line has the route's template, never the path, the query, a header or a body: those carry receipts, secrets and
 //! unpublished stories.
 
+use std::fmt::Display;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -47,7 +48,7 @@ impl RequestLog {
         status: StatusCode,
         outcome: &Outcome,
         took: Duration,
-        source: &str,
+        source: impl Display,
     ) {
         let (route, rule) = (
             outcome.route.unwrap_or("-"),
@@ -70,7 +71,7 @@ impl RequestLog {
                 return;
             }
             if let Some(tried) = &outcome.tried {
-                let tried = tried.as_str();
+                let (tried, source) = (tried.as_str(), source.to_string());
                 tracing::info!(method, route, status, rule, tried, source, ms, "refused");
             } else {
                 tracing::info!(method, route, status, rule, client, message_id, ms, "refused");

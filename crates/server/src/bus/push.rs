@@ -55,6 +55,10 @@ impl<C: Connections> Connections for ReportingConnections<C> {
         self.inner.get(id).await
     }
 
+    async fn get_shared(&self, id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError> {
+        self.inner.get_shared(id).await
+    }
+
     async fn list(
         &self,
         workspace: Option<&WorkspaceId>,

@@ -65,7 +65,7 @@ impl StoryState {
     /// - Assets and reviews compare with the last snapshot alone: what an earlier one had is forgotten.
     pub fn next(&self, payload: Value<'_>, correlation_id: &str) -> Judgement {
         let snapshot = Snapshot(payload);
-        let next = Self::after(snapshot, self.correlation_id.clone());
+        let next = self.after(snapshot);
         let (mut refused, mut tolerated) = (Vec::new(), Vec::new());
 
         let last_number = self.sequence_number.as_deref().and_then(Number::parse);

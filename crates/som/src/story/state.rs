@@ -1,5 +1,7 @@
 //! What is remembered of a story.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use storybus_json::Value;
 use storybus_protocol::id::ConnectionId;
@@ -23,8 +25,13 @@ pub struct StoryState {
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub(super) updated_at: Option<String>,
     /// Member names that the next snapshot must have, sorted.
-    #[serde(rename = "m", default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) members: Vec<String>,
+    #[serde(
+        rename = "m",
+        default,
+        skip_serializing_if = "<[_]>::is_empty",
+        with = "names"
+    )]
+    pub(super) members: Arc<[String]>,
     /// Asset ids with types.
     #[serde(rename = "a", default, skip_serializing_if = "Digests::is_empty")]
     pub(super) assets: Digests<ASSET>,
@@ -51,6 +58,20 @@ pub struct StoryState {
     pub(super) owner: Option<ConnectionId>,
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub(super) repair: Option<Repair>,
+}
+
+/// Names that the states of a story share.
+mod names {
+    use super::Arc;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(names: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(names)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<[String]>, D::Error> {
+        Vec::deserialize(deserializer).map(Arc::from)
+    }
 }
 
 /// What an operator has done to a story since its last snapshot.
@@ -92,21 +113,30 @@ impl End {
 impl StoryState {
     /// The state after a story's first snapshot, which has nothing to be compared with.
     pub fn first(payload: Value<'_>, correlation_id: &str) -> Self {
-        Self::after(Snapshot(payload), correlation_id.to_ascii_lowercase())
+        let before = Self {
+            correlation_id: correlation_id.to_ascii_lowercase(),
+            ..Self::default()
+        };
+        before.after(Snapshot(payload))
     }
 
-    /// The state after a snapshot of a story whose first correlation id is known.
-    pub(super) fn after(snapshot: Snapshot<'_>, correlation_id: String) -> Self {
+    /// The state after the story's next snapshot.
+    pub(super) fn after(&self, snapshot: Snapshot<'_>) -> Self {
+        let names = snapshot.members();
+        let members = match *self.members == *names {
+            true => Arc::clone(&self.members),
+            false => names.into_iter().map(str::to_owned).collect(),
+        };
         Self {
             sequence_number: snapshot
                 .sequence_number()
                 .map(|number| number.canonical().into_owned()),
             updated_at: snapshot.updated_at().map(str::to_owned),
-            members: snapshot.members().into_iter().map(str::to_owned).collect(),
+            members,
             assets: snapshot.assets(),
             end: snapshot.story_type().and_then(End::of),
             story_type: snapshot.story_type().map(str::to_owned),
-            correlation_id,
+            correlation_id: self.correlation_id.clone(),
             decided: snapshot.reviews().decided,
             title: Some(Box::new(Title::of(snapshot.0))),
             is_misdated: false,

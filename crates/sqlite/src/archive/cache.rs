@@ -1,6 +1,7 @@
 //! The blocks that were read last.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use storybus_core::domain::archived::Archived;
 
 use super::block::{Block, Placed};
 use crate::error::Failure;
+use crate::reader::View;
 use crate::rows::Rows;
 
 /// About what a head takes in memory.
@@ -17,13 +19,19 @@ const HEAD_BYTES: usize = 600;
 struct Whole {
     block: Block,
     messages: Vec<Placed>,
+    /// How many of them receives have taken.
+    taken: AtomicUsize,
 }
 
 impl Whole {
-    /// With its own copy of the body, so that a slow consumer keeps no block in memory.
-    fn message(&self, seq: i64) -> Option<Archived> {
+    fn at(&self, seq: i64) -> Option<&Archived> {
         let index = self.messages.binary_search_by_key(&seq, |(seq, _)| *seq).ok()?;
-        let Archived { head, body } = &self.messages[index].1;
+        Some(&self.messages[index].1)
+    }
+
+    /// With its own copy of the body, so that a slow reader keeps no block in memory.
+    fn message(&self, seq: i64) -> Option<Archived> {
+        let Archived { head, body } = self.at(seq)?;
         let (head, body) = (head.clone(), Bytes::copy_from_slice(body));
         Some(Archived { head, body })
     }
@@ -34,6 +42,8 @@ pub(crate) struct BlockCache {
     /// The last one first.
     kept: Mutex<VecDeque<Arc<Whole>>>,
     most_bytes: usize,
+    /// The workspace and the end of a block that receives have half emptied.
+    ending: Mutex<Option<(i64, i64)>>,
 }
 
 impl Default for BlockCache {
@@ -50,15 +60,36 @@ impl BlockCache {
     }
 
     fn of(most_bytes: usize) -> Self {
-        let kept = Mutex::default();
-        Self { kept, most_bytes }
+        let (kept, ending) = Default::default();
+        Self {
+            kept,
+            most_bytes,
+            ending,
+        }
     }
 
-    /// A message that is at hand without a read. It may have been erased since.
-    pub(crate) fn recent(&self, workspace: i64, seq: i64) -> Option<Archived> {
+    /// Shows a receive a message that is at hand without a read. It may have been erased since.
+    pub(crate) fn recent<T>(&self, workspace: i64, seq: i64, take: impl FnOnce(&Archived) -> T) -> Option<T> {
         let has =
             |block: &Block| block.workspace == workspace && (block.first_seq..=block.last_seq).contains(&seq);
-        self.find(has)?.message(seq)
+        let whole = self.find(has)?;
+        if whole.taken.fetch_add(1, Ordering::Relaxed) == whole.messages.len() / 2 {
+            *lock(&self.ending) = Some((workspace, whole.block.last_seq));
+        }
+        whole.at(seq).map(take)
+    }
+
+    /// The read of the block that receives will probably want next, once for each block.
+    pub(crate) fn read_ahead(&self) -> Option<impl FnOnce(&View<'_>) + Send + use<>> {
+        let (workspace, end) = lock(&self.ending).take()?;
+        Some(move |view: &View<'_>| {
+            let next =
+                "INDEXED BY archive_block_seq WHERE workspace = ?1 AND first_seq > ?2 ORDER BY first_seq";
+            // The receive that needs a damaged block reports it.
+            if let Ok(Some(block)) = Block::find(view, next, [workspace, end]) {
+                view.blocks().message(view, block, block.first_seq).ok();
+            }
+        })
     }
 
     /// A message of a block.
@@ -73,8 +104,16 @@ impl BlockCache {
             return Ok(whole.message(seq));
         }
         let messages = block.messages(rows)?;
-        let (whole, mut bytes) = (Arc::new(Whole { block, messages }), 0);
-        let mut kept = self.kept();
+        let taken = AtomicUsize::new(0);
+        let (whole, mut bytes) = (
+            Arc::new(Whole {
+                block,
+                messages,
+                taken,
+            }),
+            0,
+        );
+        let mut kept = lock(&self.kept);
         kept.push_front(Arc::clone(&whole));
         kept.retain(|whole| {
             let fits = bytes < self.most_bytes;
@@ -86,14 +125,14 @@ impl BlockCache {
     }
 
     fn find(&self, is_wanted: impl Fn(&Block) -> bool) -> Option<Arc<Whole>> {
-        let mut kept = self.kept();
+        let mut kept = lock(&self.kept);
         let index = kept.iter().position(|whole| is_wanted(&whole.block))?;
         let whole = kept.remove(index)?;
         kept.push_front(Arc::clone(&whole));
         Some(whole)
     }
+}
 
-    fn kept(&self) -> MutexGuard<'_, VecDeque<Arc<Whole>>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,5 @@
 //! Receipt handles.
 
-use std::fmt;
-
 /// Which receive of which message: the queue's id, the message's position in it, and a token of the receive. Queue ids and
 /// positions are never used again, and the token is random, so a handle of another receive never fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,11 +29,18 @@ impl Handle {
         };
         (handle.queue == queue).then_some(handle)
     }
-}
 
-impl fmt::Display for Handle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}{:016x}{:016x}", self.queue, self.position, self.token)
+    pub(crate) fn text(self) -> String {
+        let mut text = String::with_capacity(3 * PART);
+        for byte in [self.queue, self.position, self.token]
+            .into_iter()
+            .flat_map(i64::to_be_bytes)
+        {
+            text.extend(
+                [byte >> 4, byte & 15].map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])),
+            );
+        }
+        text
     }
 }
 
@@ -50,7 +55,7 @@ mod tests {
             position: 1 << 40,
             token: -5,
         };
-        let text = handle.to_string();
+        let text = handle.text();
         assert_eq!(Handle::parse(&text, 7), Some(handle));
         assert_eq!(Handle::parse(&text, 8), None);
         for bad in [

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use storybus_core::domain::archived::Archived;
 use storybus_core::domain::delivery::Delivery;
+use storybus_core::domain::message::Attributes;
 
 use super::handle::Handle;
 use super::open::OpenQueue;
@@ -26,11 +28,16 @@ pub(crate) struct Ticket {
 impl Ticket {
     /// The delivery, if that takes no read.
     pub(super) fn at_hand(&self, blocks: &BlockCache, workspace: i64) -> Option<Delivery> {
-        let message = match &self.unapplied {
-            Some(message) => message.archived.clone(),
-            None => blocks.recent(workspace, self.row.message)?,
+        let delivery = |Archived { head, .. }: &Archived, body| {
+            (head.message_id == self.row.message_id).then(|| self.delivery(head.attributes.clone(), body))
         };
-        (message.head.message_id == self.row.message_id).then(|| self.delivery(message))
+        match self.unapplied.as_deref() {
+            Some(Message { archived, .. }) => delivery(archived, archived.body.clone()),
+            // With its own copy of the body, so that a slow consumer keeps no block in memory.
+            None => blocks.recent(workspace, self.row.message, |it| {
+                delivery(it, Bytes::copy_from_slice(&it.body))
+            })?,
+        }
     }
 
     pub(super) fn load(&self, view: &View<'_>, workspace: i64) -> Result<Delivery, Failure> {
@@ -40,15 +47,16 @@ impl Ticket {
         let QueueRow {
             message, message_id, ..
         } = self.row;
-        Ok(self.delivery(messages::load_known(view, workspace, message, message_id)?))
+        let Archived { head, body } = messages::load_known(view, workspace, message, message_id)?;
+        Ok(self.delivery(head.attributes, body))
     }
 
-    fn delivery(&self, message: Archived) -> Delivery {
+    fn delivery(&self, attributes: Attributes, body: Bytes) -> Delivery {
         Delivery {
-            receipt_handle: self.handle.to_string(),
-            message_id: message.head.message_id,
-            body: message.body,
-            attributes: message.head.attributes,
+            receipt_handle: self.handle.text(),
+            message_id: self.row.message_id,
+            body,
+            attributes,
             receive_count: self.row.receives,
             enqueued_at: self.row.enqueued_at,
             redelivery: self.row.redelivery.as_deref().map(str::to_owned),

@@ -518,13 +518,7 @@ fn parties() -> (Caller, QueueKey) {
         workspace: workspace.id.clone(),
         consumer: consumer.id,
     };
-    (
-        Caller {
-            workspace,
-            connection: producer,
-        },
-        queue,
-    )
+    (Caller::new(workspace, producer), queue)
 }
 
 /// Which faults a call can meet, besides none.

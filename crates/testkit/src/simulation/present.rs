@@ -97,10 +97,10 @@ impl Newsroom {
             sent: Vec::new(),
         };
         let newsroom = Arc::new(Self {
-            producer: Caller {
-                connection: sample::producer("p1", &workspace.id, &["ncs"], now),
-                workspace,
-            },
+            producer: Caller::new(
+                workspace.clone(),
+                sample::producer("p1", &workspace.id, &["ncs"], now),
+            ),
             random: Arc::new(SeededRandom::new(seed)),
             script: Mutex::new(script),
             clock,

@@ -37,10 +37,7 @@ impl World {
         );
         let workspace = sample::workspace("w1", clock.now());
         let connection = sample::producer("p1", &workspace.id, &["ncs"], clock.now());
-        let caller = Caller {
-            workspace,
-            connection,
-        };
+        let caller = Caller::new(workspace, connection);
         Self {
             clock,
             memory,

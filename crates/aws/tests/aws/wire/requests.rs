@@ -36,10 +36,7 @@ impl Producer {
         let connection = sample::producer("p1", &workspace.id, &["ncs"], clock.now());
         Self {
             bus: Bus::new(ports, Settings::default()),
-            caller: Caller {
-                workspace,
-                connection,
-            },
+            caller: Caller::new(workspace, connection),
             clock,
         }
     }

@@ -241,7 +241,7 @@ impl Bus {
                 story_id: snapshot.story_id.to_owned(),
                 read: moved.read,
                 state: moved.state,
-                version: self.fresh_token(),
+                version: attempt, // it only has to be new
             });
         NewRecord {
             key: message.key.clone(),

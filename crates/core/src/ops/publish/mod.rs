@@ -123,14 +123,7 @@ impl Bus {
             producer.rate = None;
         }
         let workspace = self.tenant_get(tenant).await?;
-        self.validate(
-            &Caller {
-                workspace,
-                connection,
-            },
-            request,
-        )
-        .await
+        self.validate(&Caller::new(workspace, connection), request).await
     }
 
     /// Takes one from the producer's rate, if it has one.

@@ -85,10 +85,7 @@ async fn by_id(bus: &Bus, id: &str) -> Result<Option<Caller>, Refusal> {
         return Ok(None);
     };
     let workspace = bus.tenant_get(tenant.as_str()).await?;
-    Ok(Some(Caller {
-        workspace,
-        connection,
-    }))
+    Ok(Some(Caller::new(workspace, connection)))
 }
 
 #[derive(Deserialize)]
