@@ -15,7 +15,7 @@ use storybus_sender::message::Target;
 use storybus_sender::outbox::{Conn, Enqueued, Outbox, enqueue};
 
 use crate::chaos::dice::Dice;
-use crate::chaos::pause;
+use crate::chaos::{SOON, pause};
 
 /// A connection of the producer's.
 pub(crate) enum Desk {
@@ -44,7 +44,7 @@ impl Desk {
             .filename(url)
             .create_if_missing(true)
             .journal_mode(SqliteJournalMode::Wal)
-            .busy_timeout(Duration::from_secs(20));
+            .busy_timeout(SOON); // longer than a storm holds the lock
         Self::Sqlite(
             SqliteConnection::connect_with(&options)
                 .await
@@ -224,12 +224,12 @@ pub(crate) fn correlation(story: i64) -> String {
 pub(crate) fn snapshot_of(story: i64, message_id: &str, sequence: i64, dice: &mut Dice) -> String {
     let correlation = correlation(story);
     let filler = "Fähre \\u00fc \\/ 1.50e1 ".repeat(1 + usize::try_from(dice.below(60)).unwrap_or(0));
-    let (hour, minute, second) = (sequence / 3600 % 24, sequence / 60 % 60, sequence % 60);
+    let (minute, second, millisecond) = (sequence / 60_000, sequence / 1000 % 60, sequence % 1000);
     format!(
         "{{ \"som_version\":\"1.0.0\", \"message_id\" : \"{message_id}\",\n\t\"correlation_id\":\"{correlation}\",\"message_type\":\"story.context\",
 \"timestamp\":\"2026-10-05T06:30:00.120000Z\",\"originating_system\":{{\"system_id\":\"demo-ncs\",\"system_type\":\"ncs\"}},\"topic\":\"som.story.context\",
 \"payload\":{{\"story_id\":\"chaos-{story}\",\"slug\":\"FERRY\",\"headline\":\"{filler}\",\"story_type\":\"PLANNED\",
-\"sequence_number\":{sequence},\"updated_at\":\"2026-10-05T{hour:02}:{minute:02}:{second:02}Z\"}}}}"
+\"sequence_number\":{sequence},\"updated_at\":\"2026-10-05T06:{minute:02}:{second:02}.{millisecond:03}Z\"}}}}"
     )
 }
 
