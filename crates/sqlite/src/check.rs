@@ -12,6 +12,7 @@ use crate::archive::cache::BlockCache;
 use crate::backup::open_read_only;
 use crate::batch::Batch;
 use crate::error::{Failure, OpenError};
+use crate::ledger::story::StoryRow;
 use crate::log::mark::Mark;
 use crate::log::read::Unapplied;
 use crate::reader::View;
@@ -23,7 +24,8 @@ use crate::schema;
 const MOST: usize = 20;
 
 const RESTORE: &str = "the data is damaged: stop the bus, keep a copy of the directory, look after the disk, and restore the last backup";
-const DAMAGED: &str = "it is never delivered: a queue makes it a dead letter, and a replay leaves it out; check the disk, then restore a backup or let the producer send it again with a new message id";
+const DAMAGED: &str = "it is never delivered: a queue makes it a dead letter, and a replay leaves it out; check the disk, then restore a backup or let the producer send its content as a new message";
+const COPY: &str = "if this is a copy, take all of bus.db* from one stopped bus; else keep the directory, check the disk, and restore the last backup";
 const REPORT: &str =
     "the bus goes on, but this should not be: keep a copy of the directory, and report it with this output";
 
@@ -148,10 +150,11 @@ pub fn check(data: &Path) -> Result<Checked, OpenError> {
     checked.part(&view, "the commit log", |checked, _| {
         match unapplied {
             Ok(unapplied) => checked.count(&unapplied.into_batch(Mark::read(&connection)?)),
-            Err(error) => checked.kind(RESTORE).add(|| error.to_string()),
+            Err(error) => checked.kind(COPY).add(|| error.to_string()),
         }
         Ok(())
     });
+    checked.part(&view, "the stories", stories);
     checked.part(&view, "the jobs", jobs);
     checked.part(&view, "the positions", positions);
     Ok(checked)
@@ -177,6 +180,17 @@ fn messages(checked: &mut Checked, view: &View<'_>, has_checksums: bool) -> Resu
         dropped.into_iter().for_each(|what| kind.add(|| what));
     }
     archive::verify(view, has_checksums, |what| kind.add(|| what))
+}
+
+fn stories(checked: &mut Checked, view: &View<'_>) -> Result<(), Failure> {
+    let mut statement = view.prepare("SELECT head, version, state FROM story")?;
+    let mut kind = checked.kind(RESTORE);
+    for row in statement.query_map([], StoryRow::read)? {
+        if let Err(failure) = row?.decode() {
+            kind.add(|| failure.text());
+        }
+    }
+    Ok(())
 }
 
 fn jobs(checked: &mut Checked, view: &View<'_>) -> Result<(), Failure> {

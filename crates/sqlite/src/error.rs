@@ -58,7 +58,7 @@ pub enum OpenError {
     },
     /// The commit log is missing, and the bus did not stop cleanly.
     #[error(
-        "bus.db-commits is missing, and it may have messages that bus.db lacks: put it back, or restore a backup"
+        "bus.db-commits is missing, and it may have messages that bus.db lacks: copy all of bus.db* again, or restore a backup"
     )]
     LogGone,
     /// The commit log is damaged.
@@ -141,6 +141,14 @@ impl Damage {
 }
 
 impl Failure {
+    /// What has failed, for a person.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Damaged(Damage(text)) => text.clone(),
+            other => StoreError::from(other).to_string(),
+        }
+    }
+
     /// Whether reading again would fail again, because the bytes on disk are wrong.
     pub(crate) fn is_damage(&self) -> bool {
         match self {

@@ -14,9 +14,8 @@ use crate::output::count;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Reads everything in a data directory or a backup and changes nothing; the bus can keep running. Checked are the pages and indexes of
-the database; that each queued message and dead letter has its body; that the archive can be unpacked; that counters match the
-stored rows; that each order group can be received; jobs, workspaces, connections and the signing keys. The content of recent
-message bodies is not checked.
+the database; that each queued message and dead letter has its body; each message's checksum; the commit log; that counters match the
+stored rows; stories, jobs, workspaces, connections and the signing keys. Only messages and the commit log have checksums.
 
 Exit codes: 0 no problem found; 1 problems found, each with what to do; 2 the directory cannot be used.
 

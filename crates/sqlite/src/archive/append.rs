@@ -66,14 +66,16 @@ pub(super) fn sound_row(tx: &Tx<'_>, seq: i64) -> Result<Option<(i64, Archived)>
         read_archived(row).and_then(|(_, message)| Ok((row.get(rows::WORKSPACE)?, message)))
     };
     match tx.find(sql, [seq], read) {
-        Err(Failure::Damaged(damage)) => {
-            tx.status().report_damage(&Failure::Damaged(damage.clone()));
-            let sql = "INSERT OR REPLACE INTO damaged_message (seq, what, found_at) VALUES (?1, ?2, ?3)";
-            tx.execute(sql, (seq, damage.0, tx.now().0))?;
-            Ok(None)
-        }
+        Err(damage @ Failure::Damaged(_)) => note_dropped(tx, seq, &damage).map(|()| None),
         other => other,
     }
+}
+
+/// Reports damaged data that is deleted, and keeps its name for `check`.
+pub(super) fn note_dropped(tx: &Tx<'_>, seq: i64, damage: &Failure) -> Result<(), Failure> {
+    tx.status().report_damage(damage);
+    let sql = "INSERT OR REPLACE INTO damaged_message (seq, what, found_at) VALUES (?1, ?2, ?3)";
+    tx.execute(sql, (seq, damage.text(), tx.now().0)).map(drop)
 }
 
 /// A block within the limits.

@@ -124,14 +124,9 @@ impl Block {
 
     /// Says what is wrong with it.
     pub(super) fn damaged(self, what: &str) -> Failure {
-        let Self {
-            id,
-            first_seq,
-            last_seq,
-            ..
-        } = self;
+        let (id, first, last) = (self.id, self.first_at.to_rfc3339(), self.last_at.to_rfc3339());
         Failure::Damaged(Damage(format!(
-            "archive block {id} (messages {first_seq} to {last_seq}) is damaged: {what}"
+            "archive block {id} (published from {first} to {last}) is damaged: {what}"
         )))
     }
 }

@@ -3,6 +3,7 @@
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_protocol::id::MessageId;
 
+use super::append::note_dropped;
 use super::block::{Block, NewBlock};
 use super::index::{self, Kind, hash};
 use crate::error::Failure;
@@ -20,7 +21,10 @@ pub(crate) fn candidates(
     let mut keys: Vec<_> = correlations
         .map(|id| hash(Kind::Correlation, workspace, id.as_bytes()))
         .collect();
-    keys.push(hash(Kind::Story, workspace, &scope.story.digest));
+    keys.extend([
+        hash(Kind::Story, workspace, &scope.story.digest),
+        index::unreadable(workspace),
+    ]);
     index::blocks(view, workspace, &keys, from)
 }
 
@@ -34,7 +38,10 @@ pub(crate) fn from_block(
     let Some(block) = Block::find(tx, "WHERE id = ?1 AND workspace = ?2", [id, workspace])? else {
         return Ok(Vec::new());
     };
-    let messages = block.messages(tx)?.into_iter();
+    let messages = match block.messages(tx) {
+        Err(failure) if failure.is_damage() => return drop_damaged(tx, block, scope, &failure),
+        messages => messages?.into_iter(),
+    };
     let (erased, kept): (Vec<_>, Vec<_>) =
         messages.partition(|(_, it)| scope.covers(&it.head.attributes, &it.head.about));
     if erased.is_empty() {
@@ -51,4 +58,30 @@ pub(crate) fn from_block(
         .into_iter()
         .map(|(seq, it)| (seq, it.head.message_id))
         .collect())
+}
+
+/// Deletes a damaged block whole if it may hold the story. Its other messages were lost already.
+fn drop_damaged(
+    tx: &Tx<'_>,
+    block: Block,
+    scope: &ErasureScope,
+    damage: &Failure,
+) -> Result<Vec<(i64, MessageId)>, Failure> {
+    let of_story = block.heads(tx).and_then(|heads| {
+        let mut found = Vec::new();
+        for place in heads.iter() {
+            let place = place?;
+            let head = heads.head(&place)?;
+            if scope.covers(&head.attributes, &head.about) {
+                found.push((place.seq, head.message_id));
+            }
+        }
+        Ok(found)
+    });
+    let of_story = tx.status().unless_damaged(of_story)?;
+    if of_story.as_ref().is_none_or(|found| !found.is_empty()) {
+        tx.execute("DELETE FROM archive_block WHERE id = ?1", [block.id])?;
+        note_dropped(tx, block.first_seq, damage)?;
+    }
+    Ok(of_story.unwrap_or_default())
 }

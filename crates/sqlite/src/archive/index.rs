@@ -168,10 +168,10 @@ pub(super) fn build(at: &Archiving<'_>) -> Result<bool, StoreError> {
     for block in &blocks {
         match keys(at, *block) {
             Ok(keys) => pairs.extend(keys.into_iter().map(|key| (key, block.id))),
-            // whoever needs this block will be told; the others' way goes on
             Err(failure) => {
                 let error = StoreError::from(failure);
                 tracing::error!(%error, "an archive block cannot be indexed");
+                pairs.push((unreadable(block.workspace), block.id));
             }
         }
     }
@@ -182,6 +182,11 @@ pub(super) fn build(at: &Archiving<'_>) -> Result<bool, StoreError> {
     }
     writing.finish(&[])?;
     Ok(true)
+}
+
+/// The key of the blocks that could not be read. They may hold any story.
+pub(super) fn unreadable(workspace: i64) -> i64 {
+    hash(Kind::Story, workspace, &[0; 16])
 }
 
 /// The keys of a block, each once; none of one that has been swept meanwhile.

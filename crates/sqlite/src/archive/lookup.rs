@@ -1,4 +1,4 @@
-//! Lists of heads: what is known of an id, of a story, and what came last.
+//! Lists of heads: what is known of an id, of a story, and what came last. They leave out damaged blocks.
 
 use rusqlite::Params;
 use storybus_core::domain::archived::{Archived, Head, Order, TimeRange};
@@ -6,7 +6,7 @@ use storybus_core::domain::time::Millis;
 use storybus_protocol::id::{CorrelationId, MessageId};
 
 use super::Look;
-use super::block::{Block, BlockHeads};
+use super::block::Block;
 use super::heads::HeadRef;
 use super::index::{self, Kind, hash};
 use crate::error::Failure;
@@ -24,7 +24,7 @@ impl Look<'_> {
         let key = hash(Kind::Message, self.workspace, id);
         for block in index::blocks(self.view, self.workspace, &[key], 0)? {
             if let Some(block) = self.block(block)? {
-                self.take(&block, &mut found, usize::MAX, |head| head.message_id == *id)?;
+                self.take(block, &mut found, usize::MAX, |head| head.message_id == *id)?;
             }
         }
         found.extend(self.rows(
@@ -52,7 +52,7 @@ impl Look<'_> {
                 return Ok(found);
             }
             if let Some(block) = self.block(block)? {
-                self.take(&block, &mut found, limit, wanted)?;
+                self.take(block, &mut found, limit, wanted)?;
             }
         }
         found.extend(self.rows(
@@ -99,7 +99,7 @@ impl Look<'_> {
             }
             if let Some(block) = self.block(block)? {
                 let start = found.len();
-                self.take(&block, &mut found, usize::MAX, |head| {
+                self.take(block, &mut found, usize::MAX, |head| {
                     head.seq < before && is_about(head, story, correlation)
                 })?;
                 found[start..].reverse();
@@ -157,9 +157,7 @@ impl Look<'_> {
         while found.len() < limit
             && let Some(block) = next
         {
-            self.take(&block.heads(self.view)?, &mut found, limit, |head| {
-                head.published_at >= from
-            })?;
+            self.take(block, &mut found, limit, |head| head.published_at >= from)?;
             next = self.block_behind(block.last_seq)?;
         }
         let rest = rows::limit(limit - found.len());
@@ -189,9 +187,7 @@ impl Look<'_> {
                 break;
             };
             let mut heads = Vec::new();
-            self.take(&block.heads(self.view)?, &mut heads, usize::MAX, |head| {
-                head.seq < before
-            })?;
+            self.take(block, &mut heads, usize::MAX, |head| head.seq < before)?;
             let wanted = limit - found.len();
             found.extend(heads.into_iter().rev().take(wanted));
             before = block.first_seq;
@@ -199,23 +195,23 @@ impl Look<'_> {
         Ok(found)
     }
 
-    /// The heads of a block that the index names, if it is there, this workspace's, and not wholly too old.
-    fn block(&self, id: i64) -> Result<Option<BlockHeads>, Failure> {
+    /// A block that the index names, if it is there, this workspace's, and not wholly too old.
+    fn block(&self, id: i64) -> Result<Option<Block>, Failure> {
         let block = Block::find(self.view, "WHERE id = ?1", [id])?;
-        block
-            .filter(|block| block.workspace == self.workspace && block.last_at > self.horizon)
-            .map(|block| block.heads(self.view))
-            .transpose()
+        Ok(block.filter(|block| block.workspace == self.workspace && block.last_at > self.horizon))
     }
 
     /// Adds what is wanted of a block and not too old, up to a number.
     fn take(
         &self,
-        block: &BlockHeads,
+        block: Block,
         found: &mut Vec<Head>,
         limit: usize,
         wanted: impl Fn(&HeadRef<'_>) -> bool,
     ) -> Result<(), Failure> {
+        let Some(block) = self.view.unless_damaged(block.heads(self.view))? else {
+            return Ok(());
+        };
         for head in block.iter() {
             let head = head?;
             if found.len() < limit && head.published_at > self.horizon && wanted(&head) {

@@ -1,7 +1,5 @@
 //! A look at every stored message: whether it is what was written.
 
-use storybus_core::ports::StoreError;
-
 use super::block::{Block, COLUMNS};
 use crate::error::Failure;
 use crate::reader::View;
@@ -13,10 +11,7 @@ pub(crate) fn verify(
     has_checksums: bool,
     mut report: impl FnMut(String),
 ) -> Result<(), Failure> {
-    let mut report = |failure: Failure| match failure {
-        Failure::Damaged(damage) => report(damage.0),
-        other => report(StoreError::from(other).to_string()),
-    };
+    let mut report = |failure: Failure| report(failure.text());
     for table in ["message", "snapshot_copy"].into_iter().filter(|_| has_checksums) {
         let mut statement = view.prepare(&format!("SELECT {} FROM {table}", message_columns!()))?;
         let mut found = statement.query([])?;

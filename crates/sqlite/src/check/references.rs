@@ -112,6 +112,12 @@ pub(super) fn messages(checked: &mut Checked, view: &View<'_>, queues: &[Queue])
             }
         }
     }
+    let mut kind = checked.kind(DAMAGED);
+    let sql = "SELECT position, message FROM queue_message WHERE redelivery IS NULL AND message != position";
+    for (position, message) in view.all(sql, [], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)))? {
+        kind.add(|| format!("a queue's row for message {position} names message {message}"));
+    }
+    drop(kind);
     let mut kind = checked.kind(REPORT);
     for table in ["queue_message", "dead_letter"] {
         let sql = format!("SELECT DISTINCT queue FROM {table} WHERE queue NOT IN (SELECT id FROM queue)");

@@ -1,12 +1,13 @@
 //! Rows of stories.
 
 use bytes::Bytes;
+use rusqlite::Row;
 use storybus_core::domain::record::{Story, Token};
 use storybus_core::domain::time::Millis;
 use storybus_protocol::id::MessageId;
 use storybus_som::story::StoryState;
 
-use crate::error::Failure;
+use crate::error::{Damage, Failure};
 use crate::rows::Rows;
 
 #[derive(Debug, Clone)]
@@ -35,19 +36,27 @@ impl StoryRow {
 
     pub(crate) fn find(rows: &impl Rows, key: (i64, [u8; 16])) -> Result<Option<Self>, Failure> {
         let sql = "SELECT head, version, state FROM story WHERE workspace = ?1 AND digest = ?2";
-        rows.find(sql, key, |row| {
-            let state: Vec<u8> = row.get(2)?;
-            Ok(Self::of(
-                MessageId::from_bytes(row.get(0)?),
-                Token(row.get(1)?),
-                state.into(),
-            ))
-        })
+        rows.find(sql, key, Self::read)
+    }
+
+    pub(crate) fn read(row: &Row<'_>) -> rusqlite::Result<Self> {
+        let state: Vec<u8> = row.get(2)?;
+        Ok(Self::of(
+            MessageId::from_bytes(row.get(0)?),
+            Token(row.get(1)?),
+            state.into(),
+        ))
     }
 
     pub(crate) fn decode(&self) -> Result<Story, Failure> {
+        let damaged = |error| {
+            let head = self.head;
+            Failure::Damaged(Damage(format!(
+                "the story whose last snapshot is {head} is damaged: {error}"
+            )))
+        };
         Ok(Story {
-            state: serde_json::from_slice(&self.state)?,
+            state: serde_json::from_slice(&self.state).map_err(damaged)?,
             head: self.head,
             version: self.version,
         })

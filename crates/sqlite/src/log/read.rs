@@ -122,6 +122,9 @@ impl Found {
             salt: number(&header[MAGIC.len()..]).cast_signed(),
             size: number(&header[MAGIC.len() + 8..]),
         };
+        if length > SECTOR as u64 && header == [0; SECTOR] {
+            return Err(OpenError::ForeignLog); // a clean stop has retired it
+        }
         if !header.starts_with(&ring.header()) {
             return Err(OpenError::LogDamaged("its header is not whole".to_owned()));
         }

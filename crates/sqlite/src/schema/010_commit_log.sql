@@ -9,7 +9,7 @@ ALTER TABLE message ADD COLUMN checksum INTEGER;
 ALTER TABLE snapshot_copy ADD COLUMN checksum INTEGER;
 INSERT INTO meta (name, value) VALUES ('unchecked', 1);
 
--- Rows of `message` that were found damaged when their turn came to move into a block.
+-- Damaged messages and blocks that were deleted, by a move into a block or by an erasure.
 CREATE TABLE damaged_message (
     seq      INTEGER PRIMARY KEY,
     what     TEXT NOT NULL,

@@ -183,3 +183,34 @@ fn a_block_whose_row_is_damaged_delivers_no_wrong_message() {
         });
     }
 }
+
+#[test]
+fn a_check_names_rows_that_make_no_sense() {
+    for (damage, named) in [
+        (
+            "INSERT INTO story (workspace, digest, head, version, state) VALUES (1, zeroblob(16), zeroblob(16), zeroblob(16), x'7a7d')",
+            "the story whose last snapshot",
+        ),
+        (
+            "UPDATE queue_message SET message = (SELECT min(seq) FROM message)",
+            "names message",
+        ),
+    ] {
+        run(async {
+            let mut place = Place::new();
+            let queue = place.world().queue().await;
+            for n in 0..2 {
+                place.world().send_to(&queue, n, 0).await;
+            }
+            place
+                .between(|database| database.execute_batch(damage).unwrap())
+                .await;
+            let findings = check(place.directory.path()).unwrap().findings;
+            assert!(
+                findings.iter().any(|it| it.what.contains(named)),
+                "{damage}: {findings:?}"
+            );
+            place.store.close().await;
+        });
+    }
+}

@@ -64,7 +64,7 @@ fn damaged_bodies_hide_no_other_block() {
 }
 
 #[test]
-fn damaged_heads_are_an_error_where_they_are_needed() {
+fn damaged_heads_hide_no_other_block() {
     run(async {
         let (mut place, workspace) = filled().await;
         let (first, last) = (
@@ -86,7 +86,10 @@ fn damaged_heads_are_an_error_where_they_are_needed() {
         place.store.sweep().await.unwrap();
         place.store.compact().await.unwrap();
         let archive = place.store.archive();
-        names_block_2(&archive.latest(&workspace, None, 100).await.unwrap_err());
+        let found = place.store.damage_found();
+        let listed = archive.latest(&workspace, None, 100).await.unwrap().len();
+        assert_eq!(i64::try_from(41 - listed), Ok(last - first + 1));
+        assert_eq!(place.store.damage_found(), found + 1);
         let newest = archive.latest(&workspace, None, 4).await.unwrap();
         assert_eq!(number(newest[0].message_id), 100);
         // what the index did not have to ask the damaged block for
@@ -94,7 +97,6 @@ fn damaged_heads_are_an_error_where_they_are_needed() {
             let found = archive.find(&workspace, sample::message_id(n)).await.unwrap();
             assert_eq!(numbers(&found), [n]);
         }
-        assert!(first < last);
         place.store.close().await;
     });
 }

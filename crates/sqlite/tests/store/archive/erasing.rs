@@ -5,6 +5,7 @@ use std::path::Path;
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::ports::Eraser as _;
 use storybus_core::ports::eraser::ErasureScope;
+use storybus_protocol::id::WorkspaceId;
 use storybus_sqlite::check;
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::sample::Letter;
@@ -47,6 +48,30 @@ fn letter(n: u64) -> Letter {
     Letter::new(n, n).snapshot(story, n).saying(body.to_string())
 }
 
+async fn erase(place: &Place, workspace: &WorkspaceId) {
+    let story = StoryKey {
+        workspace: workspace.clone(),
+        digest: story_digest("s"),
+    };
+    let (scope, mut after) = (
+        ErasureScope {
+            story,
+            correlations: Vec::new(),
+        },
+        None,
+    );
+    while let Some(next) = place
+        .store
+        .eraser()
+        .erase(&scope, after.as_ref())
+        .await
+        .unwrap()
+        .next
+    {
+        after = Some(next);
+    }
+}
+
 #[test]
 fn no_file_has_the_bytes_of_an_erased_story() {
     run(async {
@@ -64,27 +89,7 @@ fn no_file_has_the_bytes_of_an_erased_story() {
         let (plain, packed) = traces(place.directory.path());
         assert!(plain > 0 && packed > 0, "the search finds {plain} and {packed}");
 
-        let story = StoryKey {
-            workspace: queue.workspace.clone(),
-            digest: story_digest("s"),
-        };
-        let (scope, mut after) = (
-            ErasureScope {
-                story,
-                correlations: Vec::new(),
-            },
-            None,
-        );
-        while let Some(next) = place
-            .store
-            .eraser()
-            .erase(&scope, after.as_ref())
-            .await
-            .unwrap()
-            .next
-        {
-            after = Some(next);
-        }
+        erase(&place, &queue.workspace).await;
         assert_eq!(traces(place.directory.path()), (0, 0), "while the store is open");
         let kept = everything(&place.store, &queue.workspace).await;
         let others = (0..60).filter(|n| n % 3 > 0).map(|n| letter(n).body);
@@ -96,4 +101,42 @@ fn no_file_has_the_bytes_of_an_erased_story() {
         );
         place.store.close().await;
     });
+}
+
+#[test]
+fn a_damaged_block_does_not_stop_an_erasure() {
+    for damage in [
+        "UPDATE archive_block SET bodies_bytes = bodies_bytes + 1 WHERE id = 2",
+        "UPDATE archive_block SET heads = zeroblob(length(heads)) WHERE id = 2",
+        // The index is built again, over the damaged block.
+        "UPDATE archive_block SET heads = zeroblob(length(heads)) WHERE id = 2; UPDATE archive_segment SET state = 2",
+    ] {
+        run(async {
+            let mut place = Place::new();
+            let queue = place.world().queue().await;
+            for n in 0..60 {
+                place.world().send(&queue.workspace, &letter(n)).await;
+            }
+            place.store.compact().await.unwrap();
+            place
+                .between(|database| database.execute_batch(damage).unwrap())
+                .await;
+            place.store.sweep().await.unwrap();
+            place.store.compact().await.unwrap();
+            let sound = everything(&place.store, &queue.workspace).await.into_iter();
+            let others = Vec::from_iter(sound.map(|it| it.body).filter(|body| !has_secret(body)));
+            assert!((36..40).contains(&others.len()), "{damage}: {}", others.len());
+
+            erase(&place, &queue.workspace).await;
+            assert_eq!(traces(place.directory.path()), (0, 0), "{damage}");
+            let received = place.world().drain(&queue).await;
+            assert_eq!(Vec::from_iter(received.into_iter().map(|it| it.body)), others);
+            let findings = check(place.directory.path()).unwrap().findings;
+            assert!(
+                findings.iter().any(|it| it.what.contains("archive block 2 ")),
+                "{findings:?}"
+            );
+            place.store.close().await;
+        });
+    }
 }
