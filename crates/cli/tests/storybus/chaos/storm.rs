@@ -59,6 +59,7 @@ impl Storm {
                 over: Duration::from_secs(90),
                 kills: 80,
                 frozen: LEASE * 2,
+                patience: Duration::from_secs(600),
                 ..short
             },
             Ok("hour") => Self {
