@@ -2,8 +2,11 @@
 
 MiniStack's CloudFormation obeys `DeletionPolicy`. But it overwrites an existing table, deletes a
 protected one, and ignores a function's architecture, reserved concurrency and `RecursiveLoop`.
+It also gives SAM's transform the defaults of the parameters, where AWS gives it their values.
 """
 
+import contextvars
+import importlib
 import platform
 from typing import Any
 
@@ -15,6 +18,16 @@ MOST_RESERVED = 900
 ARCHITECTURE = "arm64" if platform.machine().lower() in ("aarch64", "arm64") else "x86_64"
 
 dynamodb, functions = service("dynamodb"), service("lambda_svc")
+parameters: contextvars.ContextVar[Json] = contextvars.ContextVar("parameters")
+
+
+def extend_language(inner: Function, template: Json, values: Json) -> Any:
+    parameters.set(values)
+    return inner(template, values)
+
+
+def transform_sam(inner: Function, template: Json, _: Json, *rest: Any) -> Any:
+    return inner(template, parameters.get({}), *rest)
 
 
 def create_table(inner: Function, logical_id: str, properties: Json, stack: str) -> Any:
@@ -62,3 +75,5 @@ def install() -> None:
     wrap(handlers["AWS::Lambda::Function"], "create", create_function)
     wrap(handlers["AWS::Lambda::Function"], "update", update_function)
     wrap(functions, "_execute_function_provided_warm", execute)
+    wrap(service("cloudformation.language_extensions"), "apply", extend_language)
+    wrap(importlib.import_module("samtranslator.translator.transform"), "transform", transform_sam)

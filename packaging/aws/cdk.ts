@@ -1,4 +1,4 @@
-// The bus as a nested stack of a CDK app. Upload the bundle first, as docs/aws.md says.
+// The bus as a nested stack of a CDK app. Upload the bundle first, as docs/releases.md says.
 import { App, CfnOutput, CfnStack, Stack, Token } from "aws-cdk-lib";
 
 const app = new App();

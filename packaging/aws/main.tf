@@ -1,4 +1,4 @@
-# The bus with Terraform or OpenTofu. Upload the bundle first, as docs/aws.md says.
+# The bus with Terraform or OpenTofu. Upload the bundle first, as docs/releases.md says.
 variable "bucket" {
   type = string
 }
