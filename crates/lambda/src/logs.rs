@@ -83,7 +83,7 @@ pub fn start(level: LevelFilter, lines: Lines) {
     }));
 }
 
-/// The subscriber. Spans are not told of: a line has its request's ids.
+/// The subscriber. It ignores spans: a line has its request's ids.
 struct JsonLines {
     level: LevelFilter,
     lines: Lines,

@@ -75,7 +75,7 @@ type Wire<'a> = Box<dyn FnOnce(&Deployment) -> Box<dyn AnyHandler> + 'a>;
 
 /// The function's name without the prefix of its deployment, such as `admin`.
 ///
-/// A variable of our own would not do: CloudFormation changes variables and code one after the other.
+/// It cannot come from a custom variable: CloudFormation changes variables and code one after the other.
 #[must_use]
 pub fn own_name() -> String {
     let variable = |name| std::env::var(name).unwrap_or_default();

@@ -131,7 +131,7 @@ impl DynamoArchive {
         Ok(places)
     }
 
-    /// The heads at these places, in their order; what is damaged or gone meanwhile is left out.
+    /// The heads at these places, in their order, without damaged and deleted ones.
     pub(super) async fn heads(
         &self,
         workspace: &WorkspaceId,
