@@ -68,15 +68,20 @@ fn drop_damaged(
     damage: &Failure,
 ) -> Result<Vec<(i64, MessageId)>, Failure> {
     let of_story = block.heads(tx).and_then(|heads| {
-        let mut found = Vec::new();
+        let (mut found, mut last) = (Vec::new(), None);
         for place in heads.iter() {
             let place = place?;
+            last = Some(place.seq);
             let head = heads.head(&place)?;
             if scope.covers(&head.attributes, &head.about) {
                 found.push((place.seq, head.message_id));
             }
         }
-        Ok(found)
+        // Shifted positions would remove other messages from the queues.
+        match last == Some(block.last_seq) {
+            true => Ok(found),
+            false => Err(block.damaged("its heads are not those of its row")),
+        }
     });
     let of_story = tx.status().unless_damaged(of_story)?;
     if of_story.as_ref().is_none_or(|found| !found.is_empty()) {

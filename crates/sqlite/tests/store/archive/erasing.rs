@@ -108,6 +108,7 @@ fn a_damaged_block_does_not_stop_an_erasure() {
     for damage in [
         "UPDATE archive_block SET bodies_bytes = bodies_bytes + 1 WHERE id = 2",
         "UPDATE archive_block SET heads = zeroblob(length(heads)) WHERE id = 2",
+        "UPDATE archive_block SET first_seq = first_seq + 2 WHERE id = 2",
         // The index is built again, over the damaged block.
         "UPDATE archive_block SET heads = zeroblob(length(heads)) WHERE id = 2; UPDATE archive_segment SET state = 2",
     ] {
