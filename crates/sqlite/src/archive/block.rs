@@ -67,6 +67,15 @@ impl Block {
         )
     }
 
+    /// The first block that begins after a position.
+    pub(super) fn behind(rows: &impl Rows, workspace: i64, seq: i64) -> Result<Option<Self>, Failure> {
+        Self::find(
+            rows,
+            "INDEXED BY archive_block_seq WHERE workspace = ?1 AND first_seq > ?2 ORDER BY first_seq",
+            [workspace, seq],
+        )
+    }
+
     /// Reads its heads.
     pub(super) fn heads(self, rows: &impl Rows) -> Result<BlockHeads, Failure> {
         let bytes = self.part(rows, "heads", self.heads_bytes)?;

@@ -42,7 +42,7 @@ pub(crate) struct BlockCache {
     /// The last one first.
     kept: Mutex<VecDeque<Arc<Whole>>>,
     most_bytes: usize,
-    /// The workspace and the end of a block that receives have half emptied.
+    /// The workspace and the last position of a block that receives have half read.
     ending: Mutex<Option<(i64, i64)>>,
 }
 
@@ -68,7 +68,7 @@ impl BlockCache {
         }
     }
 
-    /// Shows a receive a message that is at hand without a read. It may have been erased since.
+    /// Calls `take` with a message that is in the cache. It may have been erased since.
     pub(crate) fn recent<T>(&self, workspace: i64, seq: i64, take: impl FnOnce(&Archived) -> T) -> Option<T> {
         let has =
             |block: &Block| block.workspace == workspace && (block.first_seq..=block.last_seq).contains(&seq);
@@ -83,10 +83,8 @@ impl BlockCache {
     pub(crate) fn read_ahead(&self) -> Option<impl FnOnce(&View<'_>) + Send + use<>> {
         let (workspace, end) = lock(&self.ending).take()?;
         Some(move |view: &View<'_>| {
-            let next =
-                "INDEXED BY archive_block_seq WHERE workspace = ?1 AND first_seq > ?2 ORDER BY first_seq";
             // The receive that needs a damaged block reports it.
-            if let Ok(Some(block)) = Block::find(view, next, [workspace, end]) {
+            if let Ok(Some(block)) = Block::behind(view, workspace, end) {
                 view.blocks().message(view, block, block.first_seq).ok();
             }
         })

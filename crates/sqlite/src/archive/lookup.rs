@@ -158,7 +158,7 @@ impl Look<'_> {
             && let Some(block) = next
         {
             self.take(block, &mut found, limit, |head| head.published_at >= from)?;
-            next = self.block_behind(block.last_seq)?;
+            next = Block::behind(self.view, self.workspace, block.last_seq)?;
         }
         let rest = rows::limit(limit - found.len());
         found.extend(self.rows(

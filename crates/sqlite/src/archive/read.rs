@@ -64,7 +64,7 @@ impl Look<'_> {
         let begin = first.first_seq.max(reading.after.saturating_add(1));
         let mut next = super::block_of(self.view, self.workspace, begin)?;
         if next.is_none() {
-            next = self.block_behind(begin)?;
+            next = Block::behind(self.view, self.workspace, begin)?;
         }
         while let Some(block) = next {
             if block.first_at >= reading.range.to {
@@ -76,7 +76,7 @@ impl Look<'_> {
                 Some(_) => {}
                 None => reading.pass(block.last_seq),
             }
-            next = self.block_behind(block.last_seq)?;
+            next = Block::behind(self.view, self.workspace, block.last_seq)?;
         }
         Ok(ControlFlow::Continue(()))
     }
@@ -102,14 +102,6 @@ impl Look<'_> {
             }
         }
         Ok(ControlFlow::Continue(()))
-    }
-
-    pub(super) fn block_behind(&self, seq: i64) -> Result<Option<Block>, Failure> {
-        Block::find(
-            self.view,
-            "INDEXED BY archive_block_seq WHERE workspace = ?1 AND first_seq > ?2 ORDER BY first_seq",
-            [self.workspace, seq],
-        )
     }
 
     fn read_rows(&self, reading: &mut Reading<'_>) -> Result<ControlFlow<bool>, Failure> {
