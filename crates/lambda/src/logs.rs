@@ -29,7 +29,7 @@ pub fn stdout() -> Lines {
         let mut whole = Vec::with_capacity(line.len() + 1);
         whole.extend_from_slice(line.as_bytes());
         whole.push(b'\n');
-        // In one write, so that lines of two threads never mix; nobody is left to tell when it fails.
+        // In one write, so that lines of two threads never mix. A failure cannot be logged.
         let mut out = std::io::stdout().lock();
         let _ = out.write_all(&whole).and_then(|()| out.flush());
     })

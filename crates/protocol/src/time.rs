@@ -145,7 +145,7 @@ pub mod rfc3339 {
 pub struct Timestamp<'a> {
     /// Seconds since 1970-01-01T00:00:00Z as POSIX counts them; of the second before, for a leap second.
     seconds: i64,
-    /// Whether it lies in the leap second that follows `seconds`.
+    /// Whether it is in the leap second that follows `seconds`.
     leap: bool,
     /// The fraction's digits without trailing zeros.
     fraction: &'a str,

@@ -1,4 +1,4 @@
-//! What goes wrong, mapped to the ports' words.
+//! The store's errors, and how they map to those of the ports.
 
 use std::io;
 use std::path::PathBuf;
@@ -240,7 +240,7 @@ pub(crate) fn surely_not_committed(error: &rusqlite::Error) -> bool {
     )
 }
 
-/// Whether a sync failed: what was written and not yet synced may be lost, and a later sync would not tell.
+/// Whether a sync failed. Unsynced writes may be lost, and a later sync would not report that.
 pub(crate) fn is_failed_sync(error: &rusqlite::Error) -> bool {
     let code = error.sqlite_error().map(|error| error.extended_code);
     matches!(code, Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))

@@ -14,7 +14,7 @@ const NAMED: usize = 5;
 /// How far `updated_at` may be ahead of the clock. Planning systems set times that are weeks ahead.
 const YEAR: std::time::Duration = std::time::Duration::from_secs(365 * 86_400);
 
-/// What is to be said of a snapshot that wants to follow another.
+/// The result of comparing a snapshot with the story's last one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judgement {
     /// Why it must not be accepted: all reasons, in the order of the contract's table. Empty if it may be.

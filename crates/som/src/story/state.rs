@@ -189,7 +189,7 @@ impl StoryState {
         self.repair == Some(Repair::Reset)
     }
 
-    /// What is left of the story after an erasure: its correlation id, and nothing of its payload.
+    /// The state after an erasure: its correlation id, and nothing of its payload.
     #[must_use]
     pub fn erased(self) -> Self {
         Self {

@@ -36,7 +36,7 @@ pub(super) struct Archiving<'a> {
     pub(super) limits: ArchiveLimits,
 }
 
-/// What is looked up.
+/// The kind of id that a key is made from.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Message,

@@ -1,4 +1,4 @@
-//! Lists of heads: what is known of an id, of a story, and what came last. They leave out damaged blocks.
+//! Lists of heads by message id, by story and by time. They leave out damaged blocks.
 
 use rusqlite::Params;
 use storybus_core::domain::archived::{Archived, Head, Order, TimeRange};

@@ -1,6 +1,6 @@
 //! The producer: many connections that change stories and enqueue messages about them, in one transaction each.
 //!
-//! What was committed is known by tables of the producer's own, which nothing but its own transactions writes. Some transactions are rolled
+//! The producer records each committed message in tables that only its transactions write. Some transactions are rolled
 //! back, and some connections end in the middle of one: of those nothing must ever be heard.
 
 use std::collections::BTreeMap;
@@ -220,7 +220,7 @@ pub(crate) fn correlation(story: i64) -> String {
     namespace().correlation_id(&[&story.to_string()]).to_string()
 }
 
-/// A snapshot, written in a way that no serialiser would: whoever writes it anew changes its bytes.
+/// A snapshot, with unusual spacing and escapes: serialising it again would change its bytes.
 pub(crate) fn snapshot_of(story: i64, message_id: &str, sequence: i64, dice: &mut Dice) -> String {
     let correlation = correlation(story);
     let filler = "Fähre \\u00fc \\/ 1.50e1 ".repeat(1 + usize::try_from(dice.below(60)).unwrap_or(0));

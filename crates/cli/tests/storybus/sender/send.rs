@@ -378,7 +378,7 @@ fn what_waits_behind_one_that_is_not_due_says_when_it_is() {
     wait_for("an attempt", || {
         (home.read("events").lines().count() == 1).then_some(())
     });
-    // The attempt is told of before it is written down; in good order it is written down before the end.
+    // The attempt is printed before it is stored. A clean stop still stores it.
     assert_eq!((first.stop(), states(&home)), (4, vec!["pending".to_owned()]));
     let (code, out, err) = send(&home, &["1.json"]);
     assert!(

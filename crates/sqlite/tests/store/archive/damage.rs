@@ -75,7 +75,7 @@ fn damaged_heads_hide_no_other_block() {
             .between(|database| {
                 let sql = "UPDATE archive_block SET heads = zeroblob(length(heads)) WHERE id = 2";
                 database.execute(sql, []).unwrap();
-                // the runs have to be made anew, over the damaged block
+                // the runs must be built again, over the damaged block
                 database
                     .execute_batch("UPDATE archive_segment SET state = 2 WHERE state = 1")
                     .unwrap();
