@@ -115,8 +115,9 @@ fn a_damaged_block_does_not_stop_an_erasure() {
         run(async {
             let mut place = Place::new();
             let queue = place.world().queue().await;
+            // Small messages, so that block 2 has one of the story and three others.
             for n in 0..60 {
-                place.world().send(&queue.workspace, &letter(n)).await;
+                place.world().send(&queue.workspace, &letter(2 * n)).await;
             }
             place.store.compact().await.unwrap();
             place
