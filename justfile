@@ -70,7 +70,7 @@ explore-deep:
 proof LENGTH="whole":
     STORYBUS_PROOF={{ LENGTH }} cargo test -p storybus-aws -p storybus-lambda -p storybus-tests --test functions -- --nocapture publish:: jobs:: race::
 
-# From a producer's transaction to a consumer while everything on the way fails: `whole` takes minutes, `hour` an hour for each database
+# From a producer's transaction to a consumer while everything on the way fails: `whole` takes minutes, `hour` an hour and a half
 chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
 
@@ -121,7 +121,7 @@ bench-peers *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/run.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
-# A bus with a million messages: its rate, its memory, and a start after a kill; takes five minutes
+# A bus with a million messages: its rate, its memory, and a start after a kill; takes seven minutes
 bench-large *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/large.py target/dist/storybus target/dist/peers-load {{ ARGS }}
