@@ -12,8 +12,10 @@ from support import Scripted, label, now, refusal, simulate, snapshots, story
 
 
 def publish(bus, messages):
+    """One by one, because a batch gives different stories no order."""
     with Producer(**bus.producer.login) as producer:
-        producer.publish_all(messages)
+        for message in messages:
+            producer.publish(message)
 
 
 def consume(bus, last, handler=lambda _: None, **options):

@@ -17,7 +17,9 @@ import {
 
 async function busWith(t, messages) {
   const bus = await startBus(t);
-  await new Producer(bus.producer.login).publishAll(messages);
+  // One by one, because a batch gives different stories no order.
+  const producer = new Producer(bus.producer.login);
+  for (const message of messages) await producer.publish(message);
   return bus;
 }
 
