@@ -224,6 +224,13 @@ pub(crate) fn load(view: &View<'_>, workspace: i64, seq: i64) -> Result<Option<A
     view.blocks().message(view, block, seq)
 }
 
+/// Puts the block after a position into the cache. The receive that needs a damaged block reports it.
+pub(crate) fn read_ahead(view: &View<'_>, workspace: i64, after: i64) {
+    if let Ok(Some(block)) = Block::behind(view, workspace, after) {
+        view.blocks().message(view, block, block.first_seq).ok();
+    }
+}
+
 /// Whether a block holds the place of a message: its bounds and the list of erased messages tell,
 /// so nobody needs to unpack it.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {

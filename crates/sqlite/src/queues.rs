@@ -28,6 +28,7 @@ use self::receive::Taken;
 use self::settle::Settle;
 use self::signal::Attempt;
 use self::tickets::{Hidden, Ticket};
+use crate::archive;
 use crate::inner::Inner;
 use crate::reader::View;
 use crate::writer::State;
@@ -76,8 +77,10 @@ impl SqliteQueues {
         let workspace = self.inner.registry.number(&key.workspace).unwrap_or_default();
         let at_hand = |ticket: &Ticket| ticket.at_hand(&self.inner.reader.blocks, workspace);
         let deliveries = tickets.iter().map(at_hand).collect();
-        if let Some(read) = self.inner.reader.blocks.read_ahead() {
-            self.inner.reader.leave(read);
+        if let Some((workspace, end)) = self.inner.reader.blocks.take_ending() {
+            self.inner
+                .reader
+                .leave(move |view| archive::read_ahead(view, workspace, end));
         }
         if let Some(deliveries) = deliveries {
             hidden.handed_out(tickets.len());

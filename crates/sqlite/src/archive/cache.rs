@@ -9,7 +9,6 @@ use storybus_core::domain::archived::Archived;
 
 use super::block::{Block, Placed};
 use crate::error::Failure;
-use crate::reader::View;
 use crate::rows::Rows;
 
 /// About what a head takes in memory.
@@ -79,15 +78,9 @@ impl BlockCache {
         whole.at(seq).map(take)
     }
 
-    /// The read of the block that receives will probably want next, once for each block.
-    pub(crate) fn read_ahead(&self) -> Option<impl FnOnce(&View<'_>) + Send + use<>> {
-        let (workspace, end) = lock(&self.ending).take()?;
-        Some(move |view: &View<'_>| {
-            // The receive that needs a damaged block reports it.
-            if let Ok(Some(block)) = Block::behind(view, workspace, end) {
-                view.blocks().message(view, block, block.first_seq).ok();
-            }
-        })
+    /// The workspace and the last position of a block whose successor should be read ahead. Each block is named once.
+    pub(crate) fn take_ending(&self) -> Option<(i64, i64)> {
+        lock(&self.ending).take()
     }
 
     /// A message of a block.
