@@ -13,11 +13,12 @@ fn without_room_it_refuses_and_keeps_what_it_has() {
     let first = bus.credentials.clone();
     assert!(bus.stop().success());
     std::fs::remove_file(home.path("given.json")).unwrap();
-    // No file may grow over 1 MiB (blocks of 512 bytes); the signal that tells so is ignored, as for a full disk.
+    // No file may grow over 33 MiB (blocks of 512 bytes), which the commit log has from the start.
+    // The signal for that is ignored, so a write fails as on a full disk.
     let mut command = Command::new("sh");
     command
         .arg("-c")
-        .arg("trap '' XFSZ; ulimit -f 2048; exec \"$@\"")
+        .arg("trap '' XFSZ; ulimit -f 67584; exec \"$@\"")
         .arg("sh")
         .arg(BINARY);
     command
@@ -28,11 +29,11 @@ fn without_room_it_refuses_and_keeps_what_it_has() {
     let mut bus = home.started(command);
     let mut client = bus.log_in(&first, "producer");
     let (mut accepted, mut refused) = (Vec::new(), 0);
-    for n in 1..=400 {
+    for n in 1..=1000 {
         let mut message = snapshot("full", 1 + u32::try_from(accepted.len()).unwrap());
         message["payload"]["description"] = serde_json::Value::Null;
         message["payload"].as_object_mut().unwrap().remove("description");
-        message["extensions"] = serde_json::json!({"com.example.filler": "x".repeat(20_000)});
+        message["extensions"] = serde_json::json!({"com.example.filler": "x".repeat(200_000)});
         let Some(answer) = client.try_post("/v1/jwt/messages", &message, "") else {
             break;
         };

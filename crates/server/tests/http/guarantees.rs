@@ -139,28 +139,31 @@ async fn no_answer_leaves_before_what_it_tells_of_is_on_disk() {
     );
     let held = disk.held.lock().unwrap();
     disk.syncs.forget_permits(usize::MAX);
-    let mut clients = [(served.connect().await, 202), (served.connect().await, 200)];
-    clients[0].0.send(&publish).await;
+    let mut clients = [served.connect().await, served.connect().await];
+    clients[0].send(&publish).await;
     timeout(Duration::from_secs(60), disk.syncs.acquire())
         .await
         .unwrap()
         .unwrap()
         .forget();
     // The duplicate tells only of the first one's frame.
-    clients[1].0.send(&publish).await;
+    clients[1].send(&publish).await;
     assert_eq!(
         served.ask(served.request("GET", "/v1/nothing", "")).await.status,
         404
     );
-    for (client, _) in &clients {
+    for client in &clients {
         let read = client.stream.try_read(&mut [0; 1]);
         assert_eq!(read.unwrap_err().kind(), ErrorKind::WouldBlock);
     }
     drop(held);
-    for (client, status) in &mut clients {
-        let answer = client.answer().await.unwrap();
-        assert_eq!(answer.status, *status, "{answer:?}");
+    let mut statuses = Vec::new();
+    for client in &mut clients {
+        statuses.push(client.answer().await.unwrap().status);
     }
+    // Either may be first: the sync that was held up may be that of an earlier frame.
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 202]);
     served.bus.stop().await;
 }
 
