@@ -6,9 +6,10 @@ use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::types::AttributeValue;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::record::StoryKey;
-use storybus_core::ports::Snapshots;
+use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::snapshots::SnapshotQuery;
+use storybus_core::ports::{Eraser as _, Snapshots};
 use storybus_testaws::Fault;
 use storybus_testkit::suite::sample::Letter;
 use storybus_testkit::suite::{self, Factory as _};
@@ -150,6 +151,31 @@ async fn replays_and_lists_go_on_behind_a_damaged_message() {
         }
         walked.sort_unstable();
         assert_eq!(walked, [1, 3]);
+    }
+}
+
+#[tokio::test]
+async fn an_erasure_removes_the_damaged_items_of_its_story_and_no_other() {
+    for name in ["b", "h"] {
+        let world = filled().await;
+        let table = &world.aws.config().archive_table;
+        for item in &second(&world).await {
+            put(table, with(item, name, b"\0{}".to_vec())).await;
+        }
+        let scope = ErasureScope {
+            story: StoryKey {
+                workspace: world.workspace.clone(),
+                digest: story_digest("s2"),
+            },
+            correlations: vec![correlation_id(2)],
+        };
+        let mut next = world.archive.erase(&scope, None).await.unwrap().next;
+        while let Some(after) = next {
+            next = world.archive.erase(&scope, Some(&after)).await.unwrap().next;
+        }
+        // Two messages, each with its snapshot.
+        assert_eq!(items(table, "b").await.len(), 4, "{name}");
+        assert_eq!(numbers(&world.all().await), [1, 3]);
     }
 }
 
