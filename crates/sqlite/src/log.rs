@@ -34,6 +34,9 @@ const MAGIC: &[u8; 16] = b"storybus log 001";
 const FRAME_HEADER: usize = 16;
 /// How much is read or zeroed at once.
 const CHUNK: usize = 1 << 20;
+/// The most zeros of one write. Linux caches a write in one folio of its size, and each later sync of a sector walks
+/// through the whole folio.
+const ZEROS: usize = 8 * SECTOR;
 
 /// What a test does instead of `fdatasync`.
 pub type SyncHook = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
@@ -153,21 +156,29 @@ impl Log {
             let step = end
                 .clamp(16 * SECTOR as u64, CHUNK as u64)
                 .min(self.ring.size - end);
-            let zeros = vec![0; usize::try_from(step).unwrap_or(CHUNK)];
-            self.file.write_all_at(&zeros, SECTOR as u64 + end).ok();
             self.zeroed = end + step;
+            self.zero(end..self.zeroed).ok();
         }
+    }
+
+    /// Overwrites a part of the ring.
+    fn zero(&self, part: Range<u64>) -> io::Result<()> {
+        let zeros = vec![0; ZEROS];
+        part.clone().step_by(ZEROS).try_for_each(|offset| {
+            let length = usize::try_from(part.end - offset).map_or(ZEROS, |left| left.min(ZEROS));
+            self.file.write_all_at(&zeros[..length], SECTOR as u64 + offset)
+        })
     }
 
     /// Overwrites every frame, for an erasure. All of them must be applied.
     pub(crate) fn wipe(&mut self) -> io::Result<()> {
         let (mut chunk, zeros) = (vec![0; CHUNK], vec![0; CHUNK]);
-        for offset in (SECTOR as u64..SECTOR as u64 + self.ring.size).step_by(CHUNK) {
-            let left = usize::try_from(SECTOR as u64 + self.ring.size - offset).unwrap_or(CHUNK);
-            let (chunk, zeros) = (&mut chunk[..left.min(CHUNK)], &zeros[..left.min(CHUNK)]);
-            self.file.read_exact_at(chunk, offset)?;
-            if chunk != zeros {
-                self.file.write_all_at(zeros, offset)?;
+        for offset in (0..self.ring.size).step_by(CHUNK) {
+            let end = self.ring.size.min(offset + CHUNK as u64);
+            let chunk = &mut chunk[..usize::try_from(end - offset).unwrap_or(CHUNK)];
+            self.file.read_exact_at(chunk, SECTOR as u64 + offset)?;
+            if *chunk != zeros[..chunk.len()] {
+                self.zero(offset..end)?;
             }
         }
         self.sync()
