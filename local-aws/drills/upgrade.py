@@ -20,6 +20,7 @@ SETTINGS = {
     "AlarmEmail": "desk@example.org",
     "ArchiveDays": "90",
 }
+TAGS = {"Cost Center": "Büro Süd", "team": "news"}
 # CloudFormation replaces these in every update of the code.
 VERSIONS = "AWS::Lambda::Version"
 
@@ -69,7 +70,7 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     # Stands for new code: every function gets a new version.
     template, variables = new / "template.yaml", "\n      Variables:\n"
     template.write_text(template.read_text().replace(variables, f"{variables}        NEW: code\n"))
-    sam(stack, new, command_of(new, "Upgrade", stack), {})
+    sam(stack, new, [*command_of(new, "Upgrade", stack), "--tags"], TAGS)
 
     setup = stack.aws("lambda").get_function_configuration(FunctionName=f"{stack.name}-setup")
     check("NEW" in setup["Environment"]["Variables"], "the stack was not updated")
@@ -90,6 +91,15 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     alarms = stack.aws("cloudwatch").describe_alarms(AlarmNamePrefix=f"{stack.name}-{consumer.id}")
     told = [str(alarm["AlarmActions"]).count("-alarms") for alarm in alarms["MetricAlarms"]]
     check(told == [1, 1], "the alarms of an older consumer did not get the address")
+
+
+def pipeline(stack: Stack) -> None:
+    """Deploys as the release workflow does, which names no parameter and no tag."""
+    parameters = stack.parameters()
+    local.step(local.env(stack.address), "stack", "--build-dir", local.HOME / "build", stack.name)
+    check(stack.parameters() == parameters, f"deploy/stack left the parameters {stack.parameters()}")
+    tags = {tag["Key"]: tag["Value"] for tag in stack.describe()["Tags"]}
+    check(tags == TAGS, f"deploy/stack left the tags {tags}")
 
 
 def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> None:
@@ -119,6 +129,7 @@ def run(source: Stack, old: pathlib.Path | None) -> str:
         stack = Stack(unique_name(), source.address, directory / "credentials.json")
         bundle = make_bundle(directory)
         upgrade(stack, source, old, bundle)
+        pipeline(stack)
         stack.delete()
         module(source, bundle, directory / "module.json")
     return f"from {old or 'the same release'}: kept parameters, resources and messages"
