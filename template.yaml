@@ -171,11 +171,11 @@ Rules:
     Assertions:
       - Assert: !Not [!Equals [!Ref CertificateArn, ""]]
         AssertDescription: DomainName needs CertificateArn.
-  KeepExistingTables:
+  KeepExistingTables: # else a stack that has created its tables would delete them with this update
     RuleCondition: !Equals [!Ref ExistingTables, "true"]
     Assertions:
       - Assert: !Not [!Equals [!Ref DataOnDeletion, Delete]]
-        AssertDescription: With ExistingTables=true, DataOnDeletion must not be Delete, since a stack that has created its tables would delete them.
+        AssertDescription: ExistingTables=true needs DataOnDeletion=Retain. Delete such tables yourself, after the stack.
 
 # SAM evaluates a mapping in DeploymentPreference.Enabled, but no condition.
 Mappings:

@@ -97,6 +97,7 @@ def short(source: Stack) -> str:
     with second_stack(source) as deployment:
         stack, logs = deployment.stack, f"logs.{local.REGION}"
         foresees(stack, "reserve 1000 instances", "PullConcurrency=1000")
+        foresees(stack, "no parameter ArchivDays", "ArchivDays=9")
         foresees(stack, "needs the table", "ExistingTables=true")
         foresees(stack, "SNS would drop", f"KmsKeyArn={create_key(stack, logs)}")
         deployment.fails("ReservedConcurrentExecutions", PullConcurrency="1000")
@@ -124,4 +125,7 @@ def long(source: Stack) -> str:
         deployment.succeeds(ExistingTables="true")
         # This needs both the operator and the workspace of the deleted stack.
         operator(deployment.stack).call(f"admin/tenants/{workspace.id}")
+        deployment.stack.check_bus()
+        topics = str(deployment.stack.resources()["topics"])
+        check(workspace.id in topics, "deploy-check passed while a workspace had no topic")
     return "failed on a quota and on the architecture, succeeded, then reused the retained tables"

@@ -1,6 +1,7 @@
 """A restore that is killed after each of its steps, and the deletion of a stack without tables."""
 
 import pathlib
+import signal
 import subprocess
 import tempfile
 import time
@@ -106,6 +107,38 @@ def refusals(stack: Stack, too_early: str, good: str) -> None:
     check(table(stack, "bus")["TableId"] == before, "a refused restore replaced the table")
 
 
+def interrupt(stack: Stack, step: str, *words: str) -> None:
+    """Presses Ctrl-C at a step."""
+    command = [local.storybus(), "restore-stack", stack.name, *words, "--yes"]
+    env, pipe = local.env(stack.address), subprocess.PIPE
+    with subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True) as process:
+        check(any(line.startswith(step) for line in process.stdout or []), f"no step '{step}'")
+        process.send_signal(signal.SIGINT)
+        said = process.communicate()[1]
+    check(process.returncode == 4 and "--abort" in said, f"Ctrl-C ended it with: {said}")
+
+
+def give_up(stack: Stack, backup: str) -> None:
+    """Gives up before and after the table is replaced. Each time, the table gets its settings."""
+    interrupt(stack, "the traffic is stopped", "--backup", backup)
+    for command in ("deploy-check", "deploy-preflight"):
+        output = stack.storybus(command, code=1)
+        check("a restore has stopped" in output, f"{command} does not name the restore: {output}")
+    # As the restore does just before it deletes the table.
+    stack.aws("dynamodb").update_table(TableName=f"{stack.name}-bus", DeletionProtectionEnabled=False)
+    output = stack.storybus("restore-stack", "--abort")
+    check("already replaced" not in output and not is_stopped(stack), f"--abort said: {output}")
+    check_settings(stack, "bus")
+
+    interrupt(stack, f"waiting for {stack.name}-bus\n", "--backup", backup)
+    wait_for("the table", lambda: table(stack, "bus")["TableStatus"] == "ACTIVE")
+    output = stack.storybus("restore-stack", "--abort")
+    check("already replaced" in output and not is_stopped(stack), f"--abort said: {output}")
+    check_settings(stack, "bus")
+    output = stack.storybus("restore-stack", "--abort")
+    check("no restore is in progress" in output, f"--abort said: {output}")
+
+
 def restore(stack: Stack) -> int:
     too_early = next_second()
     stack.check_bus()
@@ -156,7 +189,9 @@ def restore(stack: Stack) -> int:
     before = next(arn for name, arn in backups(stack).items() if "-bus-before-" in name)
     stack.storybus("restore-stack", "--backup", before, "--yes")
     check(operator(stack).call(path)["visibility_seconds"] == 777, "the backup lacks a change")
-    stack.storybus("restore-stack", "--abort")
+    output = stack.storybus("restore-stack", "--backup", before, "--yes")
+    check("had ended" in output and "restored;" not in output, f"a repetition said: {output}")
+    give_up(stack, next(arn for name, arn in backups(stack).items() if "-bus-restored-" in name))
     return kills
 
 

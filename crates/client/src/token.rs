@@ -490,6 +490,12 @@ fn not_given(reply: &Reply, log_in: &LogIn) -> NoToken {
     let (status, id) = (reply.status, &log_in.client_id);
     let (about, detail) = match status {
         200..=299 => return foreign(status),
+        // Not in OAuth's form, so it is not the bus's own.
+        429 if said.is_empty() => (
+            About::Moment,
+            "no access token (429): the gateway in front of the bus limits requests, or a restore has stopped them"
+                .to_owned(),
+        ),
         429 => (
             About::Moment,
             format!(

@@ -11,6 +11,8 @@
 mod check;
 mod tables;
 
+use std::fmt;
+
 use aws_sdk_dynamodb::types::TableStatus;
 use sha2::{Digest as _, Sha256};
 use storybus_core::domain::time::Millis;
@@ -71,6 +73,15 @@ impl Source {
     }
 }
 
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Time(at) => write!(f, "the state of {}", at.to_rfc3339()),
+            Self::Backup(arn) => write!(f, "the backup {arn}"),
+        }
+    }
+}
+
 /// Why a restore did not go on.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -90,7 +101,6 @@ pub struct Restore<'a> {
     table: Table,
     source: Source,
     name: String,
-    /// The name of the copy, and of its backup.
     copy: String,
     report: &'a dyn Fn(&str),
 }
@@ -100,10 +110,7 @@ impl Aws {
     #[must_use]
     pub fn restore<'a>(&self, table: Table, source: Source, report: &'a dyn Fn(&str)) -> Restore<'a> {
         let aws = self.in_background();
-        let name = match table {
-            Table::Bus => aws.config.table.clone(),
-            Table::Archive => aws.config.archive_table.clone(),
-        };
+        let name = aws.name_of(table).to_owned();
         Restore {
             tables: Tables::new(&aws),
             copy: format!("{name}-restored-{}", source.label()),
@@ -113,6 +120,46 @@ impl Aws {
             name,
             report,
         }
+    }
+
+    fn name_of(&self, table: Table) -> &str {
+        match table {
+            Table::Bus => &self.config.table,
+            Table::Archive => &self.config.archive_table,
+        }
+    }
+
+    /// The checked copy that a table is, or comes from.
+    async fn origin(&self, table: &str) -> Result<Option<String>, StoreError> {
+        let mark = self.item_of(table, keys::restored()).await?;
+        Ok(mark.and_then(|mark| mark.text("from").map(str::to_owned)))
+    }
+
+    /// The copy that has replaced a table, if that restore has not ended.
+    ///
+    /// # Errors
+    ///
+    /// DynamoDB does not answer.
+    pub async fn replacing_copy(&self, table: Table) -> Result<Option<String>, StoreError> {
+        let Some(copy) = self.origin(self.name_of(table)).await? else {
+            return Ok(None);
+        };
+        Ok(Tables::new(self).describe(&copy).await?.map(|_| copy))
+    }
+
+    /// Gives both tables what DynamoDB does not restore: time to live, the stack's tags, point-in-time
+    /// recovery and deletion protection.
+    ///
+    /// # Errors
+    ///
+    /// A call failed.
+    pub async fn configure_tables(&self, has_history: bool, is_protected: bool) -> Result<(), StoreError> {
+        let aws = self.in_background();
+        let (tables, tags) = (Tables::new(&aws), tags::of_stack(&aws).await?);
+        for name in [&self.config.table, &self.config.archive_table] {
+            tables.configure(name, &tags, has_history, is_protected).await?;
+        }
+        Ok(())
     }
 
     /// Whether both tables exist and can be used.
@@ -152,6 +199,12 @@ impl Restore<'_> {
         &self.name
     }
 
+    /// The name of the copy, and of its backup.
+    #[must_use]
+    pub fn copy(&self) -> &str {
+        &self.copy
+    }
+
     /// Whether the table already comes from this source. It waits while one is created or deleted.
     ///
     /// # Errors
@@ -161,8 +214,7 @@ impl Restore<'_> {
         if self.tables.settled(&self.name, self.report).await?.is_none() {
             return Ok(false);
         }
-        let mark = self.aws.item_of(&self.name, keys::restored()).await?;
-        Ok(mark.is_some_and(|mark| mark.text("from") == Some(&self.copy)))
+        Ok(self.aws.origin(&self.name).await?.as_ref() == Some(&self.copy))
     }
 
     /// Checks that the source exists. It changes nothing.
@@ -179,7 +231,9 @@ impl Restore<'_> {
             Source::Backup(arn) => match self.tables.table_of_backup(arn).await? {
                 Some(of) if of == *name || of.starts_with(&format!("{name}-restored-")) => return Ok(()),
                 Some(of) => format!("the backup is of the table {of}, not of {name}; check --table"),
-                None => format!("there is no backup {arn}"),
+                None => format!(
+                    "there is no backup {arn}; `aws dynamodb list-backups --backup-type ALL` lists them"
+                ),
             },
             Source::Time(_) if self.tables.describe(name).await?.is_none() => format!(
                 "the table {name} does not exist, so it has no history\n  to do: repeat an interrupted restore with its own time, \
@@ -233,8 +287,7 @@ impl Restore<'_> {
     /// The copy was not checked, or a call failed.
     pub async fn replace(&self) -> Result<(), RestoreError> {
         let (name, copy, report) = (&self.name, &self.copy, self.report);
-        let mark = self.aws.item_of(copy, keys::restored()).await?;
-        if mark.is_none_or(|mark| mark.text("from") != Some(copy)) {
+        if self.aws.origin(copy).await?.as_ref() != Some(copy) {
             return Err(RestoreError::Unusable(format!("{copy} was not checked")));
         }
         // Always a new backup: the operator may have corrected the copy since an earlier run.
@@ -254,17 +307,12 @@ impl Restore<'_> {
             .await?)
     }
 
-    /// Gives the table what DynamoDB does not restore: time to live, the stack's tags, point-in-time
-    /// recovery and deletion protection. Then it deletes the copy.
+    /// Deletes the copy, if it has replaced the table.
     ///
     /// # Errors
     ///
     /// A call failed.
-    pub async fn finish(&self, has_history: bool, is_protected: bool) -> Result<(), RestoreError> {
-        let tags = tags::of_stack(&self.aws).await?;
-        self.tables
-            .configure(&self.name, &tags, has_history, is_protected)
-            .await?;
+    pub async fn delete_copy(&self) -> Result<(), RestoreError> {
         if self.is_replaced().await? {
             self.tables.delete(&self.copy, self.report).await?;
         }

@@ -121,8 +121,8 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
 
 const PREFLIGHT_HELP: &str =
     "Reads the account's quotas with your AWS credentials, and says what would fail. It changes nothing.
-It checks the stack's name, Lambda's quotas, tables that an earlier stack left, CodeDeploy for a
-gradual Release, and the policy of a KmsKeyArn.
+It checks the stack's name, the parameters, Lambda's quotas, tables that an earlier stack left, an
+unfinished restore, CodeDeploy for a gradual Release, and the policy of a KmsKeyArn.
 
 Examples:
   storybus deploy-preflight storybus
@@ -179,7 +179,8 @@ Examples:
   storybus restore-stack storybus --to 2026-09-11T10:30:00Z --prepare
   storybus restore-stack storybus --to 2026-09-11T10:30:00Z --table both
 
-Exit codes: 0 done; 1 a step failed, and the traffic may be stopped; 2 the tables are unchanged.";
+Exit codes: 0 done; 2 the tables are unchanged. With 1, a step failed, and with 4, a signal ended
+the command: the traffic may then be stopped.";
 
 /// `storybus orphans`.
 #[derive(Debug, Args)]

@@ -24,7 +24,15 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
     let known = credentials::read(file).map_err(Failure::unusable)?;
     let base_url = args.url.as_ref().unwrap_or(&stack.base_url);
     let operator = known.as_ref().and_then(|k| k.clients.operator.clone());
+    let earlier = operator.as_ref().map(|operator| operator.client_id.clone());
     if let Some(operator) = operator.filter(|o| o.client_secret.is_some() && !args.new_operator) {
+        let named = known.as_ref().map_or(base_url, |known| &known.base_url);
+        if named.trim_end_matches('/') != base_url.trim_end_matches('/') {
+            say(&format!(
+                "warning: {} sends the other commands to {named}. If the bus has moved, set its base_url to {base_url}",
+                file.display()
+            ))?;
+        }
         return Ok(operator);
     }
     // Before an operator is made whose secret could not be kept.
@@ -69,6 +77,11 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
         operator.client_id,
         file.display()
     ))?;
+    if let Some(earlier) = earlier {
+        say(&format!(
+            "the file no longer has the operator {earlier}. If nobody else has its secret: storybus operators delete {earlier}"
+        ))?;
+    }
     Ok(operator)
 }
 

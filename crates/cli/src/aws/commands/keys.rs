@@ -6,10 +6,9 @@ use anyhow::{Context, anyhow};
 use storybus_aws::{SecretKeys, Signs};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::Clock;
-use tokio::signal::unix::{SignalKind, signal};
 
-use super::say;
 use super::stack::Stack;
+use super::{say, signalled};
 use crate::exit::{self, Failure};
 use storybus_server::bus::ports::SystemClock;
 
@@ -26,14 +25,7 @@ pub(super) async fn rotate(stack: &Stack, drop_old: bool) -> Result<(), Failure>
         return Ok(());
     }
     // from before anything is done: a signal may come at any time
-    let listen = |kind| signal(kind).context("cannot listen for signals");
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    let stopped = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    };
+    let stopped = signalled()?;
     let signs = keys.signs().await.context("the keys could not be read")?;
     let signs = if is_new(&signs, clock.now()) {
         say(&format!(
@@ -59,7 +51,7 @@ pub(super) async fn rotate(stack: &Stack, drop_old: bool) -> Result<(), Failure>
         .await
         .context("the old keys could not be removed; run the command again")?;
     say(&format!(
-        "{dropped} old keys removed: their tokens are void within five minutes"
+        "old keys removed: {dropped}; their tokens are void within five minutes"
     ))
 }
 

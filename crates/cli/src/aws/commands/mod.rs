@@ -3,11 +3,13 @@
 //! - `stack`: finds a deployed bus by the outputs of its stack. `requests`: requests to AWS services
 //!   that need no SDK. `first_operator`: creates its first operator. `smoke_test`: sends a message
 //!   through it. `keys`: rotates the keys that sign tokens. `identity`: logs an operator in.
-//! - `preflight`: what an account would refuse. `restore`: restores tables, while `traffic` is stopped.
+//! - `preflight`: what an account would refuse, and `parameters` what the template would.
+//!   `restore`: restores tables, while `traffic` is stopped.
 
 mod first_operator;
 pub(super) mod identity;
 mod keys;
+mod parameters;
 mod preflight;
 mod requests;
 mod restore;
@@ -15,7 +17,8 @@ mod smoke_test;
 mod stack;
 mod traffic;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{DeployCheckArgs, DeployPreflightArgs, OrphansArgs, RestoreStackArgs, RotateSigningKeyArgs};
 use crate::exit::{self, Failure};
@@ -29,8 +32,21 @@ use crate::output;
 pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
     let (stack, operator) = runtime()?.block_on(async {
         let stack = stack::find(&args.stack).await?;
+        // Without the permission to look, the test itself shows it.
+        if traffic::is_stopped(&stack).await.unwrap_or(false) {
+            return Err(anyhow!(traffic::STOPPED).into());
+        }
         let operator = first_operator::of(&stack, args).await?;
         preflight::check_deployed(&stack).await?;
+        if traffic::is_closed(&stack) {
+            return Err(
+                anyhow!("the API refuses every request: set ThrottleRate and ThrottleBurst above 0").into(),
+            );
+        }
+        // The test's own workspace would work while the older ones still lack their topics.
+        if stack.parameter("ExistingTables") == Some("true") {
+            traffic::sweep(&stack).await?;
+        }
         Ok::<_, Failure>((stack, operator))
     })?;
     smoke_test::run(args.url.as_ref().unwrap_or(&stack.base_url), operator)?;
@@ -95,6 +111,18 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .enable_all()
         .build()
         .context("no runtime")?)
+}
+
+/// Ends with SIGINT or SIGTERM, which no longer end the process.
+fn signalled() -> Result<impl Future<Output = ()>, Failure> {
+    let listen = |kind| signal(kind).context("cannot listen for signals");
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// A line for people, on the standard output.

@@ -4,8 +4,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::requests::{self, CODE_DEPLOY, DYNAMODB, KMS, LAMBDA, is_code};
-use super::say;
-use super::stack::{Account, Stack};
+use super::stack::{self, Account, Stack};
+use super::{parameters, say, traffic};
 use crate::aws::DeployPreflightArgs;
 use crate::exit::Failure;
 
@@ -54,6 +54,8 @@ pub(super) async fn run(args: &DeployPreflightArgs) -> Result<(), Failure> {
     let mut failures = 0;
     for (subject, findings) in [
         ("the name", Ok(vec![plan.name()])),
+        ("the parameters", Ok(plan.parameters())),
+        ("whether a restore is in progress", plan.restore().await),
         ("Lambda's quotas", plan.quotas().await),
         ("the tables", plan.tables().await),
         ("CodeDeploy", plan.release().await),
@@ -164,18 +166,40 @@ impl Plan<'_> {
         }
     }
 
+    fn parameters(&self) -> Vec<Finding> {
+        let given = self.args.parameters.iter();
+        let faults = given.filter_map(|(name, value)| parameters::fault(name, value));
+        let conflicts = parameters::conflicts(|name| self.parameter(name)).map(str::to_owned);
+        faults.chain(conflicts).map(Finding::Fails).collect()
+    }
+
+    async fn restore(&self) -> anyhow::Result<Vec<Finding>> {
+        if self.deployed.is_none() {
+            return Ok(Vec::new());
+        }
+        let stack = stack::find(&self.args.stack).await;
+        let is_stopped = traffic::is_stopped(&stack.map_err(|failure| failure.error)?).await?;
+        let finding = is_stopped.then(|| Finding::Fails(traffic::STOPPED.to_owned()));
+        Ok(finding.into_iter().collect())
+    }
+
     async fn quotas(&self) -> anyhow::Result<Vec<Finding>> {
         let settings = limits(&self.account).await?;
         let limit = |name| settings["AccountLimit"][name].as_u64();
         let mut findings = vec![concurrency(&settings)];
-        let (mut wanted, mut held) = (0_u64, 0_u64);
-        for (name, _) in RESERVING {
-            held = held.saturating_add(self.deployed(name).and_then(|n| n.parse().ok()).unwrap_or(0));
-            match self.parameter(name).map_or(Ok(0), str::parse) {
-                Ok(number) => wanted = wanted.saturating_add(number),
-                Err(_) => findings.push(Finding::Fails(format!("{name} must be a whole number"))),
-            }
-        }
+        let number = |value: Option<&str>| {
+            value
+                .and_then(|text| text.parse::<u32>().ok())
+                .map_or(0, u64::from)
+        };
+        let wanted: u64 = RESERVING
+            .iter()
+            .map(|(name, _)| number(self.parameter(name)))
+            .sum();
+        let held: u64 = RESERVING
+            .iter()
+            .map(|(name, _)| number(self.deployed(name)))
+            .sum();
         let free =
             limit("UnreservedConcurrentExecutions").map(|free| (free + held).saturating_sub(UNRESERVED));
         if let Some(free) = free.filter(|free| wanted > *free) {
@@ -278,7 +302,7 @@ impl Plan<'_> {
         let findings = needs.map(|(service, actions, otherwise)| {
             match actions.iter().find(|action| !allows(&policy, service, action)) {
                 Some(action) => Finding::Fails(format!(
-                    "the key's policy must allow {service} {action}: {otherwise}"
+                    "the key's policy must allow {service} {action}: {otherwise}. docs/aws.md has the statements, under Encryption."
                 )),
                 None => Finding::Ok(format!("the key's policy allows {service}")),
             }

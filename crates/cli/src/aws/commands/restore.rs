@@ -6,11 +6,13 @@ use storybus_aws::restore::{Restore, RestoreError, Source, Table};
 use storybus_core::domain::time::{Millis, ceil_millis};
 
 use super::stack::{self, Stack};
-use super::{say, traffic};
+use super::{say, signalled, traffic};
 use crate::aws::{RestoreStackArgs, RestoredTables};
-use crate::exit::Failure;
+use crate::exit::{self, Failure};
 use crate::output::confirm;
 use crate::output::times::{self, Time};
+
+const TO_DO: &str = "to do: run the same command again, or give up with --abort";
 
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;
@@ -55,33 +57,59 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     }
     if !open.is_empty() {
         let names: Vec<_> = open.iter().map(|restore| restore.name()).collect();
-        confirm(
-            &format!(
-                "stop the bus, and replace {} with the earlier state",
-                names.join(" and ")
-            ),
-            args.yes,
-        )?;
+        let question = format!(
+            "stop the bus in {}, and replace {} with {source}",
+            stack.account.region,
+            names.join(" and ")
+        );
+        confirm(&question, args.yes)?;
+    } else if !traffic::is_stopped(&stack).await? {
+        clean_up(&stack, &all, args).await?;
+        let backups: Vec<_> = all.iter().map(Restore::copy).collect();
+        return say(&format!(
+            "this restore had ended, so the tables stay as they are. To go back to its state once more, \
+             give --backup the ARN of {}",
+            backups.join(" or ")
+        ));
     }
-    let refused = replace(&stack, &open)
-        .await
-        .map_err(|error| interrupted(&error))?;
-    if let Some(why) = refused {
-        if stack.aws.has_tables().await.unwrap_or(false) {
-            traffic::start(&stack).await?;
+    let signal = signalled()?;
+    let restore = async {
+        replace_and_resume(&stack, &open).await?;
+        clean_up(&stack, &all, args).await
+    };
+    tokio::select! {
+        restored = restore => restored?,
+        () = signal => {
+            let error = anyhow!("the restore was interrupted, and the traffic may be stopped\n  {TO_DO}");
+            return Err(Failure::new(exit::GAVE_UP, error));
         }
-        return Err(Failure::unusable(why));
     }
-    finish(&stack, &all)
-        .await
-        .map_err(|failure| interrupted(&failure.error))?;
-    if list_orphans(&stack).await?.count() > 0 {
+    say("restored; the backups stay until you delete them")
+}
+
+async fn replace_and_resume(stack: &Stack, open: &[&Restore<'_>]) -> Result<(), Failure> {
+    let refused = replace(stack, open).await.map_err(|error| unfinished(&error))?;
+    let resumed = resume(stack).await.map_err(|failure| unfinished(&failure.error));
+    match (refused, resumed) {
+        (Some(why), Ok(())) => Err(Failure::unusable(why)),
+        (Some(why), Err(failure)) => Err(anyhow!("{why}\n{failure}").into()),
+        (None, resumed) => resumed,
+    }
+}
+
+async fn clean_up(stack: &Stack, all: &[Restore<'_>], args: &RestoreStackArgs) -> Result<(), Failure> {
+    for restore in all {
+        let deleted = restore.delete_copy().await;
+        deleted
+            .with_context(|| format!("the bus runs, but its copy {} is left; delete it", restore.copy()))?;
+    }
+    if list_orphans(stack).await?.count() > 0 {
         say(&format!(
             "remove them with: storybus orphans {} --remove",
             args.stack.stack
         ))?;
     }
-    say("restored; the backups stay until you delete them")
+    Ok(())
 }
 
 /// `None` for `--abort`.
@@ -129,52 +157,47 @@ async fn replace(stack: &Stack, open: &[&Restore<'_>]) -> anyhow::Result<Option<
     Ok(None)
 }
 
-async fn finish(stack: &Stack, all: &[Restore<'_>]) -> Result<(), Failure> {
+/// The only way back to a running bus. Whatever an earlier run has done to either table, both get their settings.
+async fn resume(stack: &Stack) -> Result<(), Failure> {
+    if !has_tables(stack).await? {
+        return Err(anyhow!("a table of the stack is missing: restore it too").into());
+    }
     let is_on = |name| stack.parameter(name) != Some("false");
-    for restore in all {
-        let finished = restore
-            .finish(is_on("PointInTimeRecovery"), is_on("DeletionProtection"))
-            .await;
-        finished.with_context(|| format!("cannot configure {}", restore.name()))?;
-    }
-    if !stack
-        .aws
-        .has_tables()
-        .await
-        .context("cannot look at the tables")?
-    {
-        return Err(anyhow!("the stack's other table is missing: restore it too").into());
-    }
-    mend_and_start(stack).await
-}
-
-async fn mend_and_start(stack: &Stack) -> Result<(), Failure> {
+    let configured = (stack.aws).configure_tables(is_on("PointInTimeRecovery"), is_on("DeletionProtection"));
+    configured.await.context("cannot configure the tables")?;
     let mended = stack.aws.mend_after_restore(times::now()).await;
     mended.context("cannot mend the signing keys")?;
     traffic::start(stack).await
 }
 
-async fn abort(stack: &Stack) -> Result<(), Failure> {
-    if !stack
-        .aws
-        .has_tables()
-        .await
-        .context("cannot look at the tables")?
-    {
-        return Err(Failure::unusable(
-            "a table is missing, so the restore cannot be given up\n  to do: run the restore again with the same time",
-        ));
-    }
-    // The table may have been replaced already.
-    mend_and_start(stack).await
+async fn has_tables(stack: &Stack) -> anyhow::Result<bool> {
+    stack.aws.has_tables().await.context("cannot look at the tables")
 }
 
-fn interrupted(error: &anyhow::Error) -> Failure {
-    anyhow!(
-        "the restore is not finished, and the traffic may be stopped: {error:#}\n  \
-         to do: run the same command again, or give up with --abort"
-    )
-    .into()
+async fn abort(stack: &Stack) -> Result<(), Failure> {
+    if !has_tables(stack).await? {
+        return Err(Failure::unusable(
+            "a table is missing or not ready, so the restore cannot be given up\n  to do: run the restore again with the same time",
+        ));
+    }
+    if !traffic::is_stopped(stack).await? {
+        return say("no restore is in progress; nothing was changed");
+    }
+    for table in [Table::Bus, Table::Archive] {
+        let copy = stack.aws.replacing_copy(table).await;
+        if let Some(copy) = copy.context("cannot look at the tables")? {
+            say(&format!(
+                "warning: the table was already replaced with {copy}, and stays so. To take that back, \
+                 give --backup the ARN of {}",
+                copy.replace("-restored-", "-before-")
+            ))?;
+        }
+    }
+    resume(stack).await
+}
+
+fn unfinished(error: &anyhow::Error) -> Failure {
+    anyhow!("the restore is not finished, and the traffic may be stopped: {error:#}\n  {TO_DO}").into()
 }
 
 /// Prints the orphans, and returns them.

@@ -70,7 +70,10 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
     let account = Account::load(args).await?;
     let stack = requests::describe_stack(&account.caller(), &args.stack).await;
     let stack = stack.map_err(|error| {
-        Failure::unusable(format!("the stack {} cannot be looked at: {error:#}", args.stack))
+        Failure::unusable(format!(
+            "cannot read the stack {} in {}: {error:#}\n  to do: check its name, --region and your AWS credentials",
+            args.stack, account.region
+        ))
     })?;
     let output = |key: &str| {
         stack.outputs.get(key).cloned().ok_or_else(|| {

@@ -21,6 +21,31 @@ const POLL: Duration = Duration::from_secs(2);
 /// How often a mapping that is being changed is looked at again.
 const POLLS: u32 = 150;
 
+pub(super) const STOPPED: &str = "a restore has stopped the traffic. Finish it with the same `storybus restore-stack`, or give it up with --abort.";
+
+/// Whether a restore has begun to stop the traffic, and has not started all of it again.
+pub(super) async fn is_stopped(stack: &Stack) -> anyhow::Result<bool> {
+    let caller = stack.account.caller();
+    if is_closed(stack) {
+        let schedule = (caller.rest(SCHEDULER, Method::GET, &schedule_path(stack), Value::Null)).await;
+        return Ok(schedule.context("cannot read the sweep's schedule")?["State"] == "DISABLED");
+    }
+    let stage = (caller.rest(API_GATEWAY, Method::GET, &stage_path(stack)?, Value::Null)).await;
+    let settings = &stage.context("cannot read the API's limits")?["defaultRouteSettings"];
+    let is_zero = |name| settings[name].is_null() || settings[name] == 0 || settings[name] == 0.0;
+    Ok(is_zero("throttlingRateLimit") && is_zero("throttlingBurstLimit"))
+}
+
+/// Whether the stack's own parameters refuse every request.
+pub(super) fn is_closed(stack: &Stack) -> bool {
+    let is_zero = |name| {
+        stack
+            .parameter(name)
+            .is_some_and(|value| value.parse() == Ok(0.0))
+    };
+    is_zero("ThrottleRate") && is_zero("ThrottleBurst")
+}
+
 /// Afterwards the API answers `429`, which clients retry, and messages wait in their queues.
 pub(super) async fn stop(stack: &Stack) -> anyhow::Result<()> {
     throttle(stack, 0.0, 0).await?;
@@ -28,8 +53,8 @@ pub(super) async fn stop(stack: &Stack) -> anyhow::Result<()> {
     mappings(stack, false).await
 }
 
-pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
-    // First, so that no message is published while a consumer of the registry lacks its queue.
+/// Runs the sweep, which creates the topics and queues that the registry names.
+pub(super) async fn sweep(stack: &Stack) -> Result<(), Failure> {
     let swept = stack.account.caller();
     let swept = swept
         .invoke(&stack.function("setup"), json!({"sweep": true}), SWEEP)
@@ -43,6 +68,12 @@ pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
             "warning: the sweep failed, and runs again within five minutes: {fault}"
         ))?;
     }
+    Ok(())
+}
+
+pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
+    // First, so that no message is published while a consumer of the registry lacks its queue.
+    sweep(stack).await?;
     mappings(stack, true).await?;
     schedule(stack, "ENABLED").await?;
     let number = |name| {
@@ -60,13 +91,18 @@ pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
     say("the traffic runs again")
 }
 
+fn stage_path(stack: &Stack) -> anyhow::Result<String> {
+    let api = stack.description.outputs.get("ApiId");
+    let api = api.context("the stack has no output ApiId")?;
+    Ok(format!("/v2/apis/{api}/stages/%24default"))
+}
+
+fn schedule_path(stack: &Stack) -> String {
+    format!("/schedules/{}", stack.function("sweep"))
+}
+
 async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
-    let api = stack
-        .description
-        .outputs
-        .get("ApiId")
-        .context("the stack has no output ApiId")?;
-    let path = format!("/v2/apis/{api}/stages/%24default");
+    let path = stage_path(stack)?;
     let settings =
         json!({"defaultRouteSettings": {"throttlingRateLimit": rate, "throttlingBurstLimit": burst}});
     let changed = stack
@@ -78,10 +114,7 @@ async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
 }
 
 async fn schedule(stack: &Stack, state: &str) -> anyhow::Result<()> {
-    let (caller, path) = (
-        stack.account.caller(),
-        format!("/schedules/{}", stack.function("sweep")),
-    );
+    let (caller, path) = (stack.account.caller(), schedule_path(stack));
     let schedule = caller.rest(SCHEDULER, Method::GET, &path, Value::Null).await;
     let schedule = schedule.context("cannot read the sweep's schedule")?;
     // An update replaces the whole schedule. These are the members that the template sets.
