@@ -312,6 +312,19 @@ async fn while_log_ins_are_to_wait_nobody_asks() {
 }
 
 #[tokio::test]
+async fn a_limit_of_the_gateway_is_not_blamed_on_failed_log_ins() {
+    for (body, cause) in [
+        (r#"{"message":"Too Many Requests"}"#, "the gateway"),
+        (r#"{"error":"slow_down"}"#, "too many failed"),
+    ] {
+        let server = bus(valid(2), move |_| answer_with(429, &[], body)).await;
+        let answer = attempt(&transport_by(&server, Arc::new(Ahead::default()))).await;
+        assert_eq!((answer.retry, answer.about), (Retry::Backoff, About::Moment));
+        assert!(format!("{answer:?}").contains(cause), "{answer:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_log_in_is_not_put_off_for_longer_than_half_a_minute() {
     let clock = Arc::new(Ahead::default());
     let server = bus(valid(2), |n| match n {
