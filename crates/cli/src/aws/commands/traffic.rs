@@ -23,17 +23,10 @@ const POLLS: u32 = 150;
 
 pub(super) const STOPPED: &str = "a restore has stopped the traffic. Finish it with the same `storybus restore-stack`, or give it up with --abort.";
 
-/// Whether a restore has begun to stop the traffic, and has not started all of it again.
+/// Whether a restore has begun to stop the traffic, and has not started all of it again. The sweep's schedule says so,
+/// because it stops first and starts last.
 pub(super) async fn is_stopped(stack: &Stack) -> anyhow::Result<bool> {
-    let caller = stack.account.caller();
-    if is_closed(stack) {
-        let schedule = (caller.rest(SCHEDULER, Method::GET, &schedule_path(stack), Value::Null)).await;
-        return Ok(schedule.context("cannot read the sweep's schedule")?["State"] == "DISABLED");
-    }
-    let stage = (caller.rest(API_GATEWAY, Method::GET, &stage_path(stack)?, Value::Null)).await;
-    let settings = &stage.context("cannot read the API's limits")?["defaultRouteSettings"];
-    let is_zero = |name| settings[name].is_null() || settings[name] == 0 || settings[name] == 0.0;
-    Ok(is_zero("throttlingRateLimit") && is_zero("throttlingBurstLimit"))
+    Ok(read_schedule(stack).await?["State"] == "DISABLED")
 }
 
 /// Whether the stack's own parameters refuse every request.
@@ -48,8 +41,8 @@ pub(super) fn is_closed(stack: &Stack) -> bool {
 
 /// Afterwards the API answers `429`, which clients retry, and messages wait in their queues.
 pub(super) async fn stop(stack: &Stack) -> anyhow::Result<()> {
-    throttle(stack, 0.0, 0).await?;
     schedule(stack, "DISABLED").await?;
+    throttle(stack, 0.0, 0).await?;
     mappings(stack, false).await
 }
 
@@ -75,7 +68,6 @@ pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
     // First, so that no message is published while a consumer of the registry lacks its queue.
     sweep(stack).await?;
     mappings(stack, true).await?;
-    schedule(stack, "ENABLED").await?;
     let number = |name| {
         stack
             .parameter(name)
@@ -88,21 +80,14 @@ pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
         .parse()
         .context("ThrottleBurst is no whole number")?;
     throttle(stack, rate, burst).await?;
+    schedule(stack, "ENABLED").await?;
     say("the traffic runs again")
 }
 
-fn stage_path(stack: &Stack) -> anyhow::Result<String> {
+async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
     let api = stack.description.outputs.get("ApiId");
     let api = api.context("the stack has no output ApiId")?;
-    Ok(format!("/v2/apis/{api}/stages/%24default"))
-}
-
-fn schedule_path(stack: &Stack) -> String {
-    format!("/schedules/{}", stack.function("sweep"))
-}
-
-async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
-    let path = stage_path(stack)?;
+    let path = format!("/v2/apis/{api}/stages/%24default");
     let settings =
         json!({"defaultRouteSettings": {"throttlingRateLimit": rate, "throttlingBurstLimit": burst}});
     let changed = stack
@@ -113,10 +98,19 @@ async fn throttle(stack: &Stack, rate: f64, burst: u32) -> anyhow::Result<()> {
     changed.map(drop).context("cannot change the API's limits")
 }
 
-async fn schedule(stack: &Stack, state: &str) -> anyhow::Result<()> {
+fn schedule_path(stack: &Stack) -> String {
+    format!("/schedules/{}", stack.function("sweep"))
+}
+
+async fn read_schedule(stack: &Stack) -> anyhow::Result<Value> {
     let (caller, path) = (stack.account.caller(), schedule_path(stack));
     let schedule = caller.rest(SCHEDULER, Method::GET, &path, Value::Null).await;
-    let schedule = schedule.context("cannot read the sweep's schedule")?;
+    schedule.context("cannot read the sweep's schedule")
+}
+
+async fn schedule(stack: &Stack, state: &str) -> anyhow::Result<()> {
+    let (caller, path) = (stack.account.caller(), schedule_path(stack));
+    let schedule = read_schedule(stack).await?;
     // An update replaces the whole schedule. These are the members that the template sets.
     let mut changed = json!({"State": state});
     for name in ["ScheduleExpression", "FlexibleTimeWindow", "Target"] {
