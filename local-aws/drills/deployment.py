@@ -4,6 +4,7 @@ import contextlib
 import json
 import pathlib
 import tempfile
+import time
 from collections.abc import Iterator
 
 from .bus import Workspace, operator, unique_name
@@ -119,13 +120,15 @@ def long(source: Stack) -> str:
         deployment.succeeds()
         deployment.stack.check_bus()
 
-        workspace = Workspace(deployment.stack)
+        workspace, created = Workspace(deployment.stack), time.monotonic()
         deployment.delete()
         deployment.fails("already exists")
+        # The sweep leaves a younger workspace alone, because SNS may not list its topic yet.
+        time.sleep(max(0.0, created + 301 - time.monotonic()))
         deployment.succeeds(ExistingTables="true")
         # This needs both the operator and the workspace of the deleted stack.
         operator(deployment.stack).call(f"admin/tenants/{workspace.id}")
         deployment.stack.check_bus()
-        topics = str(deployment.stack.resources()["topics"])
+        topics = str(deployment.stack.resources().get("topics"))
         check(workspace.id in topics, "deploy-check passed while a workspace had no topic")
     return "failed on a quota and on the architecture, succeeded, then reused the retained tables"
