@@ -125,12 +125,13 @@ def give_up(stack: Stack, backup: str) -> None:
         output = stack.storybus(command, code=1)
         check("a restore has stopped" in output, f"{command} does not name the restore: {output}")
     # As the restore does just before it deletes the table.
-    stack.aws("dynamodb").update_table(TableName=f"{stack.name}-bus", DeletionProtectionEnabled=False)
+    name = f"{stack.name}-bus"
+    stack.aws("dynamodb").update_table(TableName=name, DeletionProtectionEnabled=False)
     output = stack.storybus("restore-stack", "--abort")
     check("already replaced" not in output and not is_stopped(stack), f"--abort said: {output}")
     check_settings(stack, "bus")
 
-    interrupt(stack, f"waiting for {stack.name}-bus\n", "--backup", backup)
+    interrupt(stack, f"waiting for {name}\n", "--backup", backup)
     wait_for("the table", lambda: table(stack, "bus")["TableStatus"] == "ACTIVE")
     output = stack.storybus("restore-stack", "--abort")
     check("already replaced" in output and not is_stopped(stack), f"--abort said: {output}")

@@ -97,7 +97,7 @@ def pipeline(stack: Stack) -> None:
     """Deploys as the release workflow does, which names no parameter and no tag."""
     parameters = stack.parameters()
     local.step(local.env(stack.address), "stack", "--build-dir", local.HOME / "build", stack.name)
-    check(stack.parameters() == parameters, f"deploy/stack left the parameters {stack.parameters()}")
+    check(stack.parameters() == parameters, f"deploy/stack changed {parameters}")
     tags = {tag["Key"]: tag["Value"] for tag in stack.describe()["Tags"]}
     check(tags == TAGS, f"deploy/stack left the tags {tags}")
 
