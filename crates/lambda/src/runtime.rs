@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
-use aws_config::{BehaviorVersion, Region};
+use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Error, LambdaEvent, Runtime, service_fn};
@@ -135,14 +136,19 @@ async fn serve(
         .pool_idle_timeout(IDLE_CONNECTION)
         .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
         .build_https();
-    let shared = aws_config::defaults(BehaviorVersion::latest())
-        .region(Region::new(settings.config.region.clone()))
-        // Lambda gives them in the environment. To set up the other sources would slow every start.
-        .credentials_provider(EnvironmentVariableCredentialsProvider::new())
-        .http_client(http)
-        .load()
-        .await;
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let is_on = |name| variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    // Lambda has only the environment. The SDK's loader of profiles and other sources would slow every start.
+    let credentials = SharedCredentialsProvider::new(EnvironmentVariableCredentialsProvider::new());
+    let mut shared = SdkConfig::builder()
+        .behavior_version(BehaviorVersion::latest())
+        .region(Region::new(settings.config.region.clone()))
+        .credentials_provider(credentials)
+        .use_fips(is_on("AWS_USE_FIPS_ENDPOINT"))
+        .use_dual_stack(is_on("AWS_USE_DUALSTACK_ENDPOINT"))
+        .http_client(http);
+    shared.set_endpoint_url(variable("AWS_ENDPOINT_URL"));
+    let shared = shared.build();
     let version = variable("AWS_LAMBDA_FUNCTION_VERSION").unwrap_or_default();
     let deployment = Deployment {
         aws: Aws::new(&shared, settings.config.clone()).with_kms_key(variable("STORYBUS_KMS_KEY")),
