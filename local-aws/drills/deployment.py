@@ -94,6 +94,17 @@ def check_key(stack: Stack, key: str) -> None:
     check(topic["Attributes"].get("KmsMasterKeyId") == key, f"{arn} lacks the key")
 
 
+def check_credentials_file(stack: Stack) -> None:
+    """deploy-check says when the file has another URL, and when it loses an operator."""
+    file, first = stack.credentials_file, operator(stack).id
+    words = ("--url", stack.base_url(), "--credentials-file", file)
+    file.write_text(file.read_text().replace("/v1/", "/earlier/v1/"))
+    output = stack.storybus("deploy-check", *words)
+    check("set its base_url" in output, f"no warning about the file's URL: {output}")
+    output = stack.storybus("deploy-check", *words, "--new-operator")
+    check(f"operators delete {first}" in output, f"no word about the earlier operator: {output}")
+
+
 def short(source: Stack) -> str:
     with second_stack(source) as deployment:
         stack, logs = deployment.stack, f"logs.{local.REGION}"
@@ -107,6 +118,7 @@ def short(source: Stack) -> str:
         deployment.succeeds(KmsKeyArn=key)
         stack.check_bus()
         check_key(stack, key)
+        check_credentials_file(stack)
     foresees(stack, "Use it with ExistingTables=true")
     return "failed on a quota as foreseen, left nothing, then succeeded with a KMS key"
 
