@@ -189,11 +189,17 @@ async fn abort(stack: &Stack) -> Result<(), Failure> {
             say(&format!(
                 "warning: the table was already replaced with {copy}, and stays so. To take that back, \
                  give --backup the ARN of {}",
-                copy.replace("-restored-", "-before-")
+                backup_before(&copy)
             ))?;
         }
     }
     resume(stack).await
+}
+
+/// The name of the backup that has the table from before this copy. The stack's name may contain `-restored` too.
+fn backup_before(copy: &str) -> String {
+    let (table, label) = copy.rsplit_once("-restored-").unwrap_or((copy, ""));
+    format!("{table}-before-{label}")
 }
 
 fn unfinished(error: &anyhow::Error) -> Failure {
@@ -214,4 +220,17 @@ pub(super) async fn list_orphans(stack: &Stack) -> Result<Orphans, Failure> {
         say("no orphaned queues or topics")?;
     }
     Ok(orphans)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_backup_keeps_the_name_of_its_stack() {
+        assert_eq!(
+            backup_before("news-restored-bus-restored-2026"),
+            "news-restored-bus-before-2026"
+        );
+    }
 }
