@@ -1,6 +1,6 @@
 //! Access tokens: one is shared by all requests, and replaced before it expires.
 //!
-//! - One request at a time fetches a token, in a task of its own. Callers that need a token wait for it.
+//! - One request at a time fetches a token, in a separate task. Callers that need a token wait for it.
 //!   A caller that stops waiting does not cancel it.
 //! - A token that expires soon is still used while the next one is fetched.
 //! - After a rejected token, the next request fetches a new one. If a hundred requests are rejected with

@@ -1,4 +1,4 @@
-//! The life of a function: it starts, is told what it has to know, and answers events one after the other.
+//! The life of a function: it starts, reads its settings, and answers events one after the other.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const IDLE_CONNECTION: Duration = Duration::from_secs(20);
 
 /// What the ports of a function are made from.
 pub struct Deployment {
-    /// What it was told.
+    /// From its environment.
     pub settings: Settings,
     /// The clients.
     pub aws: Aws,
@@ -45,7 +45,7 @@ pub trait Handler {
     /// What it answers.
     type Answer: Serialize;
 
-    /// Answers an event. An error is Lambda's to handle: it fails the invocation, and whoever invoked it decides what comes next.
+    /// Answers an event. An error is Lambda's to handle: it fails the invocation, and the caller decides what comes next.
     fn handle(
         &self,
         event: &RawValue,

@@ -231,8 +231,8 @@ pub(crate) fn read_ahead(view: &View<'_>, workspace: i64, after: i64) {
     }
 }
 
-/// Whether a block holds the place of a message: its bounds and the list of erased messages tell,
-/// so nobody needs to unpack it.
+/// Whether a block holds the place of a message: its bounds and the list of erased messages show
+/// this without unpacking it.
 pub(crate) fn exists(rows: &impl Rows, workspace: i64, seq: i64) -> Result<bool, Failure> {
     let erased = "SELECT 1 FROM erased_message WHERE seq = ?1";
     Ok(block_of(rows, workspace, seq)?.is_some() && rows.find(erased, [seq], |_| Ok(()))?.is_none())

@@ -1,8 +1,8 @@
 //! The commit log: a ring of frames, each with the changes of one group of commands.
 //!
 //! The file is a header sector and the ring. A frame starts at a whole sector. It has a checksum, a length and
-//! its position, which never wraps, so a frame of an earlier round is recognised. Each start salts the checksums
-//! anew. docs/adr/0003-embedded-durability.md explains why this survives a crash.
+//! its position, which never wraps, so a frame of an earlier round is recognised. Each start uses a new salt
+//! for the checksums. docs/adr/0003-embedded-durability.md explains why this survives a crash.
 
 pub(crate) mod change;
 mod codec;

@@ -101,7 +101,7 @@ impl SqliteQueues {
         let (deliveries, damaged) = match self.inner.reader.read(load).await {
             Ok(loaded) => loaded,
             Err(error) => {
-                // The first stays hidden and counts as received. Else it would hold up the queue for ever.
+                // The first stays hidden and counts as received. Otherwise it would block the queue permanently.
                 hidden.handed_out(1);
                 return Err(error);
             }

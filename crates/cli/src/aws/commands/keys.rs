@@ -14,7 +14,7 @@ use storybus_server::bus::ports::SystemClock;
 
 /// A key that was made so lately is new enough to drop the others for: an interrupted command goes on with it.
 const NEW: Duration = Duration::from_secs(15 * 60);
-/// How often it is told how long the wait goes on.
+/// How often the remaining wait is printed.
 const TOLD_EVERY: Duration = Duration::from_secs(30);
 
 /// Makes a new key, and removes the old ones whose tokens have all expired, or all of them.
@@ -94,7 +94,7 @@ async fn settled(signs: &Signs, clock: &dyn Clock, stopped: impl Future<Output =
 /// On the standard error.
 fn tell(left: Duration) {
     use std::io::Write as _;
-    // What cannot be told of the wait does not end it.
+    // A failure to print does not end the wait.
     let _ = writeln!(
         std::io::stderr(),
         "the old keys are kept for {} s more: a function may sign with one for so long, and without it those tokens would be refused; a signal ends the wait and drops nothing",

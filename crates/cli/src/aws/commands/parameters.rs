@@ -9,7 +9,7 @@ const OF_MODULE: [&str; 2] = ["Prefix", "CodeBucket"];
 /// The properties of a parameter, such as `MinValue`.
 type Properties = HashMap<&'static str, &'static str>;
 
-/// Reads the section `Parameters`, in which each property has a line of its own.
+/// Reads the section `Parameters`, which has one property on each line.
 fn declared() -> Vec<(&'static str, Properties)> {
     let section = TEMPLATE.lines().skip_while(|line| *line != "Parameters:").skip(1);
     let mut all: Vec<(_, Properties)> = Vec::new();

@@ -135,7 +135,7 @@ async fn a_token_is_replaced_before_its_end_while_it_still_serves() {
     clock.forward(Duration::from_secs(8_000));
     assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
     assert_eq!(server.count("/oauth/token"), 1);
-    // Five minutes of its life are left: it is used, and another is fetched beside.
+    // Five minutes of its life are left: it is used, and another is fetched meanwhile.
     clock.forward(Duration::from_secs(1_720));
     assert!(all(&many(&transport, AMPLE).await, Outcome::Accepted));
     until(|| server.count("/oauth/token") >= 2).await;
