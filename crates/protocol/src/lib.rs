@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod answer;
 pub mod batch;
+pub mod breaker;
 pub mod health;
 pub mod id;
 pub mod pull;
