@@ -1,31 +1,12 @@
-// Requests to one bus as one client, with its access token and time limits.
+// Requests to one bus as one client, with its access token.
 
+import { type Answer, type Call, Endpoint, failureOf, isForeign } from "./endpoint.js";
 import { ConfigError, LoginError, RefusedError } from "./errors.js";
 import { Message } from "./message.js";
-import { fetchFor } from "./network.js";
-import { failure, foreignAnswer, Retries, Temporary } from "./retry.js";
-import {
-  type ClientOptions,
-  check,
-  findLogin,
-  type Kind,
-  type Logger,
-  type Login,
-} from "./settings.js";
-import { type Members, membersOf, reasonOf } from "./text.js";
-import { type Signal, Slots, unlessAborted, within } from "./waiting.js";
-
-// A thousand stories at once must not open a thousand connections. The loops of a consumer have no
-// such limit, because their waiting receives would hold up the acknowledgements.
-const MOST_REQUESTS = { producer: 16, consumer: Infinity };
-const UNTRUSTED = /^(UNABLE_TO_(GET|VERIFY)_|ERR_TLS_CERT_|CERT_)|SELF_SIGNED/;
-
-export interface Answer {
-  status: number;
-  headers: Headers;
-  text: string;
-  members: Members;
-}
+import { foreignAnswer, Temporary } from "./retry.js";
+import { type ClientOptions, check, findLogin, type Kind, type Login } from "./settings.js";
+import { membersOf } from "./text.js";
+import { type Signal, unlessAborted } from "./waiting.js";
 
 interface Token {
   text: string;
@@ -36,39 +17,20 @@ interface Token {
   takesBatches: boolean;
 }
 
-interface Call {
-  /** With a body the method is POST. */
-  body?: string;
-  /** Added to the timeout. */
-  waitMs?: number;
-  signal: Signal;
-}
-
-export class Connection {
-  readonly logger: Logger;
+export class Connection extends Endpoint {
   readonly #kind: Kind;
   readonly #options: ClientOptions;
-  readonly #fetch: typeof fetch;
-  readonly #slots: Slots;
   #login: Login;
   #token: Token | undefined;
   #loggingIn: { token: Promise<Token>; cancel: AbortController; callers: number } | undefined;
-  #hasLoggedIn = false;
-  #answeredAt = -Infinity;
 
   constructor(kind: Kind, options: ClientOptions) {
     check(options);
-    this.logger = options.logger ?? console;
+    const login = findLogin(kind, options);
+    super(kind, login.url, options);
     this.#kind = kind;
-    this.#slots = new Slots(MOST_REQUESTS[kind]);
     this.#options = options;
-    this.#login = findLogin(kind, options);
-    this.#fetch = fetchFor(this.#login.url, options);
-  }
-
-  retries(signal: Signal): Retries {
-    const { patienceMs = 60_000, maxAttempts } = this.#options;
-    return new Retries(this.logger, signal, patienceMs, maxAttempts);
+    this.#login = login;
   }
 
   /**
@@ -84,15 +46,15 @@ export class Connection {
       const place = path
         .replace("{workspace}", token.workspace)
         .replace("{client}", token.clientId);
-      const answer = await this.#exchange(place, headers, call);
+      const answer = await this.exchange(place, headers, call);
       if (answer.status < 300) return answer;
       if (answer.status === 401 && this.#token === token) this.#token = undefined;
       if (answer.status === 401 && !isRenewed) continue;
       const error = failureOf(answer);
-      const isForeign =
-        error instanceof RefusedError && error.violations[0]?.source === "transport";
       // The login shows that the URL is right, and a proxy may answer 404 while the bus restarts.
-      throw isForeign && answer.status !== 413 && !isBatch ? new Temporary(error.message) : error;
+      throw isForeign(error) && answer.status !== 413 && !isBatch
+        ? new Temporary(error.message)
+        : error;
     }
   }
 
@@ -144,13 +106,13 @@ export class Connection {
     if (answer.status >= 300) {
       const failed = failureOf(answer);
       if (failed instanceof Temporary) throw failed;
-      if (this.#hasLoggedIn) throw new Temporary(failed.message);
+      if (this.isConfirmed) throw new Temporary(failed.message);
       throw new ConfigError(`${url} answers a login with ${answer.status}: check the URL`);
     }
     if (typeof text !== "string") throw foreignAnswer();
     // The bus checks the token. Here it only completes a path.
     const claims = membersOf(Buffer.from(text.split(".")[1] ?? "", "base64url").toString());
-    this.#hasLoggedIn = true;
+    this.isConfirmed = true;
     this.#token = {
       text,
       renewAt: began + Number(seconds) * 900,
@@ -167,7 +129,7 @@ export class Connection {
       authorization: `Basic ${btoa(pair)}`,
       "content-type": "application/x-www-form-urlencoded",
     };
-    return this.#exchange("oauth/token", headers, {
+    return this.exchange("oauth/token", headers, {
       body: "grant_type=client_credentials",
       signal,
     });
@@ -184,54 +146,4 @@ export class Connection {
       return false;
     }
   }
-
-  async #exchange(path: string, headers: Record<string, string>, call: Call): Promise<Answer> {
-    const { url } = this.#login;
-    const { body, waitMs = 0 } = call;
-    const ms = (this.#options.timeoutMs ?? 15_000) + waitMs;
-    const late = () => new Temporary(`${url} did not answer within ${ms / 1000} s`);
-    const began = performance.now();
-    await this.#slots.acquire(call.signal);
-    try {
-      // Waiting behind other requests is a failure only if they got no answer either.
-      if (performance.now() - Math.max(began, this.#answeredAt) >= ms) throw late();
-      return await within(ms, late, call.signal, async (signal) => {
-        const post = body !== undefined && { method: "POST", body };
-        // A redirect would turn a POST into a GET.
-        const init = { ...post, headers, signal, redirect: "manual" } as const;
-        const response = await this.#fetch.call(undefined, url + path, init);
-        const text = await response.text();
-        this.#answeredAt = performance.now();
-        return {
-          status: response.status,
-          headers: response.headers,
-          text,
-          members: membersOf(text),
-        };
-      });
-    } catch (error) {
-      call.signal?.throwIfAborted();
-      throw error instanceof Temporary ? error : this.#networkError(error);
-    } finally {
-      this.#slots.release();
-    }
-  }
-
-  #networkError(error: unknown): Error {
-    // The error of fetch itself only says "fetch failed".
-    const cause = (error as Error | undefined)?.cause ?? error;
-    const code = String((cause as NodeJS.ErrnoException | undefined)?.code ?? "");
-    const [url, reason] = [this.#login.url, reasonOf(cause) || code];
-    // At the first contact this is a missing setting. Later it may be a faulty renewal.
-    if (UNTRUSTED.test(code) && !this.#hasLoggedIn) {
-      return new ConfigError(
-        `the certificate of ${url} is not trusted: name its authority in STORYBUS_CA_FILE (${reason})`,
-      );
-    }
-    return new Temporary(`${url} cannot be reached: ${reason}`);
-  }
-}
-
-function failureOf(answer: Answer): Error {
-  return failure(answer.status, answer.members, answer.headers.get("retry-after"));
 }

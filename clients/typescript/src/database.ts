@@ -1,34 +1,39 @@
 // The outbox and the inbox: rows that commit or roll back with the program's own work.
 //
-// A transaction of better-sqlite3 cannot wait for a promise. So each function returns its result
-// for SQLite, and a promise for PostgreSQL.
+// A transaction of better-sqlite3 cannot wait for a promise. So with it, each function but
+// `handle` returns its result. With other databases it returns a promise.
 
-import { ConfigError, InvalidMessageError, KeyReusedError } from "./errors.js";
-import { asMessage, type Message, type MessageLike, UUID } from "./message.js";
+import { noteHandling, noteRecord } from "./commit-guard.js";
+import {
+  type Database,
+  type Driver,
+  driverOf,
+  requireTransaction,
+  type SqliteDatabase,
+  type TransactionOf,
+  type Work,
+} from "./drivers.js";
+import { KeyReusedError, TransactionError } from "./errors.js";
+import { reportOutdated, snapshotVersion, storyKey, uuidKey } from "./keys.js";
+import { asMessage, type Message, type MessageLike, Received } from "./message.js";
+import type { Logger } from "./settings.js";
 
-type Value = string | number | Uint8Array;
-
-/** A database of better-sqlite3 or node:sqlite. */
-export interface SqliteDatabase {
-  prepare(sql: string): {
-    run(...values: Value[]): { changes: number | bigint };
-    get(...values: Value[]): unknown;
-  };
-  readonly inTransaction?: boolean;
-  readonly isTransaction?: boolean;
-}
-
-/** A client of pg. */
-export interface PostgresClient {
-  query(sql: string, values: Value[]): Promise<{ rowCount: number | null }>;
-  getTransactionStatus?(): string | null | undefined;
-}
-
-type Database = SqliteDatabase | PostgresClient;
 type Result<D, T> = D extends SqliteDatabase ? T : Promise<T>;
 
-/** Yields statements with `?` as placeholder, and gets how many rows each changed or found. */
-type Work<T> = Generator<[sql: string, ...values: Value[]], T, number>;
+const TABLES = [
+  "CREATE TABLE IF NOT EXISTS storybus_inbox (consumer TEXT NOT NULL, message_id TEXT NOT NULL," +
+    " recorded_at BIGINT NOT NULL, PRIMARY KEY (consumer, message_id))",
+  "CREATE TABLE IF NOT EXISTS storybus_inbox_stories (consumer TEXT NOT NULL," +
+    " story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL, PRIMARY KEY (consumer, story_id))",
+];
+const RECORD =
+  "INSERT INTO storybus_inbox (consumer, message_id, recorded_at) VALUES (?, ?, ?)" +
+  " ON CONFLICT (consumer, message_id) DO NOTHING";
+const ADVANCE =
+  "INSERT INTO storybus_inbox_stories (consumer, story_id, sequence_number) VALUES (?, ?, ?)" +
+  " ON CONFLICT (consumer, story_id) DO UPDATE SET sequence_number = excluded.sequence_number" +
+  " WHERE storybus_inbox_stories.sequence_number <= excluded.sequence_number";
+const OWN_ROW = "FROM storybus_inbox WHERE consumer = ? AND message_id = ?";
 
 /**
  * Writes a message into the outbox, in the open transaction. `storybus relay` sends it.
@@ -40,18 +45,18 @@ export function enqueue<D extends Database>(
   content: MessageLike,
   { target = "bus" }: { target?: string } = {},
 ): Result<D, boolean> {
-  return run(database, function* () {
+  return run(database, function* (driver) {
     const message = asMessage(content);
-    const key = uuid("message_id", message.messageId);
-    const orderGroup = uuid("correlation_id", message.correlationId);
+    const key = uuidKey("message_id", message.messageId);
+    const orderGroup = uuidKey("correlation_id", message.correlationId);
     const payload = Buffer.from(message.body);
-    yield* requireTransaction(database);
+    yield* requireTransaction(driver);
     const insert =
       "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)" +
       " ON CONFLICT (target, key) DO NOTHING";
     if (yield [insert, target, key, payload, orderGroup]) return true;
     // In SQLite another program may have inserted the payload as text.
-    const column = isSqlite(database) ? "CAST(payload AS BLOB)" : "payload";
+    const column = driver.isSqlite ? "CAST(payload AS BLOB)" : "payload";
     const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;
     if (yield [same, target, key, payload]) return false;
     throw new KeyReusedError(
@@ -60,31 +65,87 @@ export function enqueue<D extends Database>(
   });
 }
 
-/** Remembers the ids of handled messages. Consumers that share a database need a name each. */
+/** Gives each message one effect. Consumers that share a database need a name each. */
 export class Inbox {
-  constructor(readonly name = "default") {}
+  readonly #logger: Logger;
 
-  /** Creates the table if it is missing. */
+  constructor(
+    readonly name = "default",
+    { logger = console }: { logger?: Logger } = {},
+  ) {
+    this.#logger = logger;
+  }
+
+  /** Creates the tables if they are missing. */
   createTable<D extends Database>(database: D): Result<D, void> {
-    return run(database, function* () {
-      yield [
-        "CREATE TABLE IF NOT EXISTS storybus_inbox (consumer TEXT NOT NULL," +
-          " message_id TEXT NOT NULL, recorded_at BIGINT NOT NULL," +
-          " PRIMARY KEY (consumer, message_id))",
-      ];
+    return run(database, function* (driver) {
+      // In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once.
+      const locked = `DO $$ BEGIN PERFORM pg_advisory_xact_lock(7310869571); ${TABLES.join("; ")}; END $$`;
+      for (const sql of driver.isSqlite ? TABLES : [locked]) yield [sql];
     });
+  }
+
+  /**
+   * Calls the handler in a transaction, and commits or rolls back.
+   *
+   * The result is false, without a call, for a duplicate or an outdated snapshot.
+   */
+  handle<D extends Database, M extends Message>(
+    database: D,
+    message: M,
+    handler: (transaction: TransactionOf<D>, message: M) => unknown,
+  ): Promise<boolean> {
+    return noteHandling(message, async () => {
+      const key = [this.name, uuidKey("message_id", message.messageId)];
+      const signal = message instanceof Received ? message.signal : undefined;
+      let isHandled: boolean | undefined;
+      await driverOf(database).transaction(async (driver, transaction) => {
+        signal?.throwIfAborted();
+        if (!(await driver.run(this.#admit(driver, key, message)))) {
+          isHandled = false;
+          return;
+        }
+        await handler(transaction as TransactionOf<D>, message);
+        signal?.throwIfAborted();
+        // This fails in an aborted transaction, whose COMMIT would roll back in silence.
+        if (!(await driver.count(`SELECT 1 ${OWN_ROW}`, key))) throw rolledBack();
+        isHandled = true;
+      }, signal);
+      // After `trx.rollback()`, Knex reports success.
+      if (isHandled === undefined) throw rolledBack();
+      return isHandled;
+    });
+  }
+
+  *#admit(driver: Driver, key: string[], message: Message): Work<boolean> {
+    yield* requireTransaction(driver);
+    if (!(yield [RECORD, ...key, Date.now()])) return false;
+    const version = snapshotVersion(message);
+    if (!version || (yield [ADVANCE, this.name, ...version])) return true;
+    // Without its id, a replay can bring it back after `resetStory`.
+    yield [`DELETE ${OWN_ROW}`, ...key];
+    reportOutdated(this.#logger, message);
+    return false;
   }
 
   /** Records the message in the open transaction. False if it was handled before. */
   record<D extends Database>(database: D, message: Message): Result<D, boolean> {
     const { name } = this;
-    return run(database, function* () {
-      const messageId = uuid("message_id", message.messageId);
-      yield* requireTransaction(database);
-      const insert =
-        "INSERT INTO storybus_inbox (consumer, message_id, recorded_at) VALUES (?, ?, ?)" +
-        " ON CONFLICT (consumer, message_id) DO NOTHING";
-      return (yield [insert, name, messageId, Date.now()]) > 0;
+    return run(database, function* (driver): Work<boolean> {
+      const messageId = uuidKey("message_id", message.messageId);
+      yield* requireTransaction(driver);
+      const isNew = (yield [RECORD, name, messageId, Date.now()]) > 0;
+      yield* noteRecord(driver, message, isNew);
+      return isNew;
+    });
+  }
+
+  /** Lets `handle` take the story's next snapshot as a first one. False if it is unknown. */
+  resetStory<D extends Database>(database: D, storyId: string): Result<D, boolean> {
+    const { name } = this;
+    return run(database, function* (): Work<boolean> {
+      const sql = "DELETE FROM storybus_inbox_stories WHERE consumer = ? AND story_id = ?";
+      return (yield [sql, name, storyKey(storyId)]) > 0;
     });
   }
 
@@ -98,57 +159,13 @@ export class Inbox {
   }
 }
 
-function isSqlite(database: Database): database is SqliteDatabase {
-  return "prepare" in database;
+function run<D extends Database, T>(database: D, work: (driver: Driver) => Work<T>): Result<D, T> {
+  const driver = driverOf(database);
+  return driver.run(work(driver)) as Result<D, T>;
 }
 
-/** A row that commits by itself would outlive a failure of the program's own work. */
-function* requireTransaction(database: Database): Work<void> {
-  if (isSqlite(database)) {
-    if (database.inTransaction ?? database.isTransaction) return;
-  } else if (database.getTransactionStatus?.() === "T") {
-    return;
-  } else {
-    // A local setting outlives its statement only in a transaction. Older versions of pg do not
-    // tell the status of a client.
-    yield ["SELECT set_config('storybus.transaction', 'open', true)"];
-    if (yield ["SELECT 1 WHERE current_setting('storybus.transaction', true) = 'open'"]) return;
-  }
-  throw new ConfigError(
-    "the connection has no open transaction: begin one, and do your own work in it too." +
-      " With a pool, use the client of pool.connect()",
+function rolledBack(): Error {
+  return new TransactionError(
+    "the handler has rolled back: to skip a message, return or throw Reject",
   );
-}
-
-function run<D extends Database, T>(database: D, work: () => Work<T>): Result<D, T> {
-  const result = isSqlite(database) ? onSqlite(database, work()) : onPostgres(database, work());
-  return result as Result<D, T>;
-}
-
-function onSqlite<T>(database: SqliteDatabase, work: Work<T>): T {
-  let step = work.next();
-  while (!step.done) {
-    const [sql, ...values] = step.value;
-    const statement = database.prepare(sql);
-    const isQuery = sql.startsWith("SELECT");
-    const count = isQuery ? Boolean(statement.get(...values)) : statement.run(...values).changes;
-    step = work.next(Number(count));
-  }
-  return step.value;
-}
-
-async function onPostgres<T>(client: PostgresClient, work: Work<T>): Promise<T> {
-  let step = work.next();
-  while (!step.done) {
-    const [sql, ...values] = step.value;
-    let number = 0;
-    const numbered = sql.replaceAll("?", () => `$${++number}`);
-    step = work.next((await client.query(numbered, values)).rowCount ?? 0);
-  }
-  return step.value;
-}
-
-function uuid(member: string, text: string): string {
-  if (!UUID.test(text)) throw new InvalidMessageError(`${member} must be a UUID`);
-  return text.toLowerCase();
 }

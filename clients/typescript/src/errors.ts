@@ -11,7 +11,15 @@ export class ConfigError extends StorybusError {
   override name = "ConfigError";
 }
 
-/** The bus refused the client id or the secret. */
+/** A transaction is missing, or its work would not be committed. Its `name` is that of its base. */
+export class TransactionError extends ConfigError {}
+
+/** A handler has reached its time limit. */
+export class HandlerTimeoutError extends StorybusError {
+  override name = "HandlerTimeoutError";
+}
+
+/** The bus refused the client id, the secret or the role. */
 export class LoginError extends StorybusError {
   override name = "LoginError";
 }

@@ -1,8 +1,10 @@
-export { Consumer, type Handler, type RunOptions } from "./consumer.js";
-export { enqueue, Inbox, type PostgresClient, type SqliteDatabase } from "./database.js";
+export { Consumer } from "./consumer.js";
+export { enqueue, Inbox } from "./database.js";
+export type { DatabaseAdapter, PostgresClient, SqliteDatabase } from "./drivers.js";
 export {
   BatchError,
   ConfigError,
+  HandlerTimeoutError,
   InvalidMessageError,
   KeyReusedError,
   LoginError,
@@ -10,12 +12,17 @@ export {
   Reject,
   SignatureError,
   StorybusError,
+  TransactionError,
   UnavailableError,
 } from "./errors.js";
+export { fromDrizzle } from "./frameworks.js";
+export type { Handler } from "./handler.js";
 export { newId } from "./ids.js";
+export type { ConsumerHealth } from "./loop.js";
 export { Message, type MessageLike, type MessageOptions, Received } from "./message.js";
 export { Producer } from "./producer.js";
 export type { Published, Violation } from "./results.js";
-export type { CallOptions, ClientOptions, Logger } from "./settings.js";
+export type { RunOptions } from "./run-options.js";
+export type { CallOptions, ClientOptions, Logger, PublishOptions } from "./settings.js";
 export type * as som from "./som.js";
 export { verifyWebhook, type WebhookHeaders } from "./webhook.js";

@@ -162,9 +162,11 @@ export class Received extends Message {
   readonly producerId: string | undefined;
   readonly traceparent: string | undefined;
   readonly tracestate: string | undefined;
+  #signal: AbortSignal | undefined;
 
-  constructor(content: MessageLike, delivery: Record<string, unknown> = {}) {
+  constructor(content: MessageLike, delivery: Record<string, unknown> = {}, signal?: AbortSignal) {
     super(content);
+    this.#signal = signal;
     const text = (value: unknown) => (typeof value === "string" ? value : undefined);
     const count = delivery.receive_count;
     this.receiveCount = typeof count === "number" ? count : undefined;
@@ -172,6 +174,12 @@ export class Received extends Message {
     this.producerId = text(delivery.producer_id);
     this.traceparent = text(delivery.traceparent);
     this.tracestate = text(delivery.tracestate);
+  }
+
+  /** Aborts when the handler's time is over. Pass it to what the handler waits for. */
+  get signal(): AbortSignal {
+    this.#signal ??= new AbortController().signal;
+    return this.#signal;
   }
 }
 

@@ -1,5 +1,6 @@
 // Chooses the `fetch` for a bus.
 
+import { createRequire } from "node:module";
 import { rootCertificates } from "node:tls";
 import { ConfigError } from "./errors.js";
 import { type ClientOptions, readText, variable } from "./settings.js";
@@ -17,6 +18,7 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
   if (!caFile && !isProxied) return (input, init) => fetch(input, init);
 
   const tls = caFile ? { ca: authorities(caFile) } : {};
+  provideRequire();
   const loaded = import("undici").then((undici) => {
     const dispatcher = isProxied
       ? new undici.EnvHttpProxyAgent({ connect: tls, requestTls: tls, proxyTunnel: isTls })
@@ -29,6 +31,18 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
     const { dispatcher, fetch } = await loaded;
     return fetch(input, { ...init, dispatcher } as unknown as RequestInit);
   };
+}
+
+/**
+ * undici requires Node's own modules. In a bundle that is an ES module, esbuild's `require` throws
+ * unless it finds a global one.
+ */
+function provideRequire(): void {
+  try {
+    if (typeof require === "function") require("node:tls");
+  } catch {
+    globalThis.require ??= createRequire(process.execPath);
+  }
 }
 
 function authorities(file: string): string[] {

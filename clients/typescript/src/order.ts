@@ -14,6 +14,17 @@ interface Story {
 export class StoryOrder {
   readonly #stories = new Map<string, Story>();
 
+  /** `inTurn` for one message, which an UnavailableError hands back. */
+  async publish<T>(message: Message, signal: Signal, send: () => Promise<T>): Promise<T> {
+    try {
+      return await this.inTurn([message], signal, send);
+    } catch (error) {
+      throw error instanceof UnavailableError
+        ? new UnavailableError(error.message, message)
+        : error;
+    }
+  }
+
   /** Waits for the earlier calls. Throws UnavailableError if one of them got no final answer. */
   async inTurn<T>(messages: Message[], signal: Signal, send: () => Promise<T>): Promise<T> {
     const stories = new Map<string, Story>();

@@ -1,10 +1,11 @@
 import { Connection } from "./connection.js";
+import { withinFunction } from "./deadline.js";
 import { BatchError, RefusedError, UnavailableError } from "./errors.js";
 import { asMessage, type Message, type MessageLike } from "./message.js";
 import { StoryOrder } from "./order.js";
 import { type Published, violationsIn } from "./results.js";
 import { failure, foreignAnswer, Temporary } from "./retry.js";
-import type { CallOptions, ClientOptions } from "./settings.js";
+import type { CallOptions, ClientOptions, PublishOptions } from "./settings.js";
 import type { Members } from "./text.js";
 import type { Signal } from "./waiting.js";
 
@@ -35,16 +36,13 @@ export class Producer {
   }
 
   /** Sends the same bytes until the bus has decided. Throws RefusedError or UnavailableError. */
-  async publish(content: MessageLike, { signal }: CallOptions = {}): Promise<Published> {
+  async publish(
+    content: MessageLike,
+    { signal, context }: PublishOptions = {},
+  ): Promise<Published> {
     const message = asMessage(content);
-    try {
-      const send = () => this.#send("jwt/messages", message, signal);
-      return await this.#order.inTurn([message], signal, send);
-    } catch (error) {
-      throw error instanceof UnavailableError
-        ? new UnavailableError(error.message, message)
-        : error;
-    }
+    const send = () => this.#send("jwt/messages", message, signal);
+    return withinFunction(context, () => this.#order.publish(message, signal, send));
   }
 
   /**
@@ -54,7 +52,7 @@ export class Producer {
    */
   async publishAll(
     contents: readonly MessageLike[],
-    { signal }: CallOptions = {},
+    { signal, context }: PublishOptions = {},
   ): Promise<Published[]> {
     if (!Array.isArray(contents)) {
       throw new TypeError("publishAll takes an array of messages; publish takes one");
@@ -63,7 +61,8 @@ export class Producer {
     const entries = messages.map((message): Entry => ({ message }));
     let reason = "";
     try {
-      await this.#order.inTurn(messages, signal, () => this.#sendAll(entries, signal));
+      const send = () => this.#sendAll(entries, signal);
+      await withinFunction(context, () => this.#order.inTurn(messages, signal, send));
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       reason = error.message;
@@ -90,7 +89,7 @@ export class Producer {
   #send(path: string, message: Message, signal: Signal): Promise<Published> {
     return this.#connection.retries(signal).run(async () => {
       const answer = await this.#connection.request(path, { body: message.body, signal });
-      const result = published(answer.members, message);
+      const result = readPublished(answer.members, message);
       if (result instanceof Temporary) throw result;
       return result;
     });
@@ -118,7 +117,7 @@ export class Producer {
       for (const [index, entry] of open.entries()) {
         const { status, body, retry_after } = answers[index] as LineAnswer;
         const result =
-          status < 300 ? published(body, entry.message) : failure(status, body, retry_after);
+          status < 300 ? readPublished(body, entry.message) : failure(status, body, retry_after);
         if (result instanceof Temporary) failures.push(result);
         else entry.result = result;
       }
@@ -169,7 +168,7 @@ function* batchesOf(entries: Entry[]): Generator<Entry[]> {
 }
 
 /** Only the bus's own answer for this message counts: a login page has status 200, too. */
-function published(body: Members, message: Message): Published | Temporary {
+export function readPublished(body: Members, message: Message): Published | Temporary {
   const messageId = String(body.message_id);
   if (body.accepted !== true || messageId.toLowerCase() !== message.messageId.toLowerCase()) {
     return foreignAnswer();

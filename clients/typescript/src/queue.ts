@@ -10,121 +10,176 @@ import { type Signal, sleep, within } from "./waiting.js";
 export const PATH = "tenants/{workspace}/consumers/{client}/";
 
 const WAIT_SECONDS = 20;
+const MOST_HANDLES = 10;
 // On AWS a receive goes on for this long after its client has left, and may take messages.
 const LONGEST_REQUEST_MS = 30_000;
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
 
+/** A message from its receive until it is settled. */
+export interface Delivery {
+  readonly handle: string;
+  readonly message: Received;
+  /** What the bus says about it. */
+  readonly entry: Members;
+  /** Its `correlation_id`. */
+  readonly story: string;
+  readonly receives: number;
+  readonly receivedAt: number;
+  hiddenUntil: number;
+  /** When its handler last failed, if the loop has kept it since. */
+  failedAt?: number;
+  extension?: Promise<unknown>;
+}
+
+export type HeldStory = [Delivery, ...Delivery[]];
+
 export class Queue {
-  #attempt = randomUUID();
-  #interruptedUntil = -Infinity;
+  /** The messages that are not settled, in order, by their `correlation_id`. */
+  readonly held = new Map<string, HeldStory>();
+  maxReceives = 5;
+  /** Why the last receive has failed. */
+  failure: string | undefined;
+  readonly #interrupted: { id: string; until: number }[] = [];
 
   constructor(
     private readonly connection: Connection,
-    private readonly visibilitySeconds: number,
+    private readonly visibilityMs: number,
   ) {}
 
   /** Retries without a limit. A repeated receive gets the messages of the lost one. */
-  async receive(most: number, signal: Signal): Promise<Batch> {
+  async receive(most: number, signal: Signal): Promise<Delivery[]> {
     const retries = new Retries(this.connection.logger, signal);
-    const messages = await retries.run(() => this.#receiveOnce(most, signal));
-    const batch = new Batch(this.connection, this.visibilitySeconds, messages);
+    const received = await retries.run(() => this.#receiveOnce(most, signal));
     // The visibility timeout may have begun with the lost answer.
-    if (retries.failures > 0) await batch.extend(signal);
-    return batch;
+    const lost = retries.failures > 0 ? await this.#extend(received, signal) : [];
+    const deliveries = received.filter((it) => !lost.includes(it.story));
+    // SQS hands out a story's first message again while later ones are still hidden here.
+    for (const { story } of deliveries) {
+      this.held.set(story, deliveries.filter((it) => it.story === story) as HeldStory);
+    }
+    return deliveries;
   }
 
-  async #receiveOnce(most: number, signal: Signal): Promise<Map<string, Received>> {
+  async #receiveOnce(most: number, signal: Signal): Promise<Delivery[]> {
     const began = performance.now();
-    const query = `max=${most}&wait=${WAIT_SECONDS}&visibility=${this.visibilitySeconds}`;
-    const path = `${PATH}messages?${query}&attempt=${this.#attempt}`;
-    const messages = new Map<string, Received>();
+    const attempt = this.#interrupted.shift() ?? { id: randomUUID(), until: -Infinity };
+    // After a failure, a short wait shows soon that the bus is back.
+    const wait = this.failure ? 1 : WAIT_SECONDS;
+    const query = `max=${most}&wait=${wait}&visibility=${this.visibilityMs / 1000}`;
+    const path = `${PATH}messages?${query}&attempt=${attempt.id}`;
+    let deliveries: Delivery[];
     try {
-      const answer = await this.connection.request(path, { signal, waitMs: WAIT_SECONDS * 1000 });
+      const answer = await this.connection.request(path, { signal, waitMs: wait * 1000 });
       const listed = answer.members.messages;
       if (!Array.isArray(listed)) throw foreignAnswer();
-      for (const [index, text] of envelopesIn(answer.text).entries()) {
-        messages.set(listed[index].receipt_handle, new Received(text, listed[index]));
-      }
+      this.maxReceives = Number(answer.headers.get("storybus-max-receives")) || this.maxReceives;
+      deliveries = envelopesIn(answer.text).map((text, n) => this.#delivery(text, listed[n]));
     } catch (error) {
-      this.#interruptedUntil = performance.now() + LONGEST_REQUEST_MS;
+      if (error instanceof Temporary) this.failure = error.message;
+      this.#interrupted.push({ id: attempt.id, until: performance.now() + LONGEST_REQUEST_MS });
       throw error;
     }
-    if (messages.size > 0 || began > this.#interruptedUntil) {
-      this.#attempt = randomUUID();
-      this.#interruptedUntil = -Infinity;
+    this.failure = undefined;
+    if (deliveries.length === 0) {
+      if (began <= attempt.until) this.#interrupted.push(attempt);
+      // A proxy or a stopping bus may answer without waiting.
+      await sleep(began + 1000 - performance.now(), signal);
     }
-    // A proxy or a stopping bus may answer without waiting.
-    if (messages.size === 0) await sleep(began + 1000 - performance.now(), signal);
-    return messages;
-  }
-}
-
-/** The messages of one receive. */
-export class Batch {
-  readonly #visibilityMs: number;
-  #hiddenUntil: number;
-  #extending: Promise<void> | undefined;
-
-  /** @param held Those that are not settled, by their receipt handles. */
-  constructor(
-    private readonly connection: Connection,
-    visibilitySeconds: number,
-    readonly held: Map<string, Received>,
-  ) {
-    this.#visibilityMs = visibilitySeconds * 1000;
-    this.#hiddenUntil = performance.now() + this.#visibilityMs;
+    return deliveries;
   }
 
-  /** False once another process may have received the messages. */
-  get isHidden(): boolean {
-    return performance.now() < this.#hiddenUntil;
+  #delivery(text: string, { envelope: _, ...entry }: Members): Delivery {
+    const [message, now] = [new Received(text, entry), performance.now()];
+    return {
+      handle: String(entry.receipt_handle),
+      message,
+      entry,
+      story: message.correlationId.toLowerCase(),
+      receives: message.receiveCount ?? 1,
+      receivedAt: now,
+      hiddenUntil: now + this.visibilityMs,
+    };
   }
 
-  /** The handles of the held messages with its `correlation_id`. */
-  storyOf(message: Received): string[] {
-    const story = message.correlationId.toLowerCase();
-    const isOfStory = ([, it]: [string, Received]) => it.correlationId.toLowerCase() === story;
-    return [...this.held].filter(isOfStory).map(([handle]) => handle);
+  isHeld(delivery: Delivery): boolean {
+    return this.storyOf(delivery).length > 0;
   }
 
-  /** Extends the visibility timeout, and rejects when the signal aborts. */
+  /** The message and those that were received behind it. */
+  storyOf(delivery: Delivery): Delivery[] {
+    const story = this.held.get(delivery.story);
+    return story?.includes(delivery) ? [...story] : [];
+  }
+
+  /** Extends the visibility timeouts, and rejects when the signal aborts. */
   async keepHidden(signal: AbortSignal): Promise<never> {
-    for (;;) {
-      const left = this.#hiddenUntil - performance.now();
-      await sleep(Math.max(left - (this.#visibilityMs * 2) / 3, this.#visibilityMs / 20), signal);
-      this.#extending = this.extend(signal);
-      await this.#extending;
+    for (const ms = this.visibilityMs; ; ) {
+      const ends = [...this.held.values()].map(([it]) => it.hiddenUntil - performance.now());
+      await sleep(Math.max(Math.min(ms, ...ends) - (ms * 2) / 3, ms / 20), signal);
+      for (const due of this.#requests(performance.now() + (ms * 5) / 6)) {
+        const open = due.filter((it) => this.isHeld(it));
+        const extension = this.#extend(open, signal);
+        for (const delivery of open) delivery.extension = extension;
+        await extension;
+      }
     }
   }
 
-  async extend(outer: Signal): Promise<void> {
-    const [began, handles, ms] = [performance.now(), [...this.held.keys()], this.#visibilityMs];
-    if (handles.length === 0) return;
-    const { logger } = this.connection;
+  async returnAll(signal: AbortSignal): Promise<void> {
+    for (const deliveries of this.#requests(Infinity)) {
+      if (!signal.aborted) await this.settle("nack", deliveries, { delay_seconds: 0 }, signal);
+    }
+  }
+
+  /** The held messages in portions for one request, each with whole stories. */
+  #requests(hiddenBefore: number): Delivery[][] {
+    const portions: Delivery[][] = [];
+    for (const story of this.held.values()) {
+      if (story[0].hiddenUntil >= hiddenBefore) continue;
+      const last = portions.at(-1);
+      if (last && last.length + story.length <= MOST_HANDLES) last.push(...story);
+      else portions.push([...story]);
+    }
+    return portions;
+  }
+
+  /** Forgets the stories that another process may have, and returns their ids. */
+  async #extend(deliveries: Delivery[], outer: Signal): Promise<string[]> {
+    if (deliveries.length === 0) return [];
+    const [began, ms, { logger }] = [performance.now(), this.visibilityMs, this.connection];
     try {
       const late = () => new Temporary("no answer in time");
+      const handles = deliveries.map((it) => it.handle);
       const failed = await within(ms / 3, late, outer, (signal) =>
         this.#post("nack", handles, { delay_seconds: ms / 1000 }, signal),
       );
-      this.#hiddenUntil = began + ms;
-      for (const { receipt_handle } of failed) {
-        const lost = this.held.get(receipt_handle);
-        if (!lost) continue;
-        logger.warn(`storybus: ${lost.messageId} is visible again`);
-        for (const handle of this.storyOf(lost)) this.held.delete(handle);
+      for (const delivery of deliveries) delivery.hiddenUntil = began + ms;
+      const lost = deliveries.filter((it) =>
+        failed.some((one) => one.receipt_handle === it.handle),
+      );
+      for (const delivery of lost.filter((it) => this.isHeld(it))) {
+        logger.warn(`storybus: ${delivery.message.messageId} is visible again`);
+        this.held.delete(delivery.story);
       }
+      return lost.map((it) => it.story);
     } catch (error) {
-      if (outer?.aborted) return;
+      if (outer?.aborted) return [];
       logger.warn(`storybus: the visibility timeout is not extended: ${reasonOf(error)}`);
+      return [];
     }
   }
 
   /** Whether the bus settled them all. Otherwise they come again. */
-  async settle(verb: string, handles: string[], members: Members, signal: Signal) {
-    if (handles.length === 0) return true;
-    for (const handle of handles) this.held.delete(handle);
+  async settle(verb: string, deliveries: Delivery[], members: Members, signal: Signal) {
+    if (deliveries.length === 0) return true;
+    for (const delivery of deliveries.filter((it) => this.isHeld(it))) {
+      const rest = this.storyOf(delivery).filter((it) => it !== delivery);
+      if (rest.length > 0) this.held.set(delivery.story, rest as HeldStory);
+      else this.held.delete(delivery.story);
+    }
+    const handles = deliveries.map((it) => it.handle);
     // An extension that arrived after a nack would replace its delay.
-    await this.#extending;
+    await Promise.all(deliveries.map((it) => it.extension));
     let reason = "the visibility timeout was over";
     try {
       const isSettled = await this.connection.retries(signal).run(async () => {

@@ -1,5 +1,6 @@
 // The retry rule: which answers are final, and how long to pause after the others.
 
+import { msLeft } from "./deadline.js";
 import { RefusedError, UnavailableError } from "./errors.js";
 import { violationsIn } from "./results.js";
 import type { Logger } from "./settings.js";
@@ -71,15 +72,15 @@ export class Retries {
     if (!(error instanceof Temporary)) throw error;
     if (this.failures++ === 0) this.#since = performance.now();
     const left = this.patienceMs - (performance.now() - this.#since);
-    if (left <= 0 || this.failures >= this.maxAttempts) {
-      throw new UnavailableError(
-        `no final answer after ${this.failures} attempts: ${error.message}`,
-      );
-    }
     const ceiling = Math.min(FIRST_PAUSE_MS * 2 ** (this.failures - 1), LONGEST_PAUSE_MS);
     const wanted =
       error.retryAfterMs > 0 ? error.retryAfterMs : ceiling * (0.5 + Math.random() / 2);
     const ms = Math.min(wanted, LONGEST_PAUSE_MS, left);
+    if (left <= 0 || this.failures >= this.maxAttempts || ms >= msLeft()) {
+      throw new UnavailableError(
+        `no final answer after ${this.failures} attempts: ${error.message}`,
+      );
+    }
     this.logger.warn(`storybus: ${error.message}; again in ${(ms / 1000).toFixed(1)} s`);
     await sleep(ms, this.signal);
   }

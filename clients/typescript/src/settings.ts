@@ -1,6 +1,7 @@
 // Finds the bus and the client: in options, in variables, or in a credentials file.
 
 import { existsSync, readFileSync } from "node:fs";
+import type { LambdaContext } from "./deadline.js";
 import { ConfigError } from "./errors.js";
 import { decode, isObject, type Members, membersOf, reasonOf } from "./text.js";
 
@@ -34,6 +35,11 @@ export interface ClientOptions {
 export interface CallOptions {
   /** Ends the call with the signal's reason. A message may have arrived by then. */
   signal?: AbortSignal | undefined;
+}
+
+export interface PublishOptions extends CallOptions {
+  /** That of a Lambda function. The call gives up before the function's time ends. */
+  context?: LambdaContext | undefined;
 }
 
 export interface Login {
@@ -125,7 +131,7 @@ function read(path: string, kind: Kind): { [Name in keyof Login]?: string | unde
 }
 
 /** With a slash at its end, and `/v1` after a bare host. */
-function baseUrl(text: string): string {
+export function baseUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password) {
     throw new ConfigError(

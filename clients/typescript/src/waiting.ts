@@ -68,6 +68,15 @@ export async function within<T>(
   }
 }
 
+/** Waits for a promise, but at most for this time. */
+export async function waitAtMost(ms: number, promise: Promise<unknown>): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  const elapsed = new Promise((resolve) => {
+    if (ms < Infinity) timer = setTimeout(resolve, ms);
+  });
+  await Promise.race([promise, elapsed]).finally(() => clearTimeout(timer));
+}
+
 /** Lets a number of callers go on at the same time, in the order in which they came. */
 export class Slots {
   #free: number;

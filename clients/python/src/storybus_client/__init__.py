@@ -4,9 +4,11 @@ from . import som
 from ._blocking import Consumer, Producer
 from ._consumer import AsyncConsumer
 from ._database import AsyncInbox, Inbox, enqueue, enqueue_async
+from ._drivers import DatabaseAdapter
 from ._errors import (
     BatchError,
     ConfigError,
+    HandlerTimeout,
     InvalidMessage,
     KeyReused,
     LoginError,
@@ -14,8 +16,10 @@ from ._errors import (
     Reject,
     SignatureError,
     StorybusError,
+    TransactionError,
     Unavailable,
 )
+from ._health import ConsumerHealth
 from ._ids import new_id
 from ._message import Message, Received
 from ._producer import AsyncProducer
@@ -29,6 +33,9 @@ __all__ = [
     "BatchError",
     "ConfigError",
     "Consumer",
+    "ConsumerHealth",
+    "DatabaseAdapter",
+    "HandlerTimeout",
     "Inbox",
     "InvalidMessage",
     "KeyReused",
@@ -41,6 +48,7 @@ __all__ = [
     "Reject",
     "SignatureError",
     "StorybusError",
+    "TransactionError",
     "Unavailable",
     "Violation",
     "enqueue",

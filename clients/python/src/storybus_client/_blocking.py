@@ -1,95 +1,68 @@
 """The blocking producer and consumer.
 
-Their requests run on an event loop in one background thread. That gives each request a time limit,
-lets `stop` end a waiting receive, and extends the visibility timeout while a handler blocks.
+A producer sends in the caller's thread. A consumer's loop has threads while it runs, so that it can
+extend the visibility timeout while a handler blocks.
 """
 
-import asyncio
-import contextlib
-import inspect
-import os
+import contextvars
+import math
 import queue
-import signal
-import socket
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future
-from typing import Any, TypeVar
 
 from typing_extensions import Self, Unpack
 
-from ._consumer import AsyncConsumer, RunOptions
-from ._message import Message, MessageLike, Received, as_message
-from ._producer import AsyncProducer, as_messages
+from ._commit_guard import call_handler
+from ._connection import Connection
+from ._deadline import LambdaContext
+from ._health import ConsumerHealth
+from ._loop import Loops
+from ._message import Message, MessageLike, Received
+from ._producer import AsyncProducer
 from ._results import Published
+from ._run_options import RunOptions, RunSettings
+from ._runtime import BLOCKING, complete, resolve
 from ._settings import Options
-
-T = TypeVar("T")
-
-# What a handler raised.
-_Outcome = Future[Exception | None]
+from ._signals import stop_on_signals
 
 
-class _EventLoop(asyncio.SelectorEventLoop):
-    async def getaddrinfo(self, host: Any, port: Any, **hints: Any) -> Any:
-        try:
-            return await super().getaddrinfo(host, port, **hints)
-        except RuntimeError:
-            # Executors refuse work once the main thread has ended, while other threads go on.
-            return socket.getaddrinfo(host, port, **hints)
-
-
-# By process id: a forked child does not have its parent's thread.
-_loops: dict[int, asyncio.AbstractEventLoop] = {}
-
-
-def _loop() -> asyncio.AbstractEventLoop:
-    pid = os.getpid()
-    if pid not in _loops:
-        loop = _EventLoop()
-        if _loops.setdefault(pid, loop) is loop:
-            threading.Thread(target=loop.run_forever, name="storybus", daemon=True).start()
-        else:
-            loop.close()
-    return _loops[pid]
-
-
-def _wait(work: Coroutine[Any, Any, T]) -> T:
-    future = asyncio.run_coroutine_threadsafe(work, _loop())
-    try:
-        return future.result()
-    finally:
-        # After Ctrl-C the work must not go on unseen.
-        future.cancel()
+class _BlockingProducer(AsyncProducer):
+    _runtime = BLOCKING
 
 
 class Producer:
     """Publishes messages. Threads can share it: each story keeps the order of the calls."""
 
     def __init__(self, **options: Unpack[Options]) -> None:
-        self._producer = AsyncProducer(**options)
+        self._producer = _BlockingProducer(**options)
 
-    def publish(self, message: MessageLike) -> Published:
-        """Sends the same bytes until the bus has decided. Raises Refused or Unavailable."""
-        return _wait(self._producer.publish(as_message(message)))
+    def publish(self, message: MessageLike, *, context: LambdaContext | None = None) -> Published:
+        """Sends the same bytes until the bus has decided. Raises Refused or Unavailable.
 
-    def publish_all(self, messages: Iterable[MessageLike]) -> list[Published]:
+        With the `context` of a Lambda function, it gives up before the function's time ends.
+        """
+        return complete(self._producer.publish(message, context=context))
+
+    def publish_all(
+        self, messages: Iterable[MessageLike], *, context: LambdaContext | None = None
+    ) -> list[Published]:
         """Publishes in batches. Raises BatchError unless every message is published.
 
         A refused message does not hold back the others. One without a final answer does.
         """
-        return _wait(self._producer.publish_all(as_messages(messages)))
+        return complete(self._producer.publish_all(messages, context=context))
 
     def validate(self, message: MessageLike) -> Published:
         """The answer that `publish` would get now. Nothing is published."""
-        return _wait(self._producer.validate(as_message(message)))
+        return complete(self._producer.validate(message))
 
     def snapshot(self, story_id: str) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
-        return _wait(self._producer.snapshot(story_id))
+        return complete(self._producer.snapshot(story_id))
 
     def close(self) -> None:
-        _wait(self._producer.aclose())
+        complete(self._producer.aclose())
 
     def __enter__(self) -> Self:
         return self
@@ -102,54 +75,55 @@ class Consumer:
     """Receives messages."""
 
     def __init__(self, **options: Unpack[Options]) -> None:
-        self._consumer = AsyncConsumer(**options)
+        self._connection = Connection(BLOCKING, "consumer", options)
+        self._loops = Loops(self._connection)
 
     def run(self, handler: Callable[[Received], object], **options: Unpack[RunOptions]) -> None:
-        """Calls the handler in this thread, for one message after the other, until `stop`.
+        """Calls the handler for each message, until `stop`.
+
+        It runs in this thread, or in a pool of threads with `concurrency` or `handler_timeout`.
 
         When the handler returns, the message is acknowledged. Reject makes it a dead letter. After
         any other exception it comes again, before the rest of its story.
 
         In the main thread, Ctrl-C and SIGTERM call `stop`, unless the program handles them itself.
         """
-        calls: queue.SimpleQueue[tuple[Received, _Outcome] | None] = queue.SimpleQueue()
-
-        async def hand_over(message: Received) -> None:
-            handled: _Outcome = Future()
-            calls.put((message, handled))
-            if error := await asyncio.wrap_future(handled):
-                raise error
+        settings = RunSettings(options)
+        workers = _Workers(handler, settings)
+        loop = self._loops.add(workers.submit, settings)
 
         async def run() -> None:
             try:
-                await self._consumer.run(hand_over, **options)
+                await loop.run()
             finally:
-                calls.put(None)
+                await loop.close()
 
-        with _on_signals(self.stop):
-            running = asyncio.run_coroutine_threadsafe(run(), _loop())
+        with stop_on_signals(self.stop):
+            running = BLOCKING.spawn(run())
+            running.add_done_callback(lambda _: workers.close())
             try:
-                while call := calls.get():
-                    _call(handler, *call)
-            except BaseException:
-                running.cancel()
+                workers.serve()
+            except BaseException as error:
+                loop.abort(error)
                 # The loop returns its messages to the queue before the process ends.
-                with contextlib.suppress(queue.Empty):
-                    while calls.get(timeout=2):
-                        pass
+                complete(BLOCKING.wait([running], 2))
                 raise
             running.result()
 
     def stop(self) -> None:
-        """Ends `run` for good, after the present message. Any thread may call it."""
-        _loop().call_soon_threadsafe(self._consumer.stop)
+        """Ends `run` for good, after the present messages. Any thread may call it."""
+        self._loops.stop()
+
+    def health(self) -> ConsumerHealth:
+        """The state of `run`, for a health check. Any thread may call it."""
+        return self._loops.health()
 
     def snapshot(self, story_id: str) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
-        return _wait(self._consumer.snapshot(story_id))
+        return complete(self._connection.snapshot(story_id))
 
     def close(self) -> None:
-        _wait(self._consumer.aclose())
+        complete(self._connection.close())
 
     def __enter__(self) -> Self:
         return self
@@ -158,40 +132,52 @@ class Consumer:
         self.close()
 
 
-def _call(handler: Callable[[Received], object], message: Received, handled: _Outcome) -> None:
-    try:
-        result = handler(message)
-    except Exception as error:
-        # As a result: a future of asyncio cannot hold StopIteration, and converts CancelledError.
-        handled.set_result(error)
-    else:
-        if inspect.iscoroutine(result):
-            result.close()
-            raise TypeError("the handler is async, so it has not run: use AsyncConsumer")
-        handled.set_result(None)
+class _HandlerCall(Future[Exception | None]):
+    def __init__(self, message: Received) -> None:
+        super().__init__()
+        self.message = message
+
+    def cancel(self) -> bool:
+        """A thread cannot be interrupted, so the loop just stops waiting for it."""
+        resolve(self, InterruptedError())
+        return True
 
 
-@contextlib.contextmanager
-def _on_signals(stop: Callable[[], None]) -> Iterator[None]:
-    """The first signal calls `stop`, and a second one has its usual effect."""
-    usual: dict[int, Any] = {
-        signal.SIGINT: signal.default_int_handler,
-        signal.SIGTERM: signal.SIG_DFL,
-    }
-    is_main = threading.current_thread() is threading.main_thread()
-    taken = [number for number in usual if is_main and signal.getsignal(number) == usual[number]]
+class _Workers:
+    """The threads of a handler. They are reused, since programs keep a connection in each."""
 
-    def restore() -> None:
-        for number in taken:
-            signal.signal(number, usual[number])
+    def __init__(self, handler: Callable[[Received], object], settings: RunSettings) -> None:
+        self._handler = handler
+        self._is_pool = settings.concurrency > 1 or settings.handler_timeout < math.inf
+        self._calls: queue.SimpleQueue[_HandlerCall | None] = queue.SimpleQueue()
+        self._idle = threading.Semaphore(0)
+        self._context = contextvars.copy_context()
+        self._ended: Future[BaseException | None] = Future()
 
-    def on_signal(*_: object) -> None:
-        restore()
-        stop()
+    def submit(self, message: Received) -> _HandlerCall:
+        self._calls.put(call := _HandlerCall(message))
+        if self._is_pool and not self._idle.acquire(blocking=False):
+            run = self._context.copy().run
+            threading.Thread(target=run, args=[self._work], name="storybus", daemon=True).start()
+        return call
 
-    for number in taken:
-        signal.signal(number, on_signal)
-    try:
-        yield
-    finally:
-        restore()
+    def serve(self) -> None:
+        """Returns after `close`. Raises what must end the program, such as SystemExit."""
+        if not self._is_pool:
+            self._work()
+        if error := self._ended.result():
+            raise error
+
+    def close(self) -> None:
+        self._calls.put(None)
+        resolve(self._ended)
+
+    def _work(self) -> None:
+        try:
+            while call := self._calls.get():
+                error = complete(call_handler(BLOCKING, self._handler, call.message))
+                self._idle.release()
+                resolve(call, error)
+            self._calls.put(None)
+        except BaseException as fatal:
+            resolve(self._ended, fatal)

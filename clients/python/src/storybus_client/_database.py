@@ -1,11 +1,20 @@
 """The outbox and the inbox: rows that commit or roll back with the program's own work."""
 
 import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from datetime import timedelta
+from typing import Any, TypeVar
 
-from ._drivers import execute, execute_async, is_sqlite, require_transaction
-from ._errors import InvalidMessage, KeyReused
-from ._message import UUID_PATTERN, Message, MessageLike, as_message
+from ._commit_guard import note_record
+from ._drivers import Database, awaited, connected, database_of
+from ._errors import KeyReused, TransactionError
+from ._keys import report_outdated, snapshot_version, story_key, uuid_key
+from ._message import Message, MessageLike, as_message
+from ._runtime import ASYNCIO, BLOCKING, Future, Runtime, complete
+
+M = TypeVar("M", bound=Message)
 
 _ENQUEUE = (
     "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)"
@@ -15,11 +24,28 @@ _CREATE = (
     "CREATE TABLE IF NOT EXISTS storybus_inbox (consumer TEXT NOT NULL, message_id TEXT NOT NULL,"
     " recorded_at BIGINT NOT NULL, PRIMARY KEY (consumer, message_id))"
 )
+_CREATE_STORIES = (
+    "CREATE TABLE IF NOT EXISTS storybus_inbox_stories (consumer TEXT NOT NULL,"
+    " story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL, PRIMARY KEY (consumer, story_id))"
+)
+# In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once.
+_LOCK_CREATION = "SELECT 1 FROM pg_advisory_xact_lock(7310869571)"
+_ADVANCE = (
+    "INSERT INTO storybus_inbox_stories (consumer, story_id, sequence_number) VALUES (?, ?, ?)"
+    " ON CONFLICT (consumer, story_id) DO UPDATE SET sequence_number = excluded.sequence_number"
+    " WHERE storybus_inbox_stories.sequence_number <= excluded.sequence_number"
+)
+_RESET = "DELETE FROM storybus_inbox_stories WHERE consumer = ? AND story_id = ?"
+_OWN_ROW = "FROM storybus_inbox WHERE consumer = ? AND message_id = ?"
 _RECORD = (
     "INSERT INTO storybus_inbox (consumer, message_id, recorded_at) VALUES (?, ?, ?)"
     " ON CONFLICT (consumer, message_id) DO NOTHING"
 )
 _PURGE = "DELETE FROM storybus_inbox WHERE consumer = ? AND recorded_at < ?"
+
+# The connections on which `handle` runs, and those on which it runs around the present code.
+_in_use: dict[tuple[object, int], Future[None]] = {}
+_enclosing: ContextVar[tuple[Future[None], ...]] = ContextVar("storybus_enclosing", default=())
 
 
 def enqueue(connection: object, message: MessageLike, *, target: str = "bus") -> bool:
@@ -27,90 +53,164 @@ def enqueue(connection: object, message: MessageLike, *, target: str = "bus") ->
 
     Returns False if the outbox has these bytes already. Raises KeyReused if it has others.
     """
-    row = _outbox_row(connection, message, target)
-    if execute(connection, _ENQUEUE, row):
-        return True
-    if execute(connection, _same_bytes(connection), row[:3]):
-        return False
-    raise _reused(row[1])
+    return complete(_enqueue(database_of(BLOCKING, connection), as_message(message), target))
 
 
 async def enqueue_async(connection: object, message: MessageLike, *, target: str = "bus") -> bool:
-    """`enqueue` for asyncpg, aiosqlite and psycopg's AsyncConnection."""
-    row = _outbox_row(connection, message, target)
-    if await execute_async(connection, _ENQUEUE, row):
-        return True
-    if await execute_async(connection, _same_bytes(connection), row[:3]):
-        return False
-    raise _reused(row[1])
+    """`enqueue` for an async connection or session."""
+    return await _enqueue(database_of(ASYNCIO, connection), as_message(message), target)
 
 
 class Inbox:
-    """Remembers the ids of handled messages. Consumers that share a database need a `name` each."""
+    """Gives each message one effect. Consumers that share a database need a `name` each.
+
+    Except for `record`, each method also takes a pool, an engine, or a function that connects.
+    """
 
     def __init__(self, name: str = "default") -> None:
-        self._name = name
+        self._inbox = _BlockingInbox(name)
 
     def create_table(self, connection: object) -> None:
-        """Creates the table if it is missing. The caller commits."""
-        execute(connection, _CREATE)
+        """Creates the tables if they are missing. It commits, unless a transaction is open."""
+        complete(self._inbox.create_table(connection))
+
+    def handle(self, connection: object, message: M, handler: Callable[[Any, M], object]) -> bool:
+        """Calls `handler(connection, message)` in a transaction, and commits or rolls back.
+
+        Returns False, without calling it, for a duplicate or an outdated snapshot.
+        """
+        return complete(self._inbox.handle(connection, message, handler))
 
     def record(self, connection: object, message: Message) -> bool:
         """Records the message in the open transaction. False if it was handled before."""
-        return execute(connection, _RECORD, _inbox_row(connection, self._name, message)) > 0
+        return complete(self._inbox.record(connection, message))
+
+    def reset_story(self, connection: object, story_id: str) -> bool:
+        """Lets `handle` take the story's next snapshot as a first one. False if it is unknown."""
+        return complete(self._inbox.reset_story(connection, story_id))
 
     def purge(self, connection: object, older_than: timedelta) -> int:
-        """Forgets old ids, and returns their number. The caller commits."""
-        return execute(connection, _PURGE, (self._name, _millis(older_than)))
+        """Forgets old ids, and returns their number. It commits, unless a transaction is open."""
+        return complete(self._inbox.purge(connection, older_than))
 
 
 class AsyncInbox:
-    """`Inbox` for asyncpg, aiosqlite and psycopg's AsyncConnection."""
+    """`Inbox` for an async connection or session."""
+
+    _runtime = ASYNCIO
 
     def __init__(self, name: str = "default") -> None:
         self._name = name
 
     async def create_table(self, connection: object) -> None:
-        await execute_async(connection, _CREATE)
+        async with _joined_or_committed(self._runtime, connection) as database:
+            if not database.is_sqlite:
+                await database.query(_LOCK_CREATION)
+            await database.query(_CREATE)
+            await database.query(_CREATE_STORIES)
+
+    async def handle(
+        self, connection: object, message: M, handler: Callable[[Any, M], object]
+    ) -> bool:
+        key = self._name, uuid_key("message_id", message.message_id)
+        async with connected(self._runtime, connection) as database, _exclusive(database):
+            if await database.has_work():
+                raise TransactionError(
+                    "inbox.handle cannot commit, since the connection is in a transaction already:"
+                    " commit first (a SELECT can begin one), or give it a pool or an engine"
+                )
+            is_handled = False
+            async with database.transaction():
+                if not await self._insert(database, message):
+                    return False
+                version = snapshot_version(message)
+                if version and not await database.change(_ADVANCE, self._name, *version):
+                    # Without its id, a replay can bring it back after `reset_story`.
+                    await database.query(f"DELETE {_OWN_ROW}", *key)
+                    report_outdated(message)
+                    return False
+                await awaited(self._runtime, handler(database.connection, message))
+                # This fails in an aborted transaction, whose COMMIT would roll back in silence.
+                is_handled = bool(await database.query(f"SELECT 1 {_OWN_ROW}", *key))
+                if not is_handled:
+                    raise _rolled_back()
+            # A block can swallow an exception, such as psycopg's Rollback.
+            if not is_handled:
+                raise _rolled_back()
+            return True
 
     async def record(self, connection: object, message: Message) -> bool:
-        row = _inbox_row(connection, self._name, message)
-        return await execute_async(connection, _RECORD, row) > 0
+        database = database_of(self._runtime, connection)
+        is_new = await self._insert(database, message)
+        await note_record(database, message, is_new=is_new)
+        return is_new
+
+    async def reset_story(self, connection: object, story_id: str) -> bool:
+        async with _joined_or_committed(self._runtime, connection) as database:
+            return await database.change(_RESET, self._name, story_key(story_id)) > 0
 
     async def purge(self, connection: object, older_than: timedelta) -> int:
-        return await execute_async(connection, _PURGE, (self._name, _millis(older_than)))
+        async with _joined_or_committed(self._runtime, connection) as database:
+            return await database.change(_PURGE, self._name, _millis(older_than))
+
+    async def _insert(self, database: Database, message: Message) -> bool:
+        message_id = uuid_key("message_id", message.message_id)
+        await database.require_transaction()
+        return await database.change(_RECORD, self._name, message_id, _millis(timedelta())) > 0
 
 
-def _outbox_row(
-    connection: object, content: MessageLike, target: str
-) -> tuple[str, str, bytes, str]:
-    message = as_message(content)
-    key = _uuid("message_id", message.message_id)
-    order_group = _uuid("correlation_id", message.correlation_id)
-    require_transaction(connection)
-    return target, key, message.body, order_group
+class _BlockingInbox(AsyncInbox):
+    _runtime = BLOCKING
 
 
-def _inbox_row(connection: object, name: str, message: Message) -> tuple[str, str, int]:
-    message_id = _uuid("message_id", message.message_id)
-    require_transaction(connection)
-    return name, message_id, _millis(timedelta())
-
-
-def _same_bytes(connection: object) -> str:
+async def _enqueue(database: Database, message: Message, target: str) -> bool:
+    key = uuid_key("message_id", message.message_id)
+    order_group = uuid_key("correlation_id", message.correlation_id)
+    await database.require_transaction()
+    if await database.change(_ENQUEUE, target, key, message.body, order_group):
+        return True
     # In SQLite another program may have inserted the payload as text.
-    payload = "CAST(payload AS BLOB)" if is_sqlite(connection) else "payload"
-    return f"SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND {payload} = ?"
+    payload = "CAST(payload AS BLOB)" if database.is_sqlite else "payload"
+    same = f"SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND {payload} = ?"
+    if await database.query(same, target, key, message.body):
+        return False
+    raise KeyReused(f"the outbox has {key} with other bytes: a changed message needs a new id")
 
 
-def _reused(key: str) -> KeyReused:
-    return KeyReused(f"the outbox has {key} with other bytes: a changed message needs a new id")
+@asynccontextmanager
+async def _joined_or_committed(runtime: Runtime, source: object) -> AsyncIterator[Database]:
+    """Leaves no transaction open: the program's next one would be only a savepoint in it."""
+    async with connected(runtime, source) as database, _exclusive(database):
+        if await database.has_work():
+            yield database
+        else:
+            async with database.transaction():
+                yield database
 
 
-def _uuid(member: str, text: str) -> str:
-    if not UUID_PATTERN.fullmatch(text):
-        raise InvalidMessage(f"{member} must be a UUID")
-    return text.lower()
+@asynccontextmanager
+async def _exclusive(database: Database) -> AsyncIterator[None]:
+    """Lets threads or tasks that share a connection take turns."""
+    runtime = database.runtime
+    key, own = (runtime.owner(), id(database.connection)), runtime.future()
+    if _in_use.get(key) in _enclosing.get():
+        yield
+        return
+    while (other := _in_use.setdefault(key, own)) is not own:
+        await runtime.wait([other])
+    token = _enclosing.set((*_enclosing.get(), own))
+    try:
+        yield
+    finally:
+        _enclosing.reset(token)
+        del _in_use[key]
+        own.set_result(None)
+
+
+def _rolled_back() -> TransactionError:
+    return TransactionError(
+        "the handler has rolled back: to skip a message, return or raise Reject"
+    )
 
 
 def _millis(ago: timedelta) -> int:

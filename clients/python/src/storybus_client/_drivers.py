@@ -1,76 +1,404 @@
-"""Runs a statement on the connection of one of the usual database drivers."""
+"""One interface over database drivers and frameworks, blocking or async.
 
+They are told apart by their attributes, since tracers wrap them in classes of their own.
+"""
+
+import contextlib
+import inspect
+import itertools
 import re
-from collections.abc import Sequence
-from typing import Any
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
+from typing import Any, Literal
 
-from ._errors import ConfigError
+from ._errors import ConfigError, TransactionError
+from ._runtime import Runtime
 
-_BLOCKING = ("sqlite3", "psycopg", "psycopg2")
-_ASYNC = ("aiosqlite", "psycopg", "asyncpg")
-# PQTRANS_IDLE of libpq.
-_IDLE = 0
-
-
-def is_sqlite(connection: object) -> bool:
-    return _driver(connection, (*_BLOCKING, *_ASYNC)).endswith(("sqlite3", "sqlite"))
+# PQTRANS_IDLE and PQTRANS_UNKNOWN of libpq.
+_NO_TRANSACTION = (0, 4)
+_IS_ASYNC = "the connection or the handler is async: use enqueue_async or AsyncInbox"
 
 
-def execute(connection: Any, sql: str, values: Sequence[object] = ()) -> int:
-    """How many rows the statement changed or found. Its placeholders are `?`."""
-    if _driver(connection, _BLOCKING) != "sqlite3":
-        sql = sql.replace("?", "%s")
-    if hasattr(connection, "__aenter__"):
-        raise TypeError("the connection is async: use enqueue_async or AsyncInbox")
-    cursor = connection.cursor()
-    try:
-        cursor.execute(sql, values)
-        return len(cursor.fetchall()) if cursor.description else int(cursor.rowcount)
-    finally:
-        cursor.close()
+class DatabaseAdapter(ABC):
+    """Connects the inbox and the outbox to another framework. Its methods may be async."""
+
+    dialect: Literal["postgresql", "sqlite"] = "postgresql"
+
+    @abstractmethod
+    def query(self, sql: str, values: Sequence[object]) -> Sequence[Any] | Awaitable[Sequence[Any]]:
+        """Runs a statement with `?` as its placeholder. Returns its rows, if it has any."""
+
+    @abstractmethod
+    def in_transaction(self) -> bool | Awaitable[bool]: ...
+
+    @abstractmethod
+    def transaction(self) -> AbstractContextManager[Any] | AbstractAsyncContextManager[Any]:
+        """A block that commits at its end, and rolls back after an exception."""
 
 
-async def execute_async(connection: Any, sql: str, values: Sequence[object] = ()) -> int:
-    driver = _driver(connection, _ASYNC)
-    if driver == "asyncpg":
-        numbers = iter(range(1, len(values) + 1))
-        tag = await connection.execute(re.sub(r"\?", lambda _: f"${next(numbers)}", sql), *values)
-        count = tag.rpartition(" ")[2]
-        return int(count) if count.isdigit() else 0
-    if not hasattr(connection, "__aenter__"):
-        raise TypeError("the connection is not async: use enqueue or Inbox")
-    cursor = await connection.execute(
-        sql.replace("?", "%s") if driver == "psycopg" else sql, values
-    )
-    try:
-        return len(await cursor.fetchall()) if cursor.description else int(cursor.rowcount)
-    finally:
-        await cursor.close()
+class Database(ABC):
+    is_sqlite = False
+
+    def __init__(self, runtime: Runtime, connection: Any) -> None:
+        self.runtime = runtime
+        self.connection = connection
+
+    @abstractmethod
+    async def query(self, sql: str, *values: object) -> Sequence[Any]:
+        """Runs a statement with `?` as its placeholder."""
+
+    @abstractmethod
+    async def is_open(self) -> bool:
+        """Whether a transaction has begun."""
+
+    async def has_work(self) -> bool:
+        """Whether the program has begun a transaction, and so must end it."""
+        return await self.is_open()
+
+    async def is_transactional(self) -> bool:
+        """Whether a write would be part of a transaction. Many drivers begin one with it."""
+        return await self.is_open()
+
+    def transaction(self) -> AbstractAsyncContextManager[None]:
+        return self._entered(self.connection.transaction())
+
+    async def rollback(self) -> None:
+        await self.query("ROLLBACK")
+
+    async def require_transaction(self) -> None:
+        """A row that commits by itself would outlive a failure of the program's own work."""
+        if not await self.is_transactional():
+            raise TransactionError(
+                "the connection has no open transaction: begin one, and do your own work in it too"
+            )
+
+    async def change(self, sql: str, *values: object) -> int:
+        """Asks the database how many rows have changed. `rowcount` may not know yet."""
+        if self.is_sqlite:
+            await self.query(sql, *values)
+            [row] = await self.query("SELECT changes() AS count")
+        else:
+            counted = f"WITH changed AS ({sql} RETURNING 1) SELECT count(*) AS count FROM changed"
+            [row] = await self.query(counted, *values)
+        return int(row["count"] if isinstance(row, Mapping) else row[0])
+
+    async def release_savepoint(self, name: str) -> bool:
+        """Whether SQLite had it."""
+        try:
+            await self.query(f"RELEASE {name}")
+        except Exception:
+            return False
+        return True
+
+    async def _done(self, result: Any) -> Any:
+        return await awaited(self.runtime, result)
+
+    async def _fetch(self, cursor: Any, sql: str, values: Sequence[object]) -> Any:
+        try:
+            await self._done(cursor.execute(sql, values))
+            return await self._done(cursor.fetchall()) if sql.startswith(("SELECT", "WITH")) else []
+        finally:
+            await self._done(cursor.close())
+
+    @asynccontextmanager
+    async def _entered(self, block: Any) -> AsyncIterator[None]:
+        if not self.runtime.is_blocking and hasattr(block, "__aenter__"):
+            async with block:
+                yield
+        elif hasattr(block, "__enter__"):
+            with block:
+                yield
+        else:
+            raise TypeError(_IS_ASYNC)
 
 
-def require_transaction(connection: Any) -> None:
-    """A row that commits by itself would outlive a failure of the program's own work."""
-    driver = _driver(connection, (*_BLOCKING, *_ASYNC))
-    if driver == "asyncpg":
-        is_open = hasattr(connection, "is_in_transaction") and connection.is_in_transaction()
-    elif driver in ("sqlite3", "aiosqlite"):
-        commits = connection.isolation_level is None or getattr(connection, "autocommit", 0) is True
-        is_open = connection.in_transaction or not commits
-    else:
-        if driver == "psycopg2" and connection.autocommit:
+class _Adapted(Database):
+    def __init__(self, runtime: Runtime, connection: DatabaseAdapter) -> None:
+        super().__init__(runtime, connection)
+        self.is_sqlite = _is_sqlite(connection.dialect)
+
+    async def query(self, sql: str, *values: object) -> Sequence[Any]:
+        return list(await self._done(self.connection.query(sql, values)) or ())
+
+    async def is_open(self) -> bool:
+        return bool(await self._done(self.connection.in_transaction()))
+
+
+class _Sqlite(Database):
+    """sqlite3 and aiosqlite."""
+
+    is_sqlite = True
+
+    @property
+    def _autocommit(self) -> object:
+        """From Python 3.12. With False a transaction is always open."""
+        return getattr(self.connection, "autocommit", None)
+
+    async def query(self, sql: str, *values: object) -> Any:
+        cursor = await self._done(self.connection.cursor())
+        cursor.row_factory = None
+        return await self._fetch(cursor, sql, values)
+
+    async def is_open(self) -> bool:
+        return bool(self.connection.in_transaction)
+
+    async def has_work(self) -> bool:
+        return self._autocommit is not False and await self.is_open()
+
+    async def is_transactional(self) -> bool:
+        commits = self.connection.isolation_level is None or self._autocommit is True
+        return await self.is_open() or not commits
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        try:
+            if not await self.is_open():
+                await self.query("BEGIN IMMEDIATE")
+            yield
+            await self._end("commit")
+        except BaseException:
+            await self.rollback()
+            raise
+
+    async def rollback(self) -> None:
+        await self._end("rollback")
+
+    async def _end(self, verb: str) -> None:
+        if self._autocommit is not True:
+            await self._done(getattr(self.connection, verb)())
+        elif await self.is_open():
+            await self.query(verb)
+
+
+class _Psycopg(Database):
+    async def query(self, sql: str, *values: object) -> Any:
+        cursor = self.connection.cursor(row_factory=lambda _: tuple)
+        return await self._fetch(cursor, sql.replace("?", "%s"), values)
+
+    async def is_open(self) -> bool:
+        if getattr(self.connection.info, "pipeline_status", 0):
+            # The status is known only after a synchronisation, which a nested pipeline makes.
+            async with self._entered(self.connection.pipeline()):
+                pass
+        return self.connection.info.transaction_status not in _NO_TRANSACTION
+
+    async def is_transactional(self) -> bool:
+        return not self.connection.autocommit or await self.is_open()
+
+    async def rollback(self) -> None:
+        await self._done(self.connection.rollback())
+
+
+class _Psycopg2(_Psycopg):
+    async def query(self, sql: str, *values: object) -> Any:
+        return await self._fetch(self.connection.cursor(), sql.replace("?", "%s"), values)
+
+    async def has_work(self) -> bool:
+        if self.connection.autocommit:
             # Inside `with connection`, the first statement begins the transaction.
-            execute(connection, "SELECT 1")
-        is_open = not connection.autocommit or connection.info.transaction_status != _IDLE
-    if not is_open:
-        raise ConfigError(
-            "the connection has no open transaction: begin one, and do your own work in it too"
+            await self.query("SELECT 1")
+        return await self.is_open()
+
+    async def is_transactional(self) -> bool:
+        return not self.connection.autocommit or await self.has_work()
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        # The program may be inside `with connection`, which cannot be nested.
+        is_manual = self.connection.autocommit
+        try:
+            if is_manual:
+                await self.query("BEGIN")
+            yield
+            if is_manual:
+                await self.query("COMMIT")
+            self.connection.commit()
+        except BaseException:
+            if not self.connection.closed:
+                await self.rollback()
+            raise
+
+    async def rollback(self) -> None:
+        self.connection.rollback()
+        if await self.is_open():
+            await self.query("ROLLBACK")
+
+
+class _Asyncpg(Database):
+    async def query(self, sql: str, *values: object) -> Any:
+        return await self._done(self.connection.fetch(_numbered(sql, "$"), *values))
+
+    async def is_open(self) -> bool:
+        return not self.connection.is_closed() and bool(self.connection.is_in_transaction())
+
+
+class _SqlAlchemy(Database):
+    """A Connection or a Session. SQLAlchemy commits only if it has seen a statement."""
+
+    def __init__(self, runtime: Runtime, connection: Any) -> None:
+        super().__init__(runtime, connection)
+        self._is_session = hasattr(connection, "get_bind")
+        bind = connection.get_bind() if self._is_session else connection
+        self.is_sqlite = _is_sqlite(bind.dialect.name)
+
+    async def query(self, sql: str, *values: object) -> Any:
+        from sqlalchemy import text
+
+        named = {f"v{number}": value for number, value in enumerate(values, 1)}
+        result = await self._done(self.connection.execute(text(_numbered(sql, ":v")), named))
+        return result.all() if result.returns_rows else []
+
+    async def is_open(self) -> bool:
+        return bool(self.connection.in_transaction())
+
+    async def has_work(self) -> bool:
+        # A session joins the transaction of the connection that it is bound to.
+        bind = self.connection.get_bind() if self._is_session else None
+        return await self.is_open() or bool(getattr(bind, "in_transaction", bool)())
+
+    async def is_transactional(self) -> bool:
+        """With the isolation level AUTOCOMMIT, SQLAlchemy's transactions do nothing."""
+        connection = self.connection
+        if self._is_session:
+            connection = await self._done(connection.connection())
+        pooled = getattr(connection, "sync_connection", connection).connection
+        if not self.is_sqlite:
+            return not pooled.dbapi_connection.autocommit
+        # A listener of the program may send BEGIN before the first statement.
+        await self.query("SELECT 1")
+        return await _Sqlite(self.runtime, pooled.driver_connection).is_transactional()
+
+    def transaction(self) -> AbstractAsyncContextManager[None]:
+        return self._entered(self.connection.begin())
+
+    async def rollback(self) -> None:
+        await self._done(self.connection.rollback())
+
+
+class _Django(Database):
+    def __init__(self, runtime: Runtime, connection: Any) -> None:
+        from django.db import connections
+
+        # `django.db.connection` stands for another connection in each thread.
+        super().__init__(runtime, connections[connection.alias])
+        self.is_sqlite = _is_sqlite(connection.vendor)
+
+    async def query(self, sql: str, *values: object) -> Any:
+        return await self._fetch(self.connection.cursor(), sql.replace("?", "%s"), values)
+
+    async def is_open(self) -> bool:
+        return self.connection.in_atomic_block or not self.connection.get_autocommit()
+
+    async def has_work(self) -> bool:
+        # As for a durable `atomic`, the transaction around a TestCase does not count.
+        blocks = self.connection.atomic_blocks
+        is_test = blocks and getattr(blocks[-1], "_from_testcase", False)
+        return not is_test and await self.is_open()
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        from django.db.transaction import atomic
+
+        try:
+            with atomic(self.connection.alias):
+                yield
+        except Exception:
+            # Django replaces a broken connection only between web requests.
+            if not self.connection.in_atomic_block:
+                self.connection.close_if_unusable_or_obsolete()
+            raise
+
+    async def rollback(self) -> None:
+        self.connection.rollback()
+
+
+# The first attribute that a connection has decides.
+_DRIVERS: dict[str, type[Database]] = {
+    "exec_driver_sql": _SqlAlchemy,
+    "get_bind": _SqlAlchemy,
+    "in_atomic_block": _Django,
+    "is_in_transaction": _Asyncpg,
+    "total_changes": _Sqlite,
+    "get_dsn_parameters": _Psycopg2,
+    "add_notice_handler": _Psycopg,
+}
+# How to take a connection from a pool, and how to return it if not by closing it.
+_POOLS = {"getconn": "putconn", "acquire": "release", "connect": None, "__call__": None}
+
+
+def database_of(runtime: Runtime, connection: Any) -> Database:
+    """For a connection, not for a pool."""
+    if database := _recognise(runtime, connection):
+        return database
+    _pool_method(connection)
+    raise _NoConnection(
+        "a pool or an engine has no open transaction: give the connection that does your own work"
+    )
+
+
+@asynccontextmanager
+async def connected(runtime: Runtime, source: Any) -> AsyncIterator[Database]:
+    """For a connection, a pool, an engine, or a function that connects."""
+    if database := _recognise(runtime, source):
+        yield database
+        return
+    take = _pool_method(source)
+    connection = await awaited(runtime, getattr(source, take)())
+    try:
+        yield database_of(runtime, connection)
+    finally:
+        # The transaction has ended, and a failure here must not hide how.
+        with contextlib.suppress(Exception):
+            give = _POOLS[take]
+            await awaited(
+                runtime, getattr(source, give)(connection) if give else connection.close()
+            )
+
+
+async def awaited(runtime: Runtime, result: Any) -> Any:
+    if not inspect.isawaitable(result):
+        return result
+    if runtime.is_blocking:
+        if isinstance(result, Coroutine):
+            result.close()
+        raise TypeError(_IS_ASYNC)
+    return await result
+
+
+class _NoConnection(TransactionError, TypeError):
+    """Programs catch a pool as either of these."""
+
+
+def _recognise(runtime: Runtime, connection: Any) -> Database | None:
+    if isinstance(connection, DatabaseAdapter):
+        return _Adapted(runtime, connection)
+    if hasattr(connection, "dbapi_connection"):
+        raise TypeError(
+            "SQLAlchemy may not commit a raw connection: give its Connection or Session"
         )
+    if hasattr(connection, "session_factory"):
+        connection = connection()
+    driver = next((it for name, it in _DRIVERS.items() if hasattr(connection, name)), None)
+    return driver(runtime, connection) if driver else None
 
 
-def _driver(connection: object, drivers: Sequence[str]) -> str:
-    for base in type(connection).__mro__:
-        package = base.__module__.partition(".")[0]
-        if package in drivers and "cursor" not in base.__name__.lower():
-            return package
-    names = ", ".join(dict.fromkeys(drivers))
-    raise TypeError(f"a {type(connection).__name__} cannot be used: give a connection of {names}")
+def _pool_method(source: object) -> str:
+    for name in _POOLS:
+        if hasattr(source, name) and not hasattr(source, "cursor"):
+            return name
+    raise TypeError(
+        f"a {type(source).__name__} cannot be used: give a connection of sqlite3, aiosqlite,"
+        " psycopg, psycopg2, asyncpg, SQLAlchemy or Django, or write a DatabaseAdapter"
+    )
+
+
+def _is_sqlite(dialect: str) -> bool:
+    if dialect not in ("sqlite", "postgresql"):
+        raise ConfigError(f"the inbox and the outbox need PostgreSQL or SQLite, not {dialect}")
+    return dialect == "sqlite"
+
+
+def _numbered(sql: str, prefix: str) -> str:
+    numbers = itertools.count(1)
+    return re.sub(r"\?", lambda _: f"{prefix}{next(numbers)}", sql)

@@ -17,8 +17,16 @@ class ConfigError(StorybusError):
     """A setting is missing or cannot be used."""
 
 
+class TransactionError(ConfigError):
+    """A transaction is missing, or its work would not be committed."""
+
+
+class HandlerTimeout(StorybusError):
+    """A handler has reached its time limit."""
+
+
 class LoginError(StorybusError):
-    """The bus refused the client id or the secret."""
+    """The bus refused the client id, the secret or the role."""
 
 
 class InvalidMessage(StorybusError, ValueError):

@@ -1,7 +1,5 @@
 """The present state of stories: a replay of the latest snapshots, and which ones are outdated."""
 
-import asyncio
-import math
 from collections import OrderedDict
 from functools import partial
 from typing import Any
@@ -32,10 +30,10 @@ class Latest:
                 # An earlier process may have taken a part of the unfinished job's messages.
                 if "job.limit" not in error.rules:
                     raise
-                await asyncio.sleep(_POLL_SECONDS)
+                await self._connection.runtime.sleep(_POLL_SECONDS)
         self._own_replay = f"replay:{job['job_id']}"
         while job["state"] in ("queued", "running"):
-            await asyncio.sleep(_POLL_SECONDS)
+            await self._connection.runtime.sleep(_POLL_SECONDS)
             job = await self._job("GET", f"jobs/{job['job_id']}")
         if job["state"] != "done":
             raise StorybusError(
@@ -67,7 +65,9 @@ class Latest:
             self._handled.popitem(last=False)
 
     async def _job(self, method: str, path: str, body: bytes | None = None) -> dict[str, Any]:
-        return await Retries(math.inf).run(partial(self._job_once, method, path, body))
+        return await Retries(self._connection.runtime).run(
+            partial(self._job_once, method, path, body)
+        )
 
     async def _job_once(self, method: str, path: str, body: bytes | None) -> dict[str, Any]:
         job = json_object((await self._connection.request(method, PATH + path, body)).content)

@@ -1,50 +1,76 @@
 """Lets the calls for one story go one after the other, in the order in which they began."""
 
-import asyncio
-from collections.abc import AsyncIterator, Iterable
+import os
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
+from ._deadline import seconds_left
 from ._errors import Refused, Unavailable
 from ._message import Message
+from ._results import Published
+from ._runtime import Future, Runtime
 
 
 @dataclass
 class _Story:
     #: Done when the last call for this story has ended.
-    last: asyncio.Future[None] | None = None
+    last: Future[None] | None = None
     #: A call ended without a final answer, so those that waited for it must not be sent.
     is_broken: bool = False
 
 
 class StoryOrder:
-    def __init__(self) -> None:
-        self._stories: dict[tuple[int, str], _Story] = {}
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._stories: dict[tuple[object, str], _Story] = {}
+        # By process: another thread may hold the parent's lock at a fork.
+        self._locks: dict[int, threading.Lock] = {}
+
+    async def publish(
+        self, message: Message, send: Callable[[Message], Awaitable[Published]]
+    ) -> Published:
+        try:
+            async with self.turn([message]):
+                return await send(message)
+        except Unavailable as error:
+            error.pending = message
+            raise
 
     @asynccontextmanager
     async def turn(self, messages: Iterable[Message]) -> AsyncIterator[None]:
         """Waits for the earlier calls. Raises Unavailable if one of them got no final answer."""
-        loop = asyncio.get_running_loop()
-        keys = {(id(loop), key) for message in messages for key in _keys(message)}
-        stories = {key: self._stories.setdefault(key, _Story()) for key in keys}
-        earlier = {story.last for story in stories.values() if story.last}
-        ended: asyncio.Future[None] = loop.create_future()
-        for story in stories.values():
-            story.last = ended
+        owner, ended = self._runtime.owner(), self._runtime.future()
+        lock = self._locks.setdefault(os.getpid(), threading.Lock())
+        keys = {(owner, key) for message in messages for key in _keys(message)}
+        with lock:
+            stories = {key: self._stories.setdefault(key, _Story()) for key in keys}
+            earlier = {story.last for story in stories.values() if story.last}
+            for story in stories.values():
+                story.last = ended
 
         def end(*, is_broken: bool) -> None:
-            for key, story in stories.items():
-                story.is_broken |= is_broken
-                if (story.is_broken or story.last is ended) and self._stories.get(key) is story:
-                    del self._stories[key]
+            with lock:
+                for key, story in stories.items():
+                    story.is_broken |= is_broken
+                    if (story.is_broken or story.last is ended) and self._stories.get(key) is story:
+                        del self._stories[key]
             ended.set_result(None)
 
+        def end_after_earlier(*, is_broken: bool) -> None:
+            if waiting := next((it for it in earlier if not it.done()), None):
+                waiting.add_done_callback(lambda _: end_after_earlier(is_broken=is_broken))
+            else:
+                end(is_broken=is_broken)
+
         try:
-            if earlier:
-                await asyncio.wait(earlier)
-        except asyncio.CancelledError:
+            await self._runtime.wait_all(earlier, seconds_left())
+            if not all(it.done() for it in earlier):
+                raise Unavailable("not sent: the time ended behind an earlier message of its story")
+        except BaseException as error:
             # This call is withdrawn. The next one still waits for the earlier ones.
-            asyncio.gather(*earlier).add_done_callback(lambda _: end(is_broken=False))
+            end_after_earlier(is_broken=isinstance(error, Unavailable))
             raise
         is_final = False
         try:

@@ -2,16 +2,19 @@
 
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from typing_extensions import Self, Unpack
 
 from ._connection import Connection
+from ._deadline import LambdaContext, within_function
 from ._errors import BatchError, Refused, Unavailable
 from ._message import Message, MessageLike, as_message
 from ._order import StoryOrder
 from ._results import Published, violations_in
 from ._retry import Temporary, failure, foreign_answer, json_object
+from ._runtime import ASYNCIO
 from ._settings import Options
 
 _BATCH_LINES = 100
@@ -25,21 +28,27 @@ _Results = dict[int, Published | Refused]
 class AsyncProducer:
     """Publishes with asyncio. Tasks can share it: each story keeps the order of the calls."""
 
+    _runtime = ASYNCIO
+
     def __init__(self, **options: Unpack[Options]) -> None:
-        self._connection = Connection("producer", options)
-        self._order = StoryOrder()
+        self._connection = Connection(self._runtime, "producer", options)
+        self._order = StoryOrder(self._runtime)
 
-    async def publish(self, message: MessageLike) -> Published:
-        """Sends the same bytes until the bus has decided. Raises Refused or Unavailable."""
-        message = as_message(message)
-        try:
-            async with self._order.turn([message]):
-                return await self._send("jwt/messages", message)
-        except Unavailable as error:
-            error.pending = message
-            raise
+    async def publish(
+        self, message: MessageLike, *, context: LambdaContext | None = None
+    ) -> Published:
+        """Sends the same bytes until the bus has decided. Raises Refused or Unavailable.
 
-    async def publish_all(self, messages: Iterable[MessageLike]) -> list[Published]:
+        With the `context` of a Lambda function, it gives up before the function's time ends.
+        """
+        with within_function(context):
+            return await self._order.publish(
+                as_message(message), partial(self._send, "jwt/messages")
+            )
+
+    async def publish_all(
+        self, messages: Iterable[MessageLike], *, context: LambdaContext | None = None
+    ) -> list[Published]:
         """Publishes in batches. Raises BatchError unless every message is published.
 
         A refused message does not hold back the others. One without a final answer does.
@@ -48,8 +57,9 @@ class AsyncProducer:
         final: _Results = {}
         reason = ""
         try:
-            async with self._order.turn(listed):
-                await self._send_all(listed, final)
+            with within_function(context):
+                async with self._order.turn(listed):
+                    await self._send_all(listed, final)
         except Unavailable as error:
             reason = str(error)
         results = [final.get(n) or Unavailable(reason, it) for n, it in enumerate(listed)]
@@ -79,7 +89,7 @@ class AsyncProducer:
     async def _send(self, path: str, message: Message) -> Published:
         async def attempt() -> Published:
             answer = await self._connection.request("POST", path, message.body)
-            return _published(json_object(answer.content), message)
+            return read_published(json_object(answer.content), message)
 
         return await self._connection.retries().run(attempt)
 
@@ -165,12 +175,12 @@ def _line_result(answer: dict[str, Any], message: Message) -> Published | Refuse
     if answer["status"] >= 300:
         return failure(answer["status"], answer["body"], answer.get("retry_after"))
     try:
-        return _published(answer["body"], message)
+        return read_published(answer["body"], message)
     except Temporary as error:
         return error
 
 
-def _published(body: dict[str, Any], message: Message) -> Published:
+def read_published(body: dict[str, Any], message: Message) -> Published:
     """Only the bus's own answer for this message counts: a login page has status 200, too."""
     message_id = str(body.get("message_id"))
     if body.get("accepted") is not True or message_id.lower() != message.message_id.lower():

@@ -1,121 +1,176 @@
 """A consumer's queue: receives messages, keeps them hidden, and settles them."""
 
-import asyncio
 import json
 import math
 import re
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
-import anyio
-
 from ._connection import Connection
+from ._deadline import limited_by
 from ._errors import StorybusError
 from ._message import Received
-from ._retry import Retries, Temporary, foreign_answer, json_object, log, now
+from ._retry import Retries, Temporary, foreign_answer, json_object, log
+from ._runtime import Future
 
 PATH = "tenants/{workspace}/consumers/{client}/"
 
 _WAIT = 20
+_MOST_HANDLES = 10
 # On AWS a receive goes on for this long after its client has left, and may take messages.
 _LONGEST_REQUEST = 30
 _TOKENS = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
 
+@dataclass(eq=False)
+class Delivery:
+    """A message from its receive until it is settled."""
+
+    handle: str
+    message: Received
+    received_at: float
+    hidden_until: float
+    #: When its handler last failed, if the loop has kept it since.
+    failed_at: float | None = None
+    extension: Future[None] | None = None
+
+    @property
+    def story(self) -> str:
+        return self.message.correlation_id.lower()
+
+    @property
+    def receives(self) -> int:
+        return self.message.receive_count or 1
+
+
+@dataclass
+class _Attempt:
+    id: str = field(default_factory=lambda: secrets.token_hex(16))
+    interrupted_until: float = -math.inf
+
+
 class Queue:
     def __init__(self, connection: Connection, visibility: int) -> None:
+        #: The messages that are not settled, in order, by their `correlation_id`.
+        self.held: dict[str, list[Delivery]] = {}
+        self.max_receives = 5
+        #: Why the last receive has failed.
+        self.failure: str | None = None
         self._connection = connection
+        self._runtime = connection.runtime
         self._visibility = visibility
-        self._attempt = secrets.token_hex(16)
-        self._interrupted_until = -math.inf
+        self._interrupted: list[_Attempt] = []
 
-    async def receive(self, most: int) -> "Batch":
+    async def receive(self, most: int) -> list[Delivery]:
         """Retries without a limit. A repeated receive gets the messages of the lost one."""
-        retries = Retries(math.inf)
-        messages = await retries.run(lambda: self._receive_once(most))
-        batch = Batch(self._connection, self._visibility, messages)
-        if messages and retries.failures:
+        retries = Retries(self._runtime)
+        deliveries = await retries.run(lambda: self._receive_once(most))
+        if deliveries and retries.failures:
             # The visibility timeout may have begun with the lost answer.
-            await batch.extend()
-        return batch
+            lost = await self._extend(deliveries)
+            deliveries = [it for it in deliveries if it.story not in lost]
+        # SQS hands out a story's first message again while later ones are still hidden here.
+        for delivery in deliveries:
+            self.held[delivery.story] = [it for it in deliveries if it.story == delivery.story]
+        return deliveries
 
-    async def _receive_once(self, most: int) -> dict[str, Received]:
-        began = now()
-        query = f"max={most}&wait={_WAIT}&visibility={self._visibility}&attempt={self._attempt}"
+    async def _receive_once(self, most: int) -> list[Delivery]:
+        began = self._runtime.now()
+        attempt = self._interrupted.pop(0) if self._interrupted else _Attempt()
+        # After a failure, a short wait shows soon that the bus is back.
+        wait = 1 if self.failure else _WAIT
+        query = f"max={most}&wait={wait}&visibility={self._visibility}&attempt={attempt.id}"
         try:
-            answer = await self._connection.request("GET", f"{PATH}messages?{query}", wait=_WAIT)
+            answer = await self._connection.request("GET", f"{PATH}messages?{query}", wait=wait)
             listed = json_object(answer.content).get("messages")
             if not isinstance(listed, list):
                 raise foreign_answer()
-        except BaseException:
-            self._interrupted_until = now() + _LONGEST_REQUEST
+        except Temporary as error:
+            self.failure = str(error)
+            self._interrupted.append(_Attempt(attempt.id, self._runtime.now() + _LONGEST_REQUEST))
             raise
-        if listed or began > self._interrupted_until:
-            self._attempt, self._interrupted_until = secrets.token_hex(16), -math.inf
+        self.failure, now = None, self._runtime.now()
+        if (limit := answer.headers.get("storybus-max-receives", "")).isdecimal():
+            self.max_receives = int(limit)
         if not listed:
+            if began <= attempt.interrupted_until:
+                self._interrupted.append(attempt)
             # A proxy or a stopping bus may answer without waiting.
-            await asyncio.sleep(began + 1 - now())
-        pairs = zip(listed, _envelopes(answer.content.decode()), strict=True)
-        return {entry["receipt_handle"]: Received(text, entry) for entry, text in pairs}
+            await self._runtime.sleep(began + 1 - now)
+        return [
+            Delivery(entry["receipt_handle"], Received(text, entry), now, now + self._visibility)
+            for entry, text in zip(listed, _envelopes(answer.content.decode()), strict=True)
+        ]
 
+    def is_held(self, delivery: Delivery) -> bool:
+        return delivery in self.held.get(delivery.story, ())
 
-class Batch:
-    """The messages of one receive."""
+    def story_of(self, delivery: Delivery) -> list[Delivery]:
+        """The message and those that were received behind it."""
+        return list(self.held[delivery.story]) if self.is_held(delivery) else []
 
-    def __init__(
-        self, connection: Connection, visibility: int, messages: dict[str, Received]
-    ) -> None:
-        #: Those that are not settled, by their receipt handles.
-        self.held = messages
-        self._connection = connection
-        self._visibility = visibility
-        self._hidden_until = now() + visibility
-        self._extending = asyncio.Lock()
-
-    @property
-    def is_hidden(self) -> bool:
-        """False once another process may have received the messages."""
-        return now() < self._hidden_until
-
-    def story_of(self, message: Received) -> list[str]:
-        """The handles of the held messages with its `correlation_id`."""
-        story = message.correlation_id.lower()
-        return [handle for handle, it in self.held.items() if it.correlation_id.lower() == story]
+    def forget(self, deliveries: Sequence[Delivery]) -> None:
+        for delivery in filter(self.is_held, deliveries):
+            self.held[delivery.story].remove(delivery)
+            if not self.held[delivery.story]:
+                del self.held[delivery.story]
 
     async def keep_hidden(self) -> None:
-        """Extends the visibility timeout until it is cancelled."""
+        """Extends the visibility timeouts until it is cancelled."""
+        visibility, now = self._visibility, self._runtime.now
         while True:
-            left = self._hidden_until - now()
-            await asyncio.sleep(max(left - self._visibility * 2 / 3, self._visibility / 20))
-            await self.extend()
+            left = min(
+                (it[0].hidden_until - now() for it in self.held.values()), default=visibility
+            )
+            await self._runtime.sleep(max(left - visibility * 2 / 3, visibility / 20))
+            for due in self._requests(hidden_before=now() + visibility * 5 / 6):
+                await self._extend(list(filter(self.is_held, due)))
 
-    async def extend(self) -> None:
-        async with self._extending:
-            began, handles = now(), list(self.held)
-            if not handles:
-                return
-            try:
-                with anyio.fail_after(self._visibility / 3):
-                    failed = await self._post("nack", handles, {"delay_seconds": self._visibility})
-            except (Temporary, StorybusError, TimeoutError) as error:
-                reason = str(error) or "no answer in time"
-                log.warning("storybus: the visibility timeout is not extended: %s", reason)
-                return
-            self._hidden_until = began + self._visibility
-            for handle in failed:
-                if lost := self.held.get(handle):
-                    log.warning("storybus: %s is visible again", lost.message_id)
-                    for later in self.story_of(lost):
-                        del self.held[later]
+    async def return_all(self) -> None:
+        for deliveries in self._requests(hidden_before=math.inf):
+            await self.settle("nack", deliveries, delay_seconds=0)
 
-    async def settle(self, verb: str, handles: list[str], **members: Any) -> bool:
+    def _requests(self, hidden_before: float) -> list[list[Delivery]]:
+        """The held messages in portions for one request, each with whole stories."""
+        portions: list[list[Delivery]] = []
+        for story in self.held.values():
+            if story[0].hidden_until < hidden_before:
+                if not portions or len(portions[-1]) + len(story) > _MOST_HANDLES:
+                    portions.append([])
+                portions[-1] += story
+        return portions
+
+    async def _extend(self, deliveries: list[Delivery]) -> set[str]:
+        """Forgets the stories that another process may have, and returns their ids."""
+        if not deliveries:
+            return set()
+        began, extension = self._runtime.now(), self._runtime.future()
+        for delivery in deliveries:
+            delivery.extension = extension
+        try:
+            with limited_by(lambda: began + self._visibility / 3 - self._runtime.now()):
+                handles = [it.handle for it in deliveries]
+                failed = await self._post("nack", handles, {"delay_seconds": self._visibility})
+        except (Temporary, StorybusError) as error:
+            log.warning("storybus: the visibility timeout is not extended: %s", error)
+            return set()
+        finally:
+            extension.set_result(None)
+        for delivery in deliveries:
+            delivery.hidden_until = began + self._visibility
+            if delivery.handle in failed and self.is_held(delivery):
+                log.warning("storybus: %s is visible again", delivery.message.message_id)
+                del self.held[delivery.story]
+        return {it.story for it in deliveries if it.handle in failed}
+
+    async def settle(self, verb: str, deliveries: Sequence[Delivery], **members: Any) -> bool:
         """Whether the bus settled them all. Otherwise they come again."""
-        for handle in handles:
-            self.held.pop(handle, None)
+        self.forget(deliveries)
+        handles = [it.handle for it in deliveries]
         # An extension that arrived after a nack would replace its delay.
-        async with self._extending:
-            pass
+        await self._runtime.wait_all({it.extension for it in deliveries if it.extension})
 
         async def attempt() -> bool:
             failed = await self._post(verb, handles, members)

@@ -1,6 +1,5 @@
 """The retry rule: which answers are final, and how long to pause after the others."""
 
-import asyncio
 import logging
 import math
 import random
@@ -10,8 +9,10 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
+from ._deadline import seconds_left
 from ._errors import Refused, Unavailable
 from ._results import Violation, violations_in
+from ._runtime import Runtime
 from ._text import parse_json
 
 T = TypeVar("T")
@@ -20,11 +21,6 @@ log = logging.getLogger("storybus_client")
 
 _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 30.0
-
-
-def now() -> float:
-    """The event loop's clock, in seconds."""
-    return asyncio.get_running_loop().time()
 
 
 class Temporary(Exception):
@@ -72,7 +68,8 @@ def _seconds(retry_after: object) -> float | None:
 class Retries:
     """The retries of one call."""
 
-    patience: float
+    runtime: Runtime
+    patience: float = math.inf
     max_attempts: float = math.inf
     failures: int = 0
     _since: float = 0
@@ -87,15 +84,15 @@ class Retries:
     async def pause(self, error: Temporary) -> None:
         """Waits before the next attempt, or raises Unavailable if there is none."""
         if not self.failures:
-            self._since = now()
+            self._since = self.runtime.now()
         self.failures += 1
-        left = self._since + self.patience - now()
-        if left <= 0 or self.failures >= self.max_attempts:
-            raise Unavailable(f"no final answer after {self.failures} attempts: {error}") from None
+        left = self._since + self.patience - self.runtime.now()
         ceiling = min(_FIRST_PAUSE * 2.0 ** min(self.failures - 1, 16), _LONGEST_PAUSE)
         seconds = ceiling * (0.5 + random.random() / 2)
         if error.retry_after is not None and error.retry_after > 0:
             seconds = min(error.retry_after, _LONGEST_PAUSE)
         seconds = min(seconds, left)
+        if left <= 0 or self.failures >= self.max_attempts or seconds >= seconds_left():
+            raise Unavailable(f"no final answer after {self.failures} attempts: {error}") from None
         log.warning("storybus: %s; again in %.1f s", error, seconds)
-        await asyncio.sleep(seconds)
+        await self.runtime.sleep(seconds)

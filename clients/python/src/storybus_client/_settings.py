@@ -16,13 +16,10 @@ Kind = Literal["producer", "consumer"]
 _USUAL_FILE = "storybus-data/credentials.json"
 
 
-class Options(TypedDict, total=False):
+class RequestOptions(TypedDict, total=False):
     """The keyword arguments of every producer and consumer."""
 
     url: str
-    client_id: str
-    client_secret: str
-    credentials_file: str | os.PathLike[str]
     #: Authorities to trust in addition to the system's, in PEM.
     ca_file: str | os.PathLike[str]
     #: Seconds for one request, 15 by default.
@@ -32,7 +29,15 @@ class Options(TypedDict, total=False):
     #: Ends the retries of a call before `patience` does.
     max_attempts: int
     #: Replaces the network, as `httpx.MockTransport` does.
-    transport: httpx.AsyncBaseTransport
+    transport: httpx.AsyncBaseTransport | httpx.BaseTransport
+
+
+class Options(RequestOptions, total=False):
+    """The keyword arguments of those that log in with a secret."""
+
+    client_id: str
+    client_secret: str
+    credentials_file: str | os.PathLike[str]
 
 
 @dataclass(frozen=True)
@@ -46,9 +51,9 @@ def variable(name: str) -> str | None:
     return os.environ.get(f"STORYBUS_{name}", "").strip() or None
 
 
-def check(options: Options) -> None:
+def check(options: RequestOptions, known: type = Options) -> None:
     for name, value in options.items():
-        if name not in Options.__annotations__:
+        if name not in known.__annotations__:
             raise TypeError(f"unexpected keyword argument {name!r}")
         # An unset variable of the program's own must not lead to another bus.
         if value is None or (isinstance(value, str) and not value.strip()):
@@ -95,7 +100,7 @@ def find_login(kind: Kind, options: Options) -> Login:
     secret = options.get("client_secret") or next(filter(None, secrets), None)
     if not secret:
         raise ConfigError(f"the secret of {client_id} is missing: set STORYBUS_CLIENT_SECRET")
-    return Login(_base_url(url), client_id.strip(), secret.strip())
+    return Login(base_url(url), client_id.strip(), secret.strip())
 
 
 def _read(path: Path) -> dict[str, Any]:
@@ -111,7 +116,7 @@ def _read(path: Path) -> dict[str, Any]:
     return saved
 
 
-def _base_url(text: str) -> str:
+def base_url(text: str) -> str:
     """With a slash at its end, and `/v1` after a bare host."""
     try:
         url = httpx.URL(text.strip())

@@ -1,0 +1,41 @@
+"""What inboxes and outboxes store of a message, in SQL and in DynamoDB."""
+
+import hashlib
+
+from ._errors import InvalidMessage
+from ._message import UUID_PATTERN, Message
+from ._retry import log
+
+# JavaScript's largest exact integer: all libraries share the tables.
+_HIGHEST_NUMBER = 2**53 - 1
+_LONGEST_KEY = 256
+
+
+def uuid_key(member: str, text: str) -> str:
+    if not UUID_PATTERN.fullmatch(text):
+        raise InvalidMessage(f"{member} must be a UUID")
+    return text.lower()
+
+
+def story_key(story_id: str) -> str:
+    """A story's id can be any text, which a key cannot."""
+    data = story_id.encode()
+    fits = len(data) <= _LONGEST_KEY and 0 not in data
+    return story_id if fits else f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def snapshot_version(message: Message) -> tuple[str, int] | None:
+    """The story's key and the sequence number, if the message is a snapshot."""
+    if not (story := message.story):
+        return None
+    return story_key(story["story_id"]), int(min(story["sequence_number"], _HIGHEST_NUMBER))
+
+
+def report_outdated(message: Message) -> None:
+    if not getattr(message, "redelivery", None):
+        log.warning(
+            "storybus: %s is dropped, since the inbox has a newer snapshot of the story %.200r."
+            " If the story was reset, call inbox.reset_story",
+            message.message_id,
+            message.payload["story_id"],
+        )

@@ -1,0 +1,270 @@
+"""The loop around a handler, for both consumers."""
+
+import copy
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, get_args
+
+from ._connection import Connection
+from ._errors import HandlerTimeout, Reject
+from ._health import ConsumerHealth, State
+from ._latest import Latest
+from ._message import Message, Received
+from ._queue import Delivery, Queue
+from ._retry import log
+from ._run_options import RunSettings
+from ._runtime import Future, resolve
+from ._schedule import Schedule
+
+# How long a consumer that stops waits for the bus: to settle its messages, and to return the rest.
+_STOP_SECONDS = 5
+# How often the loop looks at the messages that it holds.
+_TICK_SECONDS = 0.25
+_PAUSED = "several messages failed in a row, so the consumer only probes until one succeeds"
+
+#: Starts the handler. The result is what it raised.
+StartHandler = Callable[[Received], Future[Exception | None]]
+
+
+class Loop:
+    """One call of `run`."""
+
+    def __init__(self, connection: Connection, start: StartHandler, settings: RunSettings) -> None:
+        self.is_closed = False
+        self._runtime = connection.runtime
+        self._start_handler = start
+        self._settings = settings
+        self._queue = Queue(connection, settings.visibility)
+        self._schedule = Schedule(self._queue, settings)
+        self._latest = Latest(connection)
+        self._error: BaseException | None = None
+        self._stopping, self._aborted, self._changed = (self._runtime.future() for _ in range(3))
+        self._background: dict[object, Future[None]] = {}
+        self._receives: dict[object, Future[None]] = {}
+        #: By story, from the start of a handler until its message is settled.
+        self._workers: dict[object, Future[None]] = {}
+        #: By story, for messages that are settled without a handler.
+        self._returns: dict[object, Future[None]] = {}
+        self._acknowledging = 0
+        self._calls: set[Future[Any]] = set()
+        self._slow: dict[Delivery, str] = {}
+
+    def stop(self) -> None:
+        resolve(self._stopping)
+
+    def abort(self, error: BaseException) -> None:
+        """Ends `run` without waiting for handlers."""
+        if isinstance(error, Exception):
+            self._fail(error)
+        resolve(self._aborted)
+        self.stop()
+
+    def health(self) -> ConsumerHealth:
+        reasons: dict[State, str | None] = {
+            "failed": self._error and (str(self._error) or repr(self._error)) or None,
+            "stopped": "the consumer was stopped" if self.is_closed else None,
+            "disconnected": self._queue.failure,
+            "paused": _PAUSED if self._schedule.breaker.is_paused else None,
+            "slow": min(self._slow.copy().values(), default=None),
+        }
+        state: State = next((state for state in reasons if reasons[state]), "running")
+        return ConsumerHealth(state, len(self._calls), reasons.get(state))
+
+    async def run(self) -> None:
+        self._spawn(self._background, "heartbeat", self._queue.keep_hidden)
+        if self._settings.from_latest and not self._stopping.done():
+            self._spawn(self._background, "replay", self._latest.replay)
+        while not self._stopping.done():
+            self._changed = self._runtime.future()
+            self._dispatch()
+            is_timed = self._queue.held or self._schedule.breaker.is_paused
+            await self._runtime.wait(
+                [self._changed, self._stopping], _TICK_SECONDS if is_timed else math.inf
+            )
+        await self._cancel(list(self._receives.values()), 1)
+        for call in list(self._calls):
+            await self._runtime.wait([call, self._aborted])
+        if not self._aborted.done():
+            await self._runtime.wait_all(
+                [*self._workers.values(), *self._returns.values()], _STOP_SECONDS
+            )
+        if self._error:
+            raise self._error
+
+    async def close(self) -> None:
+        """Ends every task, and returns the messages that are left."""
+        self.stop()
+        try:
+            tasks = [*self._receives.values(), *self._workers.values(), *self._returns.values()]
+            await self._cancel(tasks, _STOP_SECONDS)
+            returning = self._spawn(self._background, "return", self._queue.return_all)
+            await self._runtime.wait([returning], _STOP_SECONDS)
+        finally:
+            self.is_closed = True
+            await self._cancel(list(self._background.values()), 1)
+
+    def _dispatch(self) -> None:
+        now, concurrency = self._runtime.now(), self._settings.concurrency
+        ready, waiting = [], []
+        for story, (first, *_) in list(self._queue.held.items()):
+            if story in self._workers or story in self._returns:
+                continue
+            match self._schedule.next_step(first, now):
+                case "handle":
+                    ready.append(first)
+                case "wait":
+                    waiting.append(first)
+                case "forget":
+                    del self._queue.held[story]
+                case "return":
+                    self._spawn(self._returns, story, partial(self._return, first, 0))
+                case "give_up":
+                    self._spawn(self._returns, story, partial(self._give_up, first))
+        # A new message has waited for no retry yet, and must not lose its receive behind them.
+        ready.sort(key=lambda it: -math.inf if it.failed_at is None else it.failed_at)
+        # The next receive runs at the same time as an acknowledgement. The next handler does not.
+        free = concurrency - len(self._workers)
+        wanted = min(free + self._acknowledging - len(ready), self._schedule.most_receives(now))
+        if free > len(ready) and (probe := self._schedule.take_probe(waiting, now)):
+            ready.append(probe)
+        for delivery in ready[:free]:
+            self._spawn(self._workers, delivery.story, partial(self._handle, delivery))
+        for _number in range(wanted - len(self._receives)):
+            self._spawn(self._receives, object(), self._receive)
+
+    def _spawn(
+        self, tasks: dict[object, Future[None]], key: object, work: Callable[[], Awaitable[None]]
+    ) -> Future[None]:
+        async def run() -> None:
+            try:
+                await work()
+            except Exception as error:
+                self._fail(error)
+            finally:
+                del tasks[key]
+                resolve(self._changed)
+
+        tasks[key] = self._runtime.spawn(run())
+        return tasks[key]
+
+    async def _cancel(self, tasks: list[Future[Any]], seconds: float) -> None:
+        for task in tasks:
+            task.cancel()
+        await self._runtime.wait_all(tasks, seconds)
+
+    def _fail(self, error: Exception) -> None:
+        if not self._error:
+            log.error("storybus: the consumer ends: %s", error)
+            self._error = error
+        self.stop()
+
+    async def _receive(self) -> None:
+        deliveries = await self._queue.receive(self._schedule.batch_size(self._runtime.now()))
+        self._schedule.received(deliveries, self._runtime.now())
+
+    async def _handle(self, delivery: Delivery) -> None:
+        message, drops = delivery.message, self._settings.drop_outdated
+        try:
+            if not (drops and await self._latest.is_outdated(message)):
+                if self._stopping.done():
+                    return
+                await self._call(delivery)
+                if drops and (story := message.story):
+                    self._latest.note_handled(story["story_id"], story["sequence_number"])
+        except Reject as reject:
+            reason = str(reject).encode(errors="replace").decode().strip()[:1000]
+            await self._settle(delivery, "reject", reason=reason or "rejected by the consumer")
+        except Exception as error:
+            await self._retry(delivery, error)
+        else:
+            is_last = len(self._queue.story_of(delivery)) <= 1
+            self._acknowledging += is_last
+            resolve(self._changed)
+            try:
+                await self._settle(delivery, "ack")
+            finally:
+                self._acknowledging -= is_last
+
+    async def _call(self, delivery: Delivery) -> None:
+        warn_after, limit = self._settings.warn_after, self._settings.handler_timeout
+        # A handler may change the envelope, and the next attempt must not see that.
+        message = copy.copy(delivery.message)
+        Message.__init__(message, delivery.message)
+        began, call = self._runtime.now(), self._start_handler(message)
+        self._calls.add(ended := self._runtime.future())
+        try:
+            await self._runtime.wait([call], warn_after)
+            if not call.done():
+                text = f"the handler of {message.message_id} takes more than {warn_after:g} s"
+                self._slow[delivery] = text
+                log.warning("storybus: %s", text)
+                await self._runtime.wait([call], began + limit - self._runtime.now())
+            if not call.done():
+                raise HandlerTimeout(f"the handler has reached its handler_timeout of {limit:g} s")
+        finally:
+            self._slow.pop(delivery, None)
+            self._calls.remove(ended)
+            resolve(ended)
+            if not call.done():
+                await self._cancel([call], _STOP_SECONDS)
+        error = InterruptedError("the handler was cancelled") if call.cancelled() else call.result()
+        if error is not None:
+            raise error
+        was_paused = self._schedule.breaker.is_paused
+        self._schedule.succeeded(delivery, began, self._runtime.now())
+        if was_paused and not self._schedule.breaker.is_paused:
+            log.warning("storybus: a message has succeeded, so the consumer goes on")
+
+    async def _retry(self, delivery: Delivery, error: Exception) -> None:
+        was_paused, delay = self._schedule.breaker.is_paused, self._settings.retry_delay
+        is_kept = self._schedule.failed(delivery, self._runtime.now())
+        when = "" if is_kept else f"; again in {delay} s"
+        log.error("storybus: %s failed%s", delivery.message.message_id, when, exc_info=error)
+        if self._schedule.breaker.is_paused and not was_paused:
+            log.warning("storybus: %s", _PAUSED)
+        if not is_kept:
+            await self._return(delivery, delay)
+
+    async def _give_up(self, delivery: Delivery) -> None:
+        log.error("storybus: %s becomes a dead letter", delivery.message.message_id)
+        is_alone = len(self._queue.story_of(delivery)) == 1
+        if is_alone and delivery.receives >= self._queue.max_receives:
+            await self._return(delivery, 0)
+        else:
+            await self._settle(delivery, "reject", reason="the handler failed at every attempt")
+
+    async def _return(self, delivery: Delivery, delay: int) -> None:
+        await self._queue.settle("nack", self._queue.story_of(delivery), delay_seconds=delay)
+
+    async def _settle(self, delivery: Delivery, verb: str, **members: str) -> None:
+        behind = self._queue.story_of(delivery)[1:]
+        if not await self._queue.settle(verb, [delivery], **members) and behind:
+            await self._return(behind[0], 0)
+
+
+class Loops:
+    """The loops of one consumer."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._loops: set[Loop] = set()
+        self._is_stopped = False
+
+    def add(self, start: StartHandler, settings: RunSettings) -> Loop:
+        self._loops -= {it for it in self._loops.copy() if it.is_closed}
+        self._loops.add(loop := Loop(self._connection, start, settings))
+        if self._is_stopped:
+            loop.stop()
+        return loop
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        for loop in self._loops.copy():
+            loop.stop()
+
+    def health(self) -> ConsumerHealth:
+        each = [loop.health() for loop in self._loops.copy()] or [ConsumerHealth("starting")]
+        worst = min(each, key=lambda it: get_args(State).index(it.state))
+        return replace(worst, in_progress=sum(it.in_progress for it in each))

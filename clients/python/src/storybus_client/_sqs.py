@@ -1,0 +1,122 @@
+"""Handles the SQS events of a Lambda function."""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import math
+import signal
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any
+
+from ._commit_guard import call_handler
+from ._deadline import LambdaContext, function_seconds, within_function
+from ._errors import ConfigError, HandlerTimeout
+from ._message import Received
+from ._retry import log
+from ._runtime import ASYNCIO, BLOCKING, complete
+
+# What the function keeps for its answer.
+_RESERVE_SECONDS = 0.5
+
+LambdaHandler = Callable[[Mapping[str, Any], LambdaContext | None], dict[str, Any]]
+
+
+class _OutOfTime(BaseException):
+    """It is no Exception, so that the retries of a handler do not catch it."""
+
+
+def sqs_handler(handler: Callable[[Received], object]) -> LambdaHandler:
+    """Makes a Lambda handler that calls this function, blocking or async, for each message.
+
+    It reports a failed message with the rest of its story, and those for which no time is left.
+    The event source mapping needs `ReportBatchItemFailures`, or Lambda deletes them.
+    """
+    # One loop for all invocations, so that the program's pools stay usable.
+    event_loop = functools.cache(asyncio.new_event_loop)
+
+    def call(message: Received, seconds: float) -> None:
+        result = handler(message)
+        if inspect.isawaitable(result):
+            failure = event_loop().run_until_complete(_finish(result, message, seconds))
+            if failure is not None:
+                raise failure
+
+    def handle(record: Mapping[str, Any], seconds: float) -> Exception | None:
+        try:
+            # An async handler is cancelled a moment earlier, unless it blocks.
+            with _interrupted_after(seconds + _RESERVE_SECONDS / 4):
+                return complete(
+                    call_handler(BLOCKING, lambda it: call(it, seconds), _message(record))
+                )
+        except _OutOfTime:
+            return _timeout()
+        except Exception as error:
+            return error
+
+    def on_event(event: Mapping[str, Any], context: LambdaContext | None) -> dict[str, Any]:
+        records = event.get("Records")
+        if not isinstance(records, list) or not all("messageId" in it for it in records):
+            raise ConfigError("the event is not from SQS: connect the function to its queue")
+        returned, failed_stories, longest, late = [], set(), 0.0, 0
+        with within_function(context):
+            for record in records:
+                story = record.get("attributes", {}).get("MessageGroupId")
+                before = function_seconds(context)
+                if late or before - _RESERVE_SECONDS <= longest:
+                    late += 1
+                elif story not in failed_stories:
+                    failure = handle(record, before - _RESERVE_SECONDS)
+                    if context:
+                        longest = max(longest, before - function_seconds(context))
+                    if failure is None:
+                        continue
+                    log.error("storybus: a message of the story %s failed", story, exc_info=failure)
+                    failed_stories.add(story)
+                returned.append({"itemIdentifier": record["messageId"]})
+        if late:
+            log.warning("storybus: no time for %d messages: raise Timeout or lower BatchSize", late)
+        return {"batchItemFailures": returned}
+
+    return on_event
+
+
+def _message(record: Mapping[str, Any]) -> Received:
+    attributes = record.get("messageAttributes") or {}
+    delivery = {name: value.get("stringValue") for name, value in attributes.items()}
+    count = int(record.get("attributes", {}).get("ApproximateReceiveCount", 1))
+    return Received(record["body"], {**delivery, "receive_count": count})
+
+
+async def _finish(work: Awaitable[object], message: Received, seconds: float) -> Exception | None:
+    try:
+        limit = None if seconds == math.inf else seconds
+        return await asyncio.wait_for(call_handler(ASYNCIO, lambda _: work, message), limit)
+    except asyncio.TimeoutError:
+        return _timeout()
+
+
+def _timeout() -> HandlerTimeout:
+    return HandlerTimeout("the function's time is nearly over: raise its Timeout")
+
+
+@contextlib.contextmanager
+def _interrupted_after(seconds: float) -> Iterator[None]:
+    """Uses SIGALRM, unless the program does."""
+
+    def interrupt(*_: object) -> None:
+        raise _OutOfTime
+
+    is_main = threading.current_thread() is threading.main_thread()
+    is_free = hasattr(signal, "SIGALRM") and signal.getsignal(signal.SIGALRM) == signal.SIG_DFL
+    if not (is_main and is_free and seconds < math.inf):
+        yield
+        return
+    signal.signal(signal.SIGALRM, interrupt)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, seconds)
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)

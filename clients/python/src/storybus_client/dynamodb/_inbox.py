@@ -1,0 +1,61 @@
+"""Remembers the ids of messages, and the highest sequence number of each story."""
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Any
+
+from .._errors import ConfigError
+from .._keys import report_outdated, snapshot_version, story_key, uuid_key
+from .._message import Message
+from ._table import CONDITION_FAILED, Item, Table, Write, cancellation_codes, expiry, key, number
+
+
+class DynamoInbox:
+    """Gives each message one effect. Consumers that share a table need a `name` each."""
+
+    def __init__(
+        self,
+        table: str,
+        *,
+        name: str = "default",
+        keep: timedelta = timedelta(days=60),
+        client: Any = None,
+    ) -> None:
+        if keep <= timedelta():
+            raise ConfigError("keep must be above 0")
+        self._table = Table(table, client)
+        self._consumer = f"inbox#{name}"
+        self._keep = keep
+
+    def items(self, message: Message) -> list[Item]:
+        """Entries for `TransactItems`. A duplicate or an outdated snapshot fails a condition."""
+        expires = expiry(self._keep)
+        own = key(f"message#{uuid_key('message_id', message.message_id)}", self._consumer)
+        writes = [self._table.put(own | expires, "attribute_not_exists(pk)")]
+        if version := snapshot_version(message):
+            story, sequence = key(f"story#{version[0]}", self._consumer), number(version[1])
+            item = story | expires | {"sequence_number": sequence}
+            condition = "attribute_not_exists(pk) OR sequence_number <= :sequence"
+            writes.append(self._table.put(item, condition, sequence=sequence))
+        return writes
+
+    def commit(self, message: Message, writes: Sequence[Write]) -> bool:
+        """Records the message and makes the writes, in one transaction.
+
+        Returns False, and writes nothing, for a duplicate or an outdated snapshot.
+        """
+        own = self.items(message)
+        try:
+            self._table.transact([*writes, *own])
+        except Exception as error:
+            codes = cancellation_codes(error)[len(writes) :]
+            if CONDITION_FAILED not in codes:
+                raise
+            if codes[0] != CONDITION_FAILED:
+                report_outdated(message)
+            return False
+        return True
+
+    def reset_story(self, story_id: str) -> bool:
+        """Takes the story's next snapshot as a first one. False if the story is unknown."""
+        return self._table.delete(key(f"story#{story_key(story_id)}", self._consumer))

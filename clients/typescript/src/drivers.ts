@@ -1,0 +1,287 @@
+// One interface over database drivers and frameworks. They are told apart by their members, since
+// tracers wrap them and bundlers rename their classes.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { ConfigError, TransactionError } from "./errors.js";
+import { fromKnex, type KnexDatabase } from "./frameworks.js";
+import { type Signal, Slots, unlessAborted } from "./waiting.js";
+
+export type Value = string | number | Uint8Array;
+
+/** A database of better-sqlite3 or node:sqlite. */
+export interface SqliteDatabase {
+  prepare(sql: string): {
+    run(...values: Value[]): { changes: number | bigint };
+    get(...values: Value[]): unknown;
+  };
+  readonly inTransaction?: boolean;
+  readonly isTransaction?: boolean;
+}
+
+/** A client or a pool of pg. */
+export interface PostgresClient {
+  query(sql: string, values: Value[]): Promise<{ rowCount: number | null }>;
+  getTransactionStatus?(): string | null | undefined;
+}
+
+interface PooledClient extends PostgresClient {
+  release(destroy?: boolean): void;
+  on(event: "error", listener: () => void): unknown;
+  off(event: "error", listener: () => void): unknown;
+}
+
+/** Connects the inbox and the outbox to another framework, whose transactions are a `T`. */
+export interface DatabaseAdapter<T = unknown> {
+  readonly dialect: "postgresql" | "sqlite";
+  /** Whether it stands for a transaction, and not for the whole database. */
+  readonly inTransaction: boolean;
+  /** Runs a statement with `?` as its placeholder. The result is its rows, if it has any. */
+  query(sql: string, values: Value[]): Promise<readonly unknown[]>;
+  /** Commits when the work resolves, and rolls back when it rejects. */
+  transaction(
+    work: (adapter: DatabaseAdapter<T>, transaction: T) => Promise<void>,
+  ): Promise<unknown>;
+}
+
+export type Database = SqliteDatabase | PostgresClient | KnexDatabase | DatabaseAdapter;
+
+/** What the handler of `inbox.handle` gets. For a pool it is a client. */
+export type TransactionOf<D> =
+  D extends DatabaseAdapter<infer T>
+    ? T
+    : D extends PostgresClient & { totalCount: number }
+      ? Pick<D, "query">
+      : D;
+
+/** Yields statements with `?` as placeholder, and gets how many rows each changed or found. */
+export type Work<T> = Generator<[sql: string, ...values: Value[]], T, number>;
+
+type Body = (driver: Driver, transaction: unknown) => Promise<void>;
+
+const turns = new WeakMap<object, Slots>();
+const enclosing = new AsyncLocalStorage<Set<object>>();
+
+export abstract class Driver {
+  abstract readonly isSqlite: boolean;
+  /** Whether a transaction is open, if the driver tells. */
+  abstract readonly isOpen: boolean | undefined;
+
+  abstract count(sql: string, values: Value[]): number | Promise<number>;
+
+  abstract transaction(body: Body, signal: Signal): Promise<unknown>;
+
+  run<T>(work: Work<T>): T | Promise<T> {
+    const steps = async () => {
+      let step = work.next();
+      while (!step.done) {
+        const [sql, ...values] = step.value;
+        step = await Promise.resolve(this.count(sql, values)).then(
+          (it) => work.next(it),
+          (error) => work.throw(error),
+        );
+      }
+      return step.value;
+    };
+    return steps();
+  }
+
+  /** A transaction on a single connection. Calls that share it take turns. */
+  protected async inTurn(connection: object, body: () => Promise<void>): Promise<void> {
+    const held = new Set(enclosing.getStore());
+    if (held.has(connection)) throw alreadyOpen();
+    const turn = turns.get(connection) ?? new Slots(1);
+    turns.set(connection, turn);
+    await turn.acquire(undefined);
+    try {
+      if (await this.run(hasTransaction(this))) throw alreadyOpen();
+      await this.count(this.isSqlite ? "BEGIN IMMEDIATE" : "BEGIN", []);
+      try {
+        await enclosing.run(held.add(connection), body);
+        await this.count("COMMIT", []);
+      } catch (error) {
+        await this.run(succeeds("ROLLBACK"));
+        throw error;
+      }
+    } finally {
+      held.clear();
+      turn.release();
+    }
+  }
+}
+
+class Sqlite extends Driver {
+  readonly isSqlite = true;
+
+  constructor(private readonly database: SqliteDatabase) {
+    super();
+  }
+
+  get isOpen(): boolean {
+    return Boolean(this.database.inTransaction ?? this.database.isTransaction);
+  }
+
+  count(sql: string, values: Value[]): number {
+    const statement = this.database.prepare(sql);
+    const isQuery = sql.startsWith("SELECT");
+    const count = Number(
+      isQuery ? Boolean(statement.get(...values)) : statement.run(...values).changes,
+    );
+    if (Number.isNaN(count)) throw unsupported();
+    return count;
+  }
+
+  override run<T>(work: Work<T>): T {
+    let step = work.next();
+    while (!step.done) {
+      const [sql, ...values] = step.value;
+      let count: number;
+      try {
+        count = this.count(sql, values);
+      } catch (error) {
+        step = work.throw(error);
+        continue;
+      }
+      step = work.next(count);
+    }
+    return step.value;
+  }
+
+  transaction(body: Body): Promise<void> {
+    return this.inTurn(this.database, () => body(this, this.database));
+  }
+}
+
+class Postgres extends Driver {
+  readonly isSqlite = false;
+
+  constructor(private readonly client: PostgresClient) {
+    super();
+  }
+
+  get isOpen(): boolean | undefined {
+    const status = this.client.getTransactionStatus?.();
+    return status ? status !== "I" : undefined;
+  }
+
+  async count(sql: string, values: Value[]): Promise<number> {
+    let number = 0;
+    const result = await this.client.query(
+      sql.replaceAll("?", () => `$${++number}`),
+      values,
+    );
+    // Another library's `query` has another result, which must not pass for a duplicate.
+    if (/^(SELECT|INSERT|DELETE)/.test(sql) && typeof result?.rowCount !== "number")
+      throw unsupported();
+    return result?.rowCount ?? 0;
+  }
+
+  async transaction(body: Body, signal: Signal): Promise<void> {
+    const pool = this.client as PostgresClient & {
+      totalCount?: number;
+      connect(): Promise<PooledClient>;
+    };
+    if (pool.totalCount === undefined)
+      return this.inTurn(this.client, () => body(this, this.client));
+    const client = await pool.connect();
+    // Without a listener, a lost connection ends the process. The next query reports it.
+    const ignore = () => {};
+    client.on("error", ignore);
+    try {
+      await unlessAborted(new Postgres(client).transaction(body, signal), signal);
+    } catch (error) {
+      // Closing the connection also ends the transaction of a handler that hangs.
+      client.release(true);
+      throw error;
+    }
+    client.off("error", ignore);
+    client.release();
+  }
+}
+
+class Adapted extends Driver {
+  readonly isSqlite: boolean;
+
+  constructor(private readonly adapter: DatabaseAdapter) {
+    super();
+    this.isSqlite = adapter.dialect === "sqlite";
+    if (!this.isSqlite && adapter.dialect !== "postgresql") {
+      throw new ConfigError(
+        `the inbox and the outbox need PostgreSQL or SQLite, not ${adapter.dialect}`,
+      );
+    }
+  }
+
+  get isOpen(): boolean {
+    return this.adapter.inTransaction;
+  }
+
+  async count(sql: string, values: Value[]): Promise<number> {
+    const isChange = /^(INSERT|DELETE)/.test(sql);
+    const rows = await this.adapter.query(isChange ? `${sql} RETURNING 1` : sql, values);
+    if (Array.isArray(rows)) return rows.length;
+    if (!isChange && !sql.startsWith("SELECT")) return 0;
+    throw new TypeError("the query of a DatabaseAdapter must return an array of rows");
+  }
+
+  async transaction(body: Body): Promise<unknown> {
+    if (this.isOpen) throw alreadyOpen();
+    return this.adapter.transaction((inner, transaction) => body(new Adapted(inner), transaction));
+  }
+}
+
+export function driverOf(database: Database): Driver {
+  const members = Object(database) as Record<string, unknown>;
+  const has = (name: string) => typeof members[name] === "function";
+  if (typeof members.dialect === "string" && has("query") && has("transaction")) {
+    return new Adapted(database as DatabaseAdapter);
+  }
+  if (has("raw") && has("queryBuilder")) return new Adapted(fromKnex(database as KnexDatabase));
+  if (has("prepare") && !has("unsafe")) return new Sqlite(database as SqliteDatabase);
+  if (has("query")) return new Postgres(database as PostgresClient);
+  throw unsupported();
+}
+
+/** A row that commits by itself would outlive a failure of the program's own work. */
+export function* requireTransaction(driver: Driver): Work<void> {
+  // A framework can believe in a transaction that a pool has spread over several connections.
+  const isCertain = driver.isSqlite || !(driver instanceof Adapted);
+  if (isCertain && driver.isOpen) return;
+  if (!driver.isSqlite && (yield* probeTransaction())) return;
+  throw new TransactionError(
+    "the connection has no open transaction: begin one, and do your own work in it too." +
+      " With a pool, use the client of pool.connect()",
+  );
+}
+
+export function* succeeds(sql: string): Work<boolean> {
+  try {
+    yield [sql];
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function* hasTransaction(driver: Driver): Work<boolean> {
+  return driver.isOpen ?? (yield* probeTransaction());
+}
+
+/** A local setting outlives its statement only in a transaction. */
+function* probeTransaction(): Work<boolean> {
+  yield ["SELECT set_config('storybus.transaction', 'open', true)"];
+  return (yield ["SELECT 1 WHERE current_setting('storybus.transaction', true) = 'open'"]) > 0;
+}
+
+function alreadyOpen(): Error {
+  return new TransactionError(
+    "inbox.handle cannot commit, since the connection is in a transaction already: give it the" +
+      " pool or the database, or use inbox.record",
+  );
+}
+
+function unsupported(): Error {
+  return new TypeError(
+    "this database cannot be used: give one of better-sqlite3, node:sqlite, pg or Knex, or" +
+      " fromDrizzle(db, sql), or write a DatabaseAdapter",
+  );
+}

@@ -1,0 +1,57 @@
+// The adapters for Knex and Drizzle.
+
+import type { DatabaseAdapter, Value } from "./drivers.js";
+
+/** An instance or a transaction of Knex. */
+export interface KnexDatabase {
+  readonly client: { dialect: string };
+  readonly isTransaction?: boolean;
+  isCompleted?(): boolean;
+  raw(sql: string, values: never): PromiseLike<unknown>;
+  transaction(work: (transaction: KnexDatabase) => Promise<void>): Promise<unknown>;
+}
+
+/** A database or a transaction of Drizzle, on PostgreSQL. */
+interface DrizzleDatabase<T> {
+  execute(query: never): PromiseLike<unknown>;
+  transaction(work: (transaction: T) => Promise<void>): Promise<unknown>;
+}
+
+export function fromKnex(knex: KnexDatabase): DatabaseAdapter<KnexDatabase> {
+  const { dialect } = knex.client;
+  return {
+    dialect: (dialect === "sqlite3" ? "sqlite" : dialect) as DatabaseAdapter["dialect"],
+    get inTransaction() {
+      return Boolean(knex.isTransaction) && !knex.isCompleted?.();
+    },
+    query: async (sql, values) => rowsOf(await knex.raw(sql, values as never)),
+    transaction: (work) => knex.transaction((inner) => work(fromKnex(inner), inner)),
+  };
+}
+
+/** @param sql The function of this name in drizzle-orm. */
+export function fromDrizzle<T>(
+  database: DrizzleDatabase<T>,
+  sql: (parts: TemplateStringsArray, ...values: Value[]) => unknown,
+): DatabaseAdapter<T> {
+  if (typeof sql !== "function") throw new TypeError("fromDrizzle also needs `sql` of drizzle-orm");
+  if (!("selectDistinctOn" in database)) {
+    throw new TypeError("fromDrizzle is for PostgreSQL. With better-sqlite3, give db.$client");
+  }
+  return {
+    dialect: "postgresql",
+    inTransaction: "rollback" in database,
+    query: async (text, values) => {
+      const parts = text.split("?");
+      const query = sql(Object.assign(parts, { raw: parts }), ...values);
+      return rowsOf(await database.execute(query as never));
+    },
+    transaction: (work) =>
+      database.transaction((inner) => work(fromDrizzle(inner as DrizzleDatabase<T>, sql), inner)),
+  };
+}
+
+/** pg has them in a member. */
+function rowsOf(result: unknown): unknown[] {
+  return Array.isArray(result) ? result : Object(result).rows;
+}

@@ -1,0 +1,35 @@
+// What inboxes and outboxes store of a message, in SQL and in DynamoDB.
+
+import { createHash } from "node:crypto";
+import { InvalidMessageError } from "./errors.js";
+import { type Message, Received, UUID } from "./message.js";
+import type { Logger } from "./settings.js";
+
+const LONGEST_KEY = 256;
+
+export function uuidKey(member: string, text: string): string {
+  if (!UUID.test(text)) throw new InvalidMessageError(`${member} must be a UUID`);
+  return text.toLowerCase();
+}
+
+/** A story's id can be any text, which a key cannot. */
+export function storyKey(storyId: string): string {
+  const fits = Buffer.byteLength(storyId) <= LONGEST_KEY && !storyId.includes("\0");
+  return fits ? storyId : `sha256:${createHash("sha256").update(storyId).digest("hex")}`;
+}
+
+/** The story's key and the sequence number, if the message is a snapshot. */
+export function snapshotVersion({ story }: Message): [string, number] | undefined {
+  return (
+    story && [storyKey(story.story_id), Math.min(story.sequence_number, Number.MAX_SAFE_INTEGER)]
+  );
+}
+
+export function reportOutdated(logger: Logger, message: Message): void {
+  if (message instanceof Received && message.redelivery) return;
+  const story = JSON.stringify(message.story?.story_id.slice(0, 200));
+  logger.warn(
+    `storybus: ${message.messageId} is dropped, since the inbox has a newer snapshot of the ` +
+      `story ${story}. If the story was reset, call inbox.resetStory`,
+  );
+}

@@ -1,0 +1,237 @@
+// The loop around a handler.
+
+import type { Connection } from "./connection.js";
+import { Reject } from "./errors.js";
+import { callHandler, type Handler } from "./handler.js";
+import { Latest } from "./latest.js";
+import { type Delivery, Queue } from "./queue.js";
+import type { RunSettings } from "./run-options.js";
+import { byFailure, Schedule } from "./schedule.js";
+import { type Members, reasonOf } from "./text.js";
+import { onAbort, type Signal, waitAtMost } from "./waiting.js";
+
+// How long a consumer that stops waits for the bus: to settle its messages, and to return the rest.
+const STOP_MS = 5000;
+// How often the loop looks at the messages that it holds.
+const TICK_MS = 250;
+const PAUSED = "several messages failed in a row, so the consumer only probes until one succeeds";
+
+/** Of several loops, the one whose state comes first here speaks for the consumer. */
+export const STATES = [
+  "failed",
+  "disconnected",
+  "paused",
+  "slow",
+  "running",
+  "stopped",
+  "starting",
+] as const;
+
+export interface ConsumerHealth {
+  readonly state: (typeof STATES)[number];
+  /** Whether the loop runs and reaches the bus. A restart does not help a paused one. */
+  readonly isHealthy: boolean;
+  /** Handlers that run now. */
+  readonly inProgress: number;
+  /** Why the state is not `running`, for people. */
+  readonly reason: string | undefined;
+}
+
+type Tasks = Map<unknown, Promise<void>>;
+
+/** One call of `run`. */
+export class Loop {
+  readonly #stopped = new Error("the consumer was stopped");
+  readonly #stop = new AbortController();
+  readonly #close = new AbortController();
+  readonly #queue: Queue;
+  readonly #schedule: Schedule;
+  readonly #latest: Latest;
+  readonly #background: Tasks = new Map();
+  readonly #receives: Tasks = new Map();
+  /** By story, from the start of a handler until its message is settled. */
+  readonly #workers: Tasks = new Map();
+  /** By story, for messages that are settled without a handler. */
+  readonly #returns: Tasks = new Map();
+  readonly #calls = new Set<Promise<void>>();
+  readonly #slow = new Map<Delivery, string>();
+  #acknowledging = 0;
+  #error: unknown;
+  #wake = () => {};
+
+  constructor(
+    private readonly connection: Connection,
+    private readonly handler: Handler,
+    private readonly settings: RunSettings,
+  ) {
+    this.#queue = new Queue(connection, settings.visibilityMs);
+    this.#schedule = new Schedule(this.#queue, settings);
+    this.#latest = new Latest(connection);
+  }
+
+  get isClosed(): boolean {
+    return this.#close.signal.aborted;
+  }
+
+  health(): ConsumerHealth {
+    const reasons = [
+      ["failed", this.#error ? reasonOf(this.#error) : undefined],
+      ["stopped", this.isClosed ? this.#stopped.message : undefined],
+      ["disconnected", this.#queue.failure],
+      ["paused", this.#schedule.breaker.isPaused ? PAUSED : undefined],
+      ["slow", [...this.#slow.values()][0]],
+    ] as const;
+    const [state = "running", reason] = reasons.find((it) => it[1] !== undefined) ?? [];
+    const isHealthy = ["running", "slow", "paused"].includes(state);
+    return { state, isHealthy, inProgress: this.#calls.size, reason };
+  }
+
+  async run(outer: Signal): Promise<void> {
+    const { signal } = this.#stop;
+    const unsubscribe = onAbort(outer, () => this.#stop.abort(this.#stopped));
+    onAbort(signal, () => this.#wake());
+    this.#spawn(this.#background, "heartbeat", this.#queue.keepHidden(this.#close.signal));
+    if (this.settings.fromLatest)
+      this.#spawn(this.#background, "replay", this.#latest.replay(signal));
+    while (!signal.aborted) {
+      const changed = new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+      this.#dispatch();
+      const isTimed = this.#queue.held.size > 0 || this.#schedule.breaker.isPaused;
+      await waitAtMost(isTimed ? TICK_MS : Infinity, changed);
+    }
+    unsubscribe();
+    await Promise.allSettled([...this.#receives.values(), ...this.#calls]);
+    const settled = Promise.all([...this.#workers.values(), ...this.#returns.values()]);
+    await waitAtMost(STOP_MS, settled);
+    const returned = this.#queue.returnAll(this.#close.signal);
+    await waitAtMost(STOP_MS, returned);
+    this.#close.abort(this.#stopped);
+    await Promise.all([settled, returned, ...this.#background.values()]);
+    if (this.#error) throw this.#error;
+  }
+
+  #dispatch(): void {
+    const now = performance.now();
+    const [ready, waiting]: [Delivery[], Delivery[]] = [[], []];
+    for (const [story, [first]] of this.#queue.held) {
+      if (this.#workers.has(story) || this.#returns.has(story)) continue;
+      const step = this.#schedule.nextStep(first, now);
+      if (step === "handle") ready.push(first);
+      else if (step === "wait") waiting.push(first);
+      else if (step === "forget") this.#queue.held.delete(story);
+      else if (step === "return") this.#spawn(this.#returns, story, this.#return(first, 0));
+      else this.#spawn(this.#returns, story, this.#giveUp(first));
+    }
+    ready.sort(byFailure);
+    // The next receive runs at the same time as an acknowledgement. The next handler does not.
+    const free = this.settings.concurrency - this.#workers.size;
+    const wanted = Math.min(
+      free + this.#acknowledging - ready.length,
+      this.#schedule.mostReceives(now),
+    );
+    if (free > ready.length) ready.push(...this.#schedule.takeProbe(waiting, now));
+    for (const it of ready.slice(0, free)) this.#spawn(this.#workers, it.story, this.#handle(it));
+    while (this.#receives.size < wanted) this.#spawn(this.#receives, Symbol(), this.#receive());
+  }
+
+  #spawn(tasks: Tasks, key: unknown, work: Promise<void>): void {
+    const fail = (error: unknown) => {
+      if (error === this.#stopped || this.#error) return;
+      this.#error = error;
+      this.#stop.abort(this.#stopped);
+      this.connection.logger.warn(`storybus: the consumer ends: ${reasonOf(error)}`);
+    };
+    const end = () => {
+      tasks.delete(key);
+      this.#wake();
+    };
+    tasks.set(key, work.catch(fail).finally(end));
+  }
+
+  async #receive(): Promise<void> {
+    const most = this.#schedule.batchSize(performance.now());
+    this.#schedule.received(await this.#queue.receive(most, this.#stop.signal), performance.now());
+  }
+
+  async #handle(delivery: Delivery): Promise<void> {
+    const [{ message }, { dropOutdated }, { signal }] = [delivery, this.settings, this.#stop];
+    try {
+      if (!(dropOutdated && (await this.#latest.isOutdated(message, signal)))) {
+        signal.throwIfAborted();
+        await this.#call(delivery);
+        const { story } = message;
+        if (dropOutdated && story) this.#latest.noteHandled(story.story_id, story.sequence_number);
+      }
+    } catch (error) {
+      if (error === this.#stopped) return;
+      if (!(error instanceof Reject)) return this.#retry(delivery, error);
+      // The bus counts code points, and refuses half a surrogate pair.
+      const reason = [...Buffer.from(error.message.trim()).toString()].slice(0, 1000).join("");
+      return this.#settle(delivery, "reject", { reason: reason || "rejected by the consumer" });
+    }
+    const overlap = Number(this.#queue.storyOf(delivery).length <= 1);
+    this.#acknowledging += overlap;
+    const settled = this.#settle(delivery, "ack", {});
+    this.#wake();
+    await settled;
+    this.#acknowledging -= overlap;
+  }
+
+  async #call(delivery: Delivery): Promise<void> {
+    const { warnAfterMs, handlerTimeoutMs } = this.settings;
+    const [{ message, entry }, { logger }, { breaker }] = [
+      delivery,
+      this.connection,
+      this.#schedule,
+    ];
+    const began = performance.now();
+    const warning = setTimeout(() => {
+      const text = `the handler of ${message.messageId} takes more than ${warnAfterMs / 1000} s`;
+      this.#slow.set(delivery, text);
+      logger.warn(`storybus: ${text}`);
+    }, warnAfterMs);
+    const call = callHandler(this.handler, message.body, entry, handlerTimeoutMs);
+    this.#calls.add(call);
+    try {
+      await call;
+    } finally {
+      clearTimeout(warning);
+      this.#slow.delete(delivery);
+      this.#calls.delete(call);
+    }
+    const wasPaused = breaker.isPaused;
+    this.#schedule.succeeded(delivery, began, performance.now());
+    if (wasPaused && !breaker.isPaused)
+      logger.warn("storybus: a message has succeeded, so the consumer goes on");
+  }
+
+  async #retry(delivery: Delivery, error: unknown): Promise<void> {
+    const [{ logger }, { breaker }] = [this.connection, this.#schedule];
+    const [wasPaused, delay] = [breaker.isPaused, this.settings.retryDelayMs / 1000];
+    const isKept = this.#schedule.failed(delivery, performance.now());
+    const when = isKept ? "" : `; again in ${delay} s`;
+    logger.warn(`storybus: ${delivery.message.messageId} failed${when}`, error);
+    if (breaker.isPaused && !wasPaused) logger.warn(`storybus: ${PAUSED}`);
+    if (!isKept) await this.#return(delivery, delay);
+  }
+
+  async #giveUp(delivery: Delivery): Promise<void> {
+    this.connection.logger.warn(`storybus: ${delivery.message.messageId} becomes a dead letter`);
+    const isAlone = this.#queue.storyOf(delivery).length === 1;
+    if (isAlone && delivery.receives >= this.#queue.maxReceives) await this.#return(delivery, 0);
+    else await this.#settle(delivery, "reject", { reason: "the handler failed at every attempt" });
+  }
+
+  async #return(delivery: Delivery, delay: number): Promise<void> {
+    const story = this.#queue.storyOf(delivery);
+    await this.#queue.settle("nack", story, { delay_seconds: delay }, this.#close.signal);
+  }
+
+  async #settle(delivery: Delivery, verb: string, members: Members): Promise<void> {
+    const [, next] = this.#queue.storyOf(delivery);
+    const isSettled = await this.#queue.settle(verb, [delivery], members, this.#close.signal);
+    if (!isSettled && next) await this.#return(next, 0);
+  }
+}
