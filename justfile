@@ -78,6 +78,11 @@ chaos LENGTH="whole":
 libraries: (ci "program")
     clients/check --long target/quick/storybus
 
+# The serverless example on the emulator of AWS, in both languages, while its functions are killed
+example: local-aws
+    examples/serverless/tests/run python --long
+    examples/serverless/tests/run node --long
+
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000": (ci "program")
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus

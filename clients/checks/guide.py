@@ -35,6 +35,14 @@ def follow(page: Path, section: str, binary: Path, where: Path, variables: Varia
                 raise Failed(f"{block}printed\n{output}\ninstead of {argument}")
 
 
+def save_programs(page: Path, where: Path) -> None:
+    """Saves the programs of a page that cannot run here, for the type checkers."""
+    blocks = re.findall(r"```(python|js)\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
+    for number, (language, text) in enumerate(blocks):
+        ending = "py" if language == "python" else "mjs"
+        (where / f"{page.stem}{number}.{ending}").write_text(text, "utf-8")
+
+
 def interrupt(script: str, pattern: str, where: Path, variables: Variables) -> None:
     log = where.parent / f"{where.name}.log"
     log.unlink(missing_ok=True)

@@ -6,6 +6,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,8 +23,13 @@ class Failed(Exception):
 
 
 def environment(variables: Variables | None = None) -> dict[str, str]:
-    # A developer's own settings must not lead a check to a real bus.
-    own = {name: value for name, value in os.environ.items() if not name.startswith("STORYBUS_")}
+    # A developer's own settings must not lead a check to a real bus or account.
+    own = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith(("STORYBUS_", "AWS_"))
+    }
+    own["AWS_EC2_METADATA_DISABLED"] = "true"
     return {**own, "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1", **(variables or {})}
 
 
@@ -100,3 +106,15 @@ def postgres() -> Iterator[str]:
                 # It ends its other processes, which are not in its process group.
                 server.send_signal(signal.SIGQUIT)
                 server.wait()
+
+
+@contextlib.contextmanager
+def dynamodb(root: Path) -> Iterator[str]:
+    """The address of the emulator of AWS. With STORYBUS_DYNOXIDE, that program has the tables."""
+    command: Command = [sys.executable, root / "local-aws/ministack", "--until-eof"]
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as emulator:
+        if not (address := emulator.stdout and emulator.stdout.readline().strip()):
+            raise Failed("the emulator of AWS did not start")
+        yield address

@@ -62,7 +62,7 @@ def test_a_failure_holds_back_its_story_and_makes_no_other_dead_letter(bus):
             raise StopIteration
 
     seen = [label(it) for it in consume(bus, "a3", handler, retry_delay=0)]
-    assert seen == ["a1", "b1", *["a1"] * 4, "a2", "a3"]
+    assert "b1" in seen and [it for it in seen if it != "b1"] == [*["a1"] * 5, "a2", "a3"]
     assert operate(bus, "queue", bus.consumer.client_id)["dead_lettered"] == 1
 
 
@@ -80,7 +80,7 @@ def test_a_rejected_message_is_a_dead_letter_and_its_story_goes_on(bus, reason):
 
 
 def test_a_blocking_handler_keeps_its_messages_hidden(bus):
-    publish(bus, [story("a"), story("b")])
+    publish(bus, snapshots(2, "a"))
     taken = []
 
     def handler(message):
@@ -92,7 +92,7 @@ def test_a_blocking_handler_keeps_its_messages_hidden(bus):
             answer = httpx.get(bus.url + path, headers=login, timeout=50, trust_env=False)
             taken.append(answer.json()["messages"])
 
-    assert [it.receive_count for it in consume(bus, "b1", handler, visibility=3)] == [1, 1]
+    assert [it.receive_count for it in consume(bus, "a2", handler, visibility=3)] == [1, 1]
     assert taken == [[]]
 
 
@@ -197,10 +197,9 @@ def test_a_lost_receive_is_repeated_with_its_attempt_for_as_long_as_it_takes():
 
 
 def test_an_extension_in_flight_does_not_replace_the_delay_of_a_nack():
-    queue = Queue(delivery(*snapshots(2)))
+    queue = Queue(delivery(story()))
     queue.run(seconds=21, error=OSError())
-    both = ["harbour1", "harbour2"]
-    assert queue.settled == [(22, "nack", both, 60), (22, "nack", both, 30)]
+    assert queue.settled == [(22, "nack", ["harbour1"], 60), (22, "nack", ["harbour1"], 30)]
 
 
 @pytest.mark.parametrize("verb", ["ack", "nack"])

@@ -15,7 +15,7 @@ const handling = new WeakMap<Message, Set<Promise<unknown>>>();
 
 /** Throws TransactionError if a duplicate is only the remains of a failed attempt. */
 export function* noteRecord(driver: Driver, message: Message, isNew: boolean): Work<void> {
-  if (!(message instanceof Received)) return;
+  if (!(message instanceof Received && driver.canBeLeftOpen)) return;
   if (isNew) {
     if (driver.isSqlite) yield [`SAVEPOINT ${markOf(message)}`];
     else yield ["SELECT set_config('storybus.mark', ?, true)", markOf(message)];

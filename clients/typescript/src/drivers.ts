@@ -65,6 +65,8 @@ export abstract class Driver {
   abstract readonly isSqlite: boolean;
   /** Whether a transaction is open, if the driver tells. */
   abstract readonly isOpen: boolean | undefined;
+  /** False if a callback ends each transaction, after which it must get no statement. */
+  readonly canBeLeftOpen: boolean = true;
 
   abstract count(sql: string, values: Value[]): number | Promise<number>;
 
@@ -201,7 +203,10 @@ class Postgres extends Driver {
 class Adapted extends Driver {
   readonly isSqlite: boolean;
 
-  constructor(private readonly adapter: DatabaseAdapter) {
+  constructor(
+    private readonly adapter: DatabaseAdapter,
+    override readonly canBeLeftOpen = false,
+  ) {
     super();
     this.isSqlite = adapter.dialect === "sqlite";
     if (!this.isSqlite && adapter.dialect !== "postgresql") {
@@ -235,7 +240,8 @@ export function driverOf(database: Database): Driver {
   if (typeof members.dialect === "string" && has("query") && has("transaction")) {
     return new Adapted(database as DatabaseAdapter);
   }
-  if (has("raw") && has("queryBuilder")) return new Adapted(fromKnex(database as KnexDatabase));
+  if (has("raw") && has("queryBuilder"))
+    return new Adapted(fromKnex(database as KnexDatabase), true);
   if (has("prepare") && !has("unsafe")) return new Sqlite(database as SqliteDatabase);
   if (has("query")) return new Postgres(database as PostgresClient);
   throw unsupported();

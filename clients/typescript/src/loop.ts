@@ -13,7 +13,7 @@ import { onAbort, type Signal, waitAtMost } from "./waiting.js";
 // How long a consumer that stops waits for the bus: to settle its messages, and to return the rest.
 const STOP_MS = 5000;
 // How often the loop looks at the messages that it holds.
-const TICK_MS = 250;
+const TICK_MS = 500;
 const PAUSED = "several messages failed in a row, so the consumer only probes until one succeeds";
 
 /** Of several loops, the one whose state comes first here speaks for the consumer. */

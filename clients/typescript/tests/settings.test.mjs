@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { beforeEach, test } from "node:test";
+import { buildSync } from "esbuild";
 import { binary } from "storybus";
 import { ConfigError, Consumer, LoginError, Producer } from "storybus-client";
 import { failure, startBus, story, temporaryFolder, wait } from "./support.mjs";
@@ -79,7 +80,7 @@ test("a setting that cannot be used is named", () => {
   assert.throws(() => new Producer(), /storybus env/);
 });
 
-test("a private authority is trusted only when it is named", async () => {
+test("a private authority is trusted only when it is named, also in a bundle", async () => {
   const openssl = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
   const names = "-subj /CN=bus -addext subjectAltName=IP:127.0.0.1";
   execSync(`${openssl} ${names} -keyout key.pem -out cert.pem`, { stdio: "pipe" });
@@ -91,6 +92,20 @@ test("a private authority is trusted only when it is named", async () => {
     assert(error instanceof ConfigError && /STORYBUS_CA_FILE/.test(error), error);
     env.STORYBUS_CA_FILE = "cert.pem";
     await validate();
+
+    const contents = `import { Producer } from "storybus-client";
+      export * from "storybus-client/aws";
+      console.log(await new Producer({ patienceMs: 0 }).publish(${story().body}));`;
+    const stdin = { contents, resolveDir: import.meta.dirname };
+    buildSync({
+      stdin,
+      bundle: true,
+      minify: true,
+      platform: "node",
+      format: "esm",
+      outfile: "bundle.mjs",
+    });
+    assert.match(String(execSync("node bundle.mjs")), /duplicate: false/);
   } finally {
     bus.kill("SIGKILL");
   }

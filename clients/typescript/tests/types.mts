@@ -22,3 +22,8 @@ export function drivers(db: Database.Database, client: PoolClient, pool: Pool, m
   const purged: Promise<number> = new Inbox().purge(pool, new Date());
   return [now, later, purged];
 }
+
+export async function handlers(db: Database.Database, pool: Pool, message: Message) {
+  await new Inbox().handle(db, message, (tx) => tx.pragma("user_version"));
+  await new Inbox().handle(pool, message, async (tx, it) => (await tx.query(it.messageId)).rows);
+}

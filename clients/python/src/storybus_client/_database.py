@@ -103,7 +103,7 @@ class AsyncInbox:
         self._name = name
 
     async def create_table(self, connection: object) -> None:
-        async with _joined_or_committed(self._runtime, connection) as database:
+        async with _joined_or_committed(self._runtime, connection, is_setup=True) as database:
             if not database.is_sqlite:
                 await database.query(_LOCK_CREATION)
             await database.query(_CREATE)
@@ -113,8 +113,11 @@ class AsyncInbox:
         self, connection: object, message: M, handler: Callable[[Any, M], object]
     ) -> bool:
         key = self._name, uuid_key("message_id", message.message_id)
-        async with connected(self._runtime, connection) as database, _exclusive(database):
-            if await database.has_work():
+        async with (
+            connected(self._runtime, connection) as database,
+            _exclusive(database) as is_nested,
+        ):
+            if is_nested or await database.has_work():
                 raise TransactionError(
                     "inbox.handle cannot commit, since the connection is in a transaction already:"
                     " commit first (a SELECT can begin one), or give it a pool or an engine"
@@ -178,10 +181,13 @@ async def _enqueue(database: Database, message: Message, target: str) -> bool:
 
 
 @asynccontextmanager
-async def _joined_or_committed(runtime: Runtime, source: object) -> AsyncIterator[Database]:
+async def _joined_or_committed(
+    runtime: Runtime, source: object, *, is_setup: bool = False
+) -> AsyncIterator[Database]:
     """Leaves no transaction open: the program's next one would be only a savepoint in it."""
     async with connected(runtime, source) as database, _exclusive(database):
-        if await database.has_work():
+        # sqlite3 can be in a transaction at all times. Then only the setup may commit it.
+        if await database.has_work() or (not is_setup and await database.is_open()):
             yield database
         else:
             async with database.transaction():
@@ -189,18 +195,18 @@ async def _joined_or_committed(runtime: Runtime, source: object) -> AsyncIterato
 
 
 @asynccontextmanager
-async def _exclusive(database: Database) -> AsyncIterator[None]:
-    """Lets threads or tasks that share a connection take turns."""
+async def _exclusive(database: Database) -> AsyncIterator[bool]:
+    """Lets threads or tasks that share a connection take turns. True inside the own turn."""
     runtime = database.runtime
     key, own = (runtime.owner(), id(database.connection)), runtime.future()
     if _in_use.get(key) in _enclosing.get():
-        yield
+        yield True
         return
     while (other := _in_use.setdefault(key, own)) is not own:
         await runtime.wait([other])
     token = _enclosing.set((*_enclosing.get(), own))
     try:
-        yield
+        yield False
     finally:
         _enclosing.reset(token)
         del _in_use[key]

@@ -21,7 +21,7 @@ from ._schedule import Schedule
 # How long a consumer that stops waits for the bus: to settle its messages, and to return the rest.
 _STOP_SECONDS = 5
 # How often the loop looks at the messages that it holds.
-_TICK_SECONDS = 0.25
+_TICK_SECONDS = 0.5
 _PAUSED = "several messages failed in a row, so the consumer only probes until one succeeds"
 
 #: Starts the handler. The result is what it raised.
@@ -63,7 +63,7 @@ class Loop:
 
     def health(self) -> ConsumerHealth:
         reasons: dict[State, str | None] = {
-            "failed": self._error and (str(self._error) or repr(self._error)) or None,
+            "failed": (str(self._error) or repr(self._error)) if self._error else None,
             "stopped": "the consumer was stopped" if self.is_closed else None,
             "disconnected": self._queue.failure,
             "paused": _PAUSED if self._schedule.breaker.is_paused else None,
@@ -122,7 +122,7 @@ class Loop:
                     self._spawn(self._returns, story, partial(self._return, first, 0))
                 case "give_up":
                     self._spawn(self._returns, story, partial(self._give_up, first))
-        # A new message has waited for no retry yet, and must not lose its receive behind them.
+        # New messages first, which must not lose their receive behind retries.
         ready.sort(key=lambda it: -math.inf if it.failed_at is None else it.failed_at)
         # The next receive runs at the same time as an acknowledgement. The next handler does not.
         free = concurrency - len(self._workers)

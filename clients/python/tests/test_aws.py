@@ -1,0 +1,229 @@
+"""The parts for Lambda, with an emulator of DynamoDB."""
+
+import asyncio
+import json
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+
+import boto3
+import httpx
+import pytest
+from botocore.exceptions import ClientError
+from storybus_client import (
+    AsyncProducer,
+    ConfigError,
+    InvalidMessage,
+    LoginError,
+    Message,
+    Producer,
+    Unavailable,
+    new_id,
+)
+from storybus_client.aws import AsyncRoleProducer, RoleProducer, sqs_handler
+from storybus_client.dynamodb import DynamoInbox, DynamoOutbox, outbox_handler
+from support import Scripted, accepted, label, now, refusal, simulate, snapshots, story
+
+SESSION = boto3.Session("local", "local", region_name="eu-west-1")
+A, B = snapshots(3, "a"), snapshots(2, "b")
+
+
+def context(seconds_left):
+    return SimpleNamespace(get_remaining_time_in_millis=lambda: seconds_left() * 1000)
+
+
+def returned(handler, messages, seconds_left=lambda: 60):
+    records = [
+        {
+            "messageId": label(it),
+            "body": it.body.decode(),
+            "attributes": {"MessageGroupId": it.correlation_id, "ApproximateReceiveCount": "2"},
+            "messageAttributes": {"redelivery": {"stringValue": "replay:j1"}},
+        }
+        for it in messages
+    ]
+    answer = sqs_handler(handler)({"Records": records}, context(seconds_left))
+    return [it["itemIdentifier"] for it in answer["batchItemFailures"]]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_failure_returns_the_rest_of_its_story_and_no_other(is_async):
+    seen = []
+
+    def handle(message):
+        seen.append(message)
+        assert label(message) != "a2"
+
+    async def handle_async(message):
+        handle(message)
+
+    assert returned(handle_async if is_async else handle, A + B) == ["a2", "a3"]
+    assert seen == A[:2] + B and (seen[0].receive_count, seen[0].redelivery) == (2, "replay:j1")
+
+
+def test_no_message_is_begun_without_the_time_for_it():
+    seen = []
+    assert returned(seen.append, A + B, lambda: 100 - 40 * len(seen)) == ["a3", "b1", "b2"]
+    with pytest.raises(ConfigError, match="not from SQS"):
+        sqs_handler(print)({}, None)
+
+
+@pytest.mark.parametrize("sleep", [time.sleep, asyncio.sleep])
+def test_a_hanging_handler_is_interrupted(sleep):
+    assert returned(lambda _: sleep(20), B, lambda: 0.55) == ["b1", "b2"]
+
+
+def role(answer, kind=RoleProducer, **options):
+    settings = {"url": "http://127.0.0.1:1", "workspace": "t1", "session": SESSION, **options}
+    return kind(**settings, transport=httpx.MockTransport(answer))
+
+
+def accept(sent):
+    return lambda it: sent.append(it) or httpx.Response(202, json=accepted(it.content))
+
+
+def test_a_role_signs_the_stored_bytes():
+    sent, session = [], boto3.Session("key", "secret", "token", "eu-west-1")
+    role(accept(sent), session=session).publish(A[0])
+    asyncio.run(role(accept(sent), AsyncRoleProducer, session=session).publish(A[0]))
+    assert [(it.url.path, it.content) for it in sent] == [
+        ("/v1/tenants/t1/iam/messages", A[0].body)
+    ] * 2
+    assert "/eu-west-1/execute-api/" in sent[0].headers["authorization"]
+    assert sent[0].headers["x-amz-security-token"] == "token"
+    with pytest.raises(LoginError, match="execute-api:Invoke"):
+        role(lambda _: httpx.Response(403, json={"message": "Forbidden"})).publish(A[0])
+
+
+@pytest.mark.parametrize("delay", [0, 1000])
+def test_retries_end_with_the_time_of_the_function(delay):
+    async def work():
+        producer = AsyncProducer(
+            **Scripted(lambda _: asyncio.sleep(delay, httpx.Response(503))).options()
+        )
+        with pytest.raises(Unavailable) as error:
+            await producer.publish(A[0], context=context(lambda: 10 - now()))
+        assert 3 < now() <= 9 and error.value.pending == A[0]
+
+    simulate(work())
+
+
+def test_a_publish_in_a_handler_knows_the_time_of_the_function(caplog):
+    producer = role(lambda _: httpx.Response(429, headers={"retry-after": "30"}))
+    assert returned(producer.publish, A[:1], lambda: 20) == ["a1"]
+    assert "after 1 attempts" in caplog.text
+
+
+@pytest.fixture
+def client():
+    return SESSION.client("dynamodb", endpoint_url=os.environ["TEST_DYNAMODB"])
+
+
+@pytest.fixture
+def table(client):
+    name, keys = new_id(), {"pk": "HASH", "sk": "RANGE"}
+    client.create_table(
+        TableName=name,
+        BillingMode="PAY_PER_REQUEST",
+        AttributeDefinitions=[{"AttributeName": it, "AttributeType": "S"} for it in keys],
+        KeySchema=[{"AttributeName": it, "KeyType": kind} for it, kind in keys.items()],
+    )
+    client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+    return name
+
+
+def once(table, name):
+    item = {"pk": {"S": "effect"}, "sk": {"S": name}}
+    return [
+        {
+            "Put": {
+                "TableName": table,
+                "Item": item,
+                "ConditionExpression": "attribute_not_exists(pk)",
+            }
+        }
+    ]
+
+
+def test_the_inbox_tells_a_duplicate_from_other_cancellations(client, table):
+    inbox, conflicts = DynamoInbox(table, client=client), ["TransactionConflict", "ThrottlingError"]
+
+    def conflict(**_):
+        if conflicts:
+            reasons = [{"Code": it} for it in ("None", conflicts.pop(), "None")]
+            raise ClientError({"CancellationReasons": reasons}, "TransactWriteItems")
+
+    client.meta.events.register("before-call.dynamodb.TransactWriteItems", conflict)
+    assert [inbox.commit(A[n], once(table, str(n))) for n in (1, 1, 0)] == [True, False, False]
+    with pytest.raises(ClientError):
+        inbox.commit(A[2], once(table, "1"))
+    assert (
+        inbox.reset_story("a") and inbox.commit(A[0], once(table, "0")) and inbox.commit(A[2], [])
+    )
+    assert DynamoInbox(table, name="other", client=client).commit(A[0], [])
+    own = [it for it in client.scan(TableName=table)["Items"] if it["pk"]["S"] != "effect"]
+    assert {round((int(it["expires_at"]["N"]) - time.time()) / 86400) for it in own} == {60}
+
+
+def test_relays_side_by_side_keep_the_order_and_what_is_refused(client, table, bus, capsys):
+    outbox = DynamoOutbox(table, client=client)
+    good = snapshots(1, "large")
+    good += [
+        good[0].next_snapshot({"sequence_number": n, "headline": "x" * 200_000})
+        for n in range(2, 9)
+    ]
+    bad = good[0].next_snapshot({"story_type": "WRONG"})
+    for message in [good[0], bad, *good[1:]]:
+        outbox.commit(message)
+    relay = outbox_handler(outbox, Producer(**bus.producer.login))
+    with ThreadPoolExecutor() as threads:
+        counts = list(threads.map(relay, [{}, {}], [None, None]))
+    assert [sum(it[name] for it in counts) for name in ("published", "refused")] == [8, 1]
+    assert bus.consumer.pull() == [it.envelope for it in good]
+    [refused] = outbox.refused()
+    assert refused.message == bad and "story-context.enum" in refused.reason
+    assert outbox.discard(bad.message_id) and not list(outbox.refused())
+    assert '"refused": 1' in capsys.readouterr().out
+
+
+def test_the_order_is_that_of_the_commits_whatever_clock_and_stream_say(client, table, monkeypatch):
+    outbox, sent = DynamoOutbox(table, client=client), []
+    spaced = Message(json.dumps(A[2].envelope, indent=1))
+    overtaken = outbox.items(spaced)
+    client.transact_write_items(TransactItems=outbox.items(A[0], B[0], A[1]) + once(table, "1"))
+    with pytest.raises(ClientError):
+        client.transact_write_items(TransactItems=overtaken)
+    with pytest.raises(ClientError):
+        outbox.commit(B[1], once(table, "1"))
+    monkeypatch.setattr(time, "time_ns", lambda: 0)
+    outbox.commit(spaced)
+
+    def miss_the_first(parsed, **_):
+        del parsed["Items"][0]
+        client.meta.events.unregister("after-call.dynamodb.Query", miss_the_first)
+
+    client.meta.events.register("after-call.dynamodb.Query", miss_the_first)
+    relay = outbox_handler(outbox, role(accept(sent)))
+    record = {"eventName": "INSERT", "dynamodb": {"Keys": overtaken[0]["Put"]["Item"]}}
+    assert [relay(it, None)["published"] for it in ({"Records": [record]}, {})] == [3, 1]
+    assert [it.content for it in sent] == [A[0].body, A[1].body, spaced.body, B[0].body]
+
+
+def test_messages_wait_without_an_expiry_while_they_cannot_be_sent(client, table):
+    outbox = DynamoOutbox(table, client=client)
+    client.transact_write_items(TransactItems=outbox.items(*A))
+    away = outbox_handler(outbox, role(lambda _: httpx.Response(503), patience=0))
+    late = outbox_handler(outbox, role(accept([])))
+    assert (
+        away({}, None)
+        == late({}, context(lambda: 1))
+        == {"published": 0, "refused": 0, "delayed": 1}
+    )
+    unknown = role(lambda _: httpx.Response(403, json=refusal("producer.not_registered")))
+    with pytest.raises(LoginError):
+        outbox_handler(outbox, unknown)({}, None)
+    assert sum("expires_at" not in it for it in client.scan(TableName=table)["Items"]) == 3
+    assert late({}, None)["published"] == 3
+    with pytest.raises(InvalidMessage, match="bytes"):
+        outbox.commit(story(headline="x" * 300_000))

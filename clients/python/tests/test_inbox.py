@@ -1,0 +1,235 @@
+"""`Inbox.handle` with each driver and framework, and the safety of `record`."""
+
+import asyncio
+import contextlib
+import inspect
+import sqlite3
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import aiosqlite
+import asyncpg
+import psycopg
+import psycopg2.extras
+import psycopg2.pool
+import pytest
+import storybus
+from opentelemetry.instrumentation.dbapi import instrument_connection
+from sqlalchemy import create_engine, orm
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+from storybus_client import (
+    AsyncInbox,
+    Consumer,
+    DatabaseAdapter,
+    Inbox,
+    Received,
+    TransactionError,
+    enqueue,
+    enqueue_async,
+)
+from storybus_client.aws import sqs_handler
+from support import snapshots, story
+
+FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
+inbox = Inbox()
+
+
+class Adapter(DatabaseAdapter):
+    def __init__(self, address):
+        self.db = psycopg.connect(address)
+
+    def query(self, sql, values):
+        cursor = self.db.execute(sql.replace("?", "%s"), values)
+        return cursor.description and cursor.fetchall()
+
+    def in_transaction(self):
+        return self.db.info.transaction_status != 0
+
+    def transaction(self):
+        return self.db.transaction()
+
+
+def url(address, driver="psycopg"):
+    return address.replace("postgres", f"postgresql+{driver}", 1)
+
+
+def django(address):
+    from django.conf import settings
+    from django.db import connection
+
+    given = psycopg.conninfo.conninfo_to_dict(address)
+    database = {name.removeprefix("db").upper(): value for name, value in given.items()}
+    settings.configure(
+        DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}}
+    )
+    return connection
+
+
+def traced(connection):
+    return instrument_connection(__name__, connection, "database")
+
+
+def pipeline(address):
+    db = psycopg.connect(address, autocommit=True)
+    db.block = db.pipeline()
+    db.block.__enter__()
+    return db
+
+
+def psycopg2_autocommit(address):
+    db = psycopg2.connect(address, cursor_factory=psycopg2.extras.RealDictCursor)
+    db.autocommit = True
+    return db
+
+
+SOURCES = {
+    "sqlite3": sqlite3.connect,
+    "sqlite3 traced": lambda it: traced(sqlite3.connect(it)),
+    "sqlite3 SQLAlchemy": lambda it: create_engine(f"sqlite:///{it}"),
+    "psycopg": psycopg.connect,
+    "psycopg traced": lambda it: traced(psycopg.connect(it)),
+    "psycopg pipeline": pipeline,
+    "psycopg function": lambda it: lambda: psycopg.connect(it, row_factory=psycopg.rows.scalar_row),
+    "psycopg2 traced": lambda it: traced(psycopg2.connect(it)),
+    "psycopg2 autocommit": psycopg2_autocommit,
+    "psycopg2 pool": lambda it: psycopg2.pool.SimpleConnectionPool(1, 1, it),
+    "Connection": lambda it: create_engine(url(it, "psycopg2")).connect(),
+    "sessionmaker": lambda it: orm.sessionmaker(create_engine(url(it))),
+    "scoped_session": lambda it: orm.scoped_session(orm.sessionmaker(create_engine(url(it)))),
+    "Django": django,
+    "adapter": Adapter,
+}
+ASYNC_SOURCES = {
+    "aiosqlite": lambda it: lambda: aiosqlite.connect(it),
+    "psycopg": psycopg.AsyncConnection.connect,
+    "asyncpg pool": lambda it: asyncpg.create_pool(it, min_size=1),
+    "AsyncEngine": lambda it: create_async_engine(url(it)),
+    "AsyncSession": lambda it: AsyncSession(create_async_engine(url(it, "asyncpg"))),
+    "async_sessionmaker": lambda it: async_sessionmaker(create_async_engine(url(it, "asyncpg"))),
+}
+
+
+@pytest.fixture
+def address(name, request):
+    address = "desk.db" if "sqlite" in name else request.getfixturevalue("postgres")
+    subprocess.run([storybus.binary(), "outbox", "migrate", "--outbox", address], check=True)
+    return address
+
+
+def committed(address):
+    """The ids in the outbox, as another connection sees them."""
+    with contextlib.closing((psycopg if "://" in address else sqlite3).connect(address)) as db:
+        return [key for [key] in db.execute("SELECT key FROM sender_log ORDER BY key")]
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_each_message_has_one_committed_effect(name, address, caplog):
+    db = SOURCES[name](address)
+    inbox.create_table(db)
+    with pytest.raises(ZeroDivisionError):
+        inbox.handle(db, THIRD, lambda tx, it: enqueue(tx, it) / 0)
+    assert [inbox.handle(db, it, enqueue) for it in (SECOND, SECOND, FIRST)] == [True, False, False]
+    assert committed(address) == [SECOND.message_id] and "reset_story" in caplog.text
+    assert inbox.reset_story(db, FIRST.story["story_id"])
+    assert inbox.handle(db, FIRST, enqueue) and inbox.handle(db, THIRD, enqueue)
+    assert inbox.handle(db, story(sequence_number=10**30), enqueue)
+    assert len(committed(address)) == 4
+
+
+@pytest.mark.parametrize("name", ASYNC_SOURCES)
+def test_the_same_with_tasks_that_share_the_database(name, address):
+    async def cancelled(tx, message):
+        await enqueue_async(tx, message)
+        raise asyncio.CancelledError
+
+    async def work():
+        db, inbox = ASYNC_SOURCES[name](address), AsyncInbox()
+        db = await db if inspect.isawaitable(db) else db
+        await asyncio.gather(*(inbox.create_table(db) for _ in range(3)))
+        with pytest.raises(asyncio.CancelledError):
+            await inbox.handle(db, THIRD, cancelled)
+        results = await asyncio.gather(*(inbox.handle(db, SECOND, enqueue_async) for _ in range(3)))
+        assert sum(results) == 1 and not await inbox.handle(db, FIRST, enqueue_async)
+        with pytest.raises(TypeError, match="async"):
+            Inbox().handle(db, THIRD, enqueue)
+        assert committed(address) == [SECOND.message_id]
+
+    asyncio.run(work())
+
+
+def test_what_is_not_committed_is_an_error(postgres):
+    db = psycopg.connect(postgres)
+    db.execute("CREATE TABLE once (n INT UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+    inbox.create_table(db)
+    with pytest.raises(TransactionError, match="in a transaction already"):
+        inbox.handle(db, FIRST, print)
+    db.commit()
+
+    def swallows(tx, _):
+        with contextlib.suppress(psycopg.Error):
+            tx.execute("SELECT 1 / 0")
+
+    def rolls_back(*_):
+        raise psycopg.Rollback
+
+    for handler, text in [
+        (swallows, "aborted"),
+        (rolls_back, "rolled back"),
+        (lambda tx, _: tx.execute("INSERT INTO once VALUES (1), (1)"), "duplicate key"),
+        (lambda tx, it: inbox.handle(tx, it, print), "already"),
+        (enqueue_async, "async"),
+    ]:
+        with pytest.raises(Exception, match=text):
+            inbox.handle(db, FIRST, handler)
+    with pytest.raises(TransactionError, match="no open transaction"):
+        inbox.handle(create_engine(url(postgres), isolation_level="AUTOCOMMIT"), FIRST, print)
+    with pytest.raises(TypeError, match="DatabaseAdapter"):
+        inbox.handle(db.cursor(), FIRST, print)
+    with ThreadPoolExecutor(8) as threads:
+        assert sum(threads.map(lambda it: inbox.handle(db, it, print), [FIRST] * 20)) == 1
+
+
+@pytest.mark.parametrize("name", ["Connection"])
+def test_sqlalchemy_commits_a_transaction_that_has_only_a_message(name, address):
+    with SOURCES[name](address) as connection:
+        enqueue(connection, FIRST)
+        connection.commit()
+    assert committed(address) == [FIRST.message_id]
+
+
+@pytest.mark.parametrize("name", ["sqlite3", "psycopg", "psycopg2 traced", "scoped_session"])
+def test_record_does_not_take_its_own_uncommitted_row_for_an_effect(name, address):
+    db = SOURCES[name](address)
+    inbox.create_table(db)
+
+    def is_acknowledged(end):
+        handler = sqs_handler(lambda it: inbox.record(db, it) and enqueue(db, it) and end())
+        event = {"Records": [{"messageId": "1", "body": FIRST.body.decode()}]}
+        return not handler(event, None)["batchItemFailures"]
+
+    assert not is_acknowledged(lambda: 1 / 0) and not is_acknowledged(lambda: None)
+    # A later transaction on the same connection is not the handler's.
+    assert is_acknowledged(lambda: db.commit() or enqueue(db, SECOND))
+    db.commit()
+    assert committed(address) == [FIRST.message_id, SECOND.message_id]
+
+    # As for a webhook, around which there is no loop.
+    assert inbox.record(db, Received(THIRD))
+    with pytest.raises(TransactionError, match="earlier attempt"):
+        inbox.record(db, Received(THIRD))
+    assert inbox.record(db, Received(THIRD))
+
+
+def test_the_loop_does_not_acknowledge_a_savepoint(bus, postgres):
+    db, consumer = psycopg.connect(postgres), Consumer(**bus.consumer.login)
+    inbox.create_table(db)
+    db.execute("SELECT 1")
+    bus.producer.publish(story().body)
+
+    def handle(message):
+        consumer.stop()
+        with db.transaction():
+            inbox.record(db, message)
+
+    consumer.run(handle, retry_delay=0)
+    assert len(bus.consumer.pull()) == 1

@@ -1,0 +1,228 @@
+"""The loop against a queue that counts receives, on a simulated clock."""
+
+import asyncio
+import json
+import math
+import os
+import random
+from collections import defaultdict
+from pathlib import Path
+from types import SimpleNamespace
+
+import httpx
+import pytest
+from storybus_client import AsyncConsumer, ConfigError, Refused
+from storybus_client._breaker import Breaker, FailureRecord
+from support import Scripted, label, now, refusal, simulate, snapshots
+
+SCENARIOS = json.loads(Path(os.environ["TEST_SCENARIOS"]).read_text())["scenarios"]
+
+
+class Fifo(Scripted):
+    """As SQS: it holds back only what is behind a hidden message."""
+
+    def __init__(self, stories, length=1, max_receives=5):
+        super().__init__(self._answer)
+        messages = [it for n in range(stories) for it in snapshots(length, f"{n}-")]
+        self.entries = [SimpleNamespace(message=it, count=0, until=0, handle="") for it in messages]
+        self.max_receives, self.dead, self.done, self.polls = max_receives, [], [], 0
+        self.consumer, self.broken = AsyncConsumer(**self.options("c1")), None
+
+    async def _answer(self, request):
+        await asyncio.sleep(0.01)
+        if self.broken:
+            return self.broken
+        if request.method == "GET":
+            self.polls += 1
+            end = now() + int(request.url.params["wait"])
+            while not (listed := self._take(request.url.params)) and now() < end:  # noqa: ASYNC110
+                await asyncio.sleep(0.5)
+            self.polls -= 1
+            headers = {"storybus-max-receives": str(self.max_receives)}
+            return httpx.Response(200, json={"messages": listed}, headers=headers)
+        body = json.loads(request.content)
+        assert 1 <= len(body["receipt_handles"]) <= 10
+        for entry in [it for it in self.entries if it.handle in body["receipt_handles"]]:
+            assert entry.until > now()
+            if "delay_seconds" in body:
+                entry.until = now() + body["delay_seconds"]
+            else:
+                self._remove(entry, self.dead if "reason" in body else self.done)
+        return httpx.Response(200, json={"ok": []})
+
+    def _remove(self, entry, place):
+        self.entries.remove(entry)
+        place.append(label(entry.message))
+
+    def _take(self, query):
+        listed, hidden = [], set()
+        for it in list(self.entries):
+            if it.until > now() or it.message.correlation_id in hidden:
+                hidden.add(it.message.correlation_id)
+            elif it.count >= self.max_receives:
+                self._remove(it, self.dead)
+            elif len(listed) < int(query["max"]):
+                it.count, it.until = it.count + 1, now() + int(query["visibility"])
+                it.handle = f"{label(it.message)}/{it.count}"
+                entry = {"receipt_handle": it.handle, "receive_count": it.count}
+                listed.append({**entry, "envelope": it.message.envelope})
+        return listed
+
+    def drain(self, handler, loops=1, **options):
+        """Returns the time that it took."""
+
+        async def work():
+            running = asyncio.gather(*(self.consumer.run(handler, **options) for _ in range(loops)))
+            while self.entries and not running.done():
+                assert now() < 10_000
+                await asyncio.sleep(1)
+            self.consumer.stop()
+            await running
+            return now()
+
+        return simulate(work())
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda it: it["name"])
+def test_the_scenarios_of_every_language(scenario):
+    breaker, records = Breaker(), defaultdict(FailureRecord)
+    for step in scenario["steps"]:
+        at = step["at"]
+        for kind in ("rejected", "unavailable"):
+            for name in step.get(kind, ""):
+                breaker.failed(records[name], at, is_rejected=kind == "rejected")
+        for name in step.get("delivered", ""):
+            breaker.delivered(records.pop(name, FailureRecord()), step.get("began", at), at)
+        for expected in ("try", "probe", "give_up"):
+            for name in step.get(expected, ""):
+                assert (
+                    breaker.next_attempt(records[name], scenario["max_rejections"], at) == expected
+                ), step
+        if "probe_interval" in step:
+            interval = breaker.probe_interval(at)
+            assert (interval and math.floor(interval)) == step["probe_interval"], step
+
+
+@pytest.mark.parametrize(("stories", "seconds"), [(5, 1600), (30, 150)])
+def test_an_outage_makes_no_dead_letter(stories, seconds, caplog):
+    caplog.set_level("CRITICAL")
+    queue, states = Fifo(stories), []
+
+    async def handler(message):
+        states.append(queue.consumer.health().state)
+        if now() < seconds:
+            raise ConnectionError
+
+    assert queue.drain(handler) < seconds + 60
+    assert (queue.dead, states[10], states[-1]) == ([], "paused", "running") and len(states) < 300
+
+
+@pytest.mark.parametrize("seed", range(1, 1 + int(os.environ.get("TEST_SEEDS", 3))))
+def test_stories_stay_in_order_through_outages_and_bad_messages(seed, caplog):
+    caplog.set_level("CRITICAL")
+    chance, queue, applied = random.Random(seed), Fifo(12, 4), defaultdict(list)
+    bad = {label(it.message) for it in chance.sample(queue.entries, 2)}
+    up, down = chance.uniform(3, 20), chance.uniform(10, 200)
+
+    async def handler(message):
+        await asyncio.sleep(chance.random())
+        if label(message) in bad or (now() < 500 and now() % (up + down) > up):
+            raise ConnectionError
+        applied[message.correlation_id].append(label(message))
+
+    options = {"max_messages": [1, 10][seed % 2], "concurrency": [1, 4][seed // 2 % 2]}
+    queue.drain(handler, loops=chance.choice([1, 2]), **options)
+    assert bad <= set(queue.dead) and len(queue.dead) <= 6
+    assert all(it == sorted(set(it)) for it in applied.values())
+    assert sum(map(len, applied.values())) + len(queue.dead) == 48
+
+
+@pytest.mark.parametrize(("concurrency", "max_receives"), [(1, 1), (5, 5)])
+def test_a_message_that_kills_the_process_dies_alone(concurrency, max_receives):
+    queue = Fifo(20, 2, max_receives)
+
+    async def live():
+        async def handler(message):
+            await asyncio.sleep(0.5)
+            if label(message) == "9-1":
+                queue.broken = httpx.Response(502)
+                process.cancel()
+            await asyncio.sleep(0.5)
+
+        process = asyncio.create_task(queue.consumer.run(handler, concurrency=concurrency))
+        await asyncio.wait([process], timeout=100)
+        process.cancel()
+        await asyncio.wait([process])
+        queue.broken = None
+
+    async def supervise():
+        while queue.entries:
+            await live()
+
+    simulate(supervise())
+    assert queue.dead == ["9-1"]
+
+
+def test_stories_run_side_by_side_and_an_idle_loop_has_one_receive():
+    queue, running, polls = Fifo(16, 2), [], []
+
+    async def handler(message):
+        running.append(queue.consumer.health().in_progress)
+        await asyncio.sleep(50 if label(message) == "15-2" else 5)
+        polls.append(queue.polls)
+
+    assert queue.drain(handler, concurrency=8) < 75
+    assert (max(running), polls[-1]) == (8, 1)
+
+
+@pytest.mark.parametrize(("max_messages", "seconds"), [(1, 1), (10, 62)])
+def test_a_hanging_handler_leaves_other_stories_to_an_idle_loop(max_messages, seconds):
+    queue, times = Fifo(30), []
+
+    async def handler(message):
+        times.append(now())
+        await asyncio.sleep(500 if label(message) == "5-1" else 0)
+
+    queue.drain(handler, loops=2, max_messages=max_messages)
+    assert len(times) == 30 and max(times) < seconds
+
+
+def test_a_handler_gets_a_warning_and_then_fails(caplog):
+    queue, ends = Fifo(1, 2), []
+
+    async def handler(message):
+        if label(message) == "0-1":
+            await asyncio.sleep(9)
+            ends.append(queue.consumer.health().state)
+            await asyncio.sleep(2)
+            ends.append("not cancelled")
+
+    queue.drain(handler, handler_timeout=10)
+    assert (ends, queue.dead, queue.done) == (["slow"] * 5, ["0-1"], ["0-2"])
+    assert caplog.text.index("more than 5 s") < caplog.text.index("handler_timeout of 10 s")
+    assert queue.consumer.health().state == "stopped"
+
+
+def test_the_health_follows_the_bus_and_says_why_the_loop_has_ended(caplog):
+    queue = Fifo(0)
+    seen = [queue.consumer.health()]
+
+    async def work():
+        running = asyncio.create_task(queue.consumer.run(print))
+        for answer in (httpx.Response(503), None, httpx.Response(403, json=refusal("a.rule"))):
+            queue.broken = answer
+            await asyncio.sleep(40)
+            seen.append(queue.consumer.health())
+        await running
+
+    with pytest.raises(Refused):
+        simulate(work())
+    assert [it.state for it in seen] == ["starting", "disconnected", "running", "failed"]
+    assert [it.is_healthy for it in seen] == [False, False, True, False]
+    assert "a.rule" in seen[-1].reason and "the consumer ends" in caplog.text
+
+
+@pytest.mark.parametrize("name", ["concurrency", "handler_timeout"])
+def test_an_option_out_of_range_is_named(name):
+    with pytest.raises(ConfigError, match=name):
+        Fifo(1).drain(print, **{name: 0})

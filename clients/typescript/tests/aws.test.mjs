@@ -1,0 +1,185 @@
+// The parts for Lambda, with an emulator of DynamoDB.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DynamoDB, waitUntilTableExists } from "@aws-sdk/client-dynamodb";
+import { LoginError, newId, Producer } from "storybus-client";
+import { RoleProducer, sqsHandler } from "storybus-client/aws";
+import { DynamoInbox, DynamoOutbox, outboxHandler } from "storybus-client/dynamodb";
+import {
+  accepted,
+  bodies,
+  failure,
+  label,
+  logger,
+  now,
+  refusal,
+  reply,
+  scripted,
+  simulate,
+  snapshots,
+  startBus,
+  story,
+  wait,
+} from "./support.mjs";
+
+const [a, b] = [snapshots(3, "a"), snapshots(2, "b")];
+const credentials = { accessKeyId: "local", secretAccessKey: "local" };
+const aws = { region: "eu-west-1", endpoint: process.env.TEST_DYNAMODB, credentials };
+const tenSeconds = { getRemainingTimeInMillis: () => (10 - now()) * 1000 };
+
+function returned(handler) {
+  const Records = [...a, ...b].map((it) => ({
+    messageId: label(it),
+    body: it.body,
+    attributes: { MessageGroupId: it.correlationId, ApproximateReceiveCount: "2" },
+    messageAttributes: { redelivery: { stringValue: "replay:j1" } },
+  }));
+  return simulate(async () => {
+    const { batchItemFailures } = await sqsHandler(handler, { logger })({ Records }, tenSeconds);
+    assert(now() < 10);
+    return batchItemFailures.map((it) => it.itemIdentifier).join(" ");
+  });
+}
+
+test("a failure returns the rest of its story and no other", async () => {
+  const seen = [];
+  assert.equal(await returned((it) => seen.push(it) && assert.notEqual(label(it), "a2")), "a2 a3");
+  assert.deepEqual(bodies(seen), bodies([a[0], a[1], ...b]));
+  assert.deepEqual([seen[0].receiveCount, seen[0].redelivery], [2, "replay:j1"]);
+  await assert.rejects(sqsHandler(assert.fail)({}), /not from SQS/);
+});
+
+test("the function answers before its time ends", async () => {
+  assert.equal(await returned(() => wait(4)), "a3 b1 b2");
+  assert.equal(await returned((it) => label(it) === "a2" && new Promise(() => {})), "a2 a3 b1 b2");
+});
+
+test("retries end with the time of the function", async () => {
+  for (const answer of [() => reply(503), () => new Promise(() => {})]) {
+    const producer = new Producer(scripted(answer).options);
+    await simulate(async () => {
+      const error = await failure(producer.publish(a[0], { context: tenSeconds }));
+      assert(error.pending === a[0] && now() > 3 && now() <= 9);
+    });
+    assert.equal(await returned((it) => label(it) === "b2" && producer.publish(it)), "b2");
+  }
+});
+
+const role = (fetch, options) =>
+  new RoleProducer({
+    url: "http://127.0.0.1:1/$default/v1",
+    workspace: "t1",
+    ...aws,
+    fetch,
+    logger,
+    ...options,
+  });
+const accept = (sent) => async (url, init) =>
+  sent.push({ url, ...init }) && reply(202, accepted(init.body));
+
+test("a role signs as the AWS SDK does", async () => {
+  const [sent, session] = [[], { ...credentials, sessionToken: "token" }];
+  await role(accept(sent), { credentials: async () => session }).publish(a[0]);
+  const [{ url, headers, body }] = sent;
+  const { host, pathname: path } = new URL(url);
+  const date = headers["x-amz-date"].replace(/(....)(..)(..T..)(..)/, "$1-$2-$3:$4:");
+  const signer = await new DynamoDB({ ...aws, credentials: session }).config.signer();
+  const expected = await signer.sign(
+    { method: "POST", path, headers: { host }, body },
+    {
+      signingDate: new Date(date),
+      signingService: "execute-api",
+      unsignableHeaders: new Set(["x-amz-content-sha256"]),
+    },
+  );
+  assert.deepEqual([headers.authorization, body], [expected.headers.authorization, a[0].body]);
+  await assert.rejects(
+    role(() => reply(403, { message: "Forbidden" })).publish(a[0]),
+    /execute-api:Invoke/,
+  );
+});
+
+async function createTable() {
+  const [client, TableName] = [new DynamoDB(aws), newId()];
+  const keys = Object.entries({ pk: "HASH", sk: "RANGE" });
+  await client.createTable({
+    TableName,
+    BillingMode: "PAY_PER_REQUEST",
+    AttributeDefinitions: keys.map(([AttributeName]) => ({ AttributeName, AttributeType: "S" })),
+    KeySchema: keys.map(([AttributeName, KeyType]) => ({ AttributeName, KeyType })),
+  });
+  await waitUntilTableExists({ client, minDelay: 1, maxWaitTime: 60 }, { TableName });
+  const ConditionExpression = "attribute_not_exists(pk)";
+  return {
+    client,
+    inbox: new DynamoInbox(TableName, { client, logger }),
+    outbox: new DynamoOutbox(TableName, { client }),
+    once: (S) => [
+      { Put: { TableName, Item: { pk: { S: "effect" }, sk: { S } }, ConditionExpression } },
+    ],
+    lasting: async () =>
+      (await client.scan({ TableName })).Items.filter((it) => !it.expires_at).length,
+  };
+}
+
+test("the inbox tells a duplicate from other cancellations", async (t) => {
+  const { client, inbox, once, lasting } = await createTable();
+  const CancellationReasons = [{ Code: "None" }, { Code: "TransactionConflict" }];
+  t.mock.method(client, "send", () => Promise.reject({ CancellationReasons }), { times: 2 });
+  const commit = (n) => inbox.commit(a[n], once(`${n}`));
+  assert.deepEqual([await commit(1), await commit(1), await commit(0)], [true, false, false]);
+  await assert.rejects(inbox.commit(a[2], once("1")), /TransactionCanceled/);
+  assert((await inbox.resetStory("a")) && (await commit(0)) && (await commit(2)));
+  assert.equal(await lasting(), 3);
+});
+
+test("relays side by side keep the order and what is refused", async (t) => {
+  const [{ outbox }, bus] = [await createTable(), await startBus(t)];
+  const good = [story("large", { headline: "x".repeat(200_000) })];
+  while (good.length < 8) good.push(good.at(-1).nextSnapshot({}));
+  const bad = good[0].nextSnapshot({ story_type: "WRONG" });
+  for (const message of good.toSpliced(1, 0, bad)) await outbox.commit(message);
+  const relay = () =>
+    outboxHandler(outbox, { producer: new Producer(bus.producer.login), logger })({});
+  const [one, two] = await Promise.all([relay(), relay()]);
+  assert.deepEqual([one.published + two.published, one.refused + two.refused], [8, 1]);
+  assert.deepEqual((await bus.consumer.pull()).map(label), good.map(label));
+  const { message, reason } = (await outbox.refused().next()).value;
+  assert(message.body === bad.body && reason.includes("story-context.enum"));
+  assert((await outbox.discard(bad.messageId)) && (await outbox.refused().next()).done);
+});
+
+test("the order is that of the commits, whatever clock and stream say", async (t) => {
+  const [{ client, outbox, once }, sent] = [await createTable(), []];
+  const spaced = JSON.stringify(a[2], null, 1);
+  const overtaken = await outbox.items(spaced);
+  const later = Date.now() + 60_000;
+  const clock = t.mock.method(Date, "now", () => later);
+  const ahead = await outbox.items(a[0], b[0], a[1]);
+  clock.mock.restore();
+  await client.transactWriteItems({ TransactItems: [...ahead, ...once("1")] });
+  await assert.rejects(client.transactWriteItems({ TransactItems: overtaken }));
+  await assert.rejects(outbox.commit(b[1], once("1")));
+  await outbox.commit(spaced);
+  t.mock.method(client, "send", async () => ({ Items: [ahead[1].Put.Item] }), { times: 1 });
+  const relay = outboxHandler(outbox, { producer: role(accept(sent)) });
+  const Records = [{ eventName: "INSERT", dynamodb: { Keys: overtaken[0].Put.Item } }];
+  assert.deepEqual([(await relay({ Records })).published, (await relay({})).published], [3, 1]);
+  assert.deepEqual(bodies(sent), [a[0].body, a[1].body, spaced, b[0].body]);
+});
+
+test("messages wait without an expiry while they cannot be sent", async () => {
+  const { outbox, lasting } = await createTable();
+  await Promise.all(a.map((it) => outbox.commit(it)));
+  const relay = (answer, context) =>
+    outboxHandler(outbox, { producer: role(answer, { patienceMs: 0 }), logger })({}, context);
+  const delayed = { published: 0, refused: 0, delayed: 1 };
+  assert.deepEqual(await relay(() => reply(503)), delayed);
+  assert.deepEqual(await relay(accept([]), { getRemainingTimeInMillis: () => 900 }), delayed);
+  await assert.rejects(
+    relay(() => reply(403, refusal("producer.not_registered"))),
+    LoginError,
+  );
+  assert.deepEqual([await lasting(), (await relay(accept([]))).published], [3, 3]);
+});
