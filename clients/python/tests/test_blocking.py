@@ -49,6 +49,19 @@ def handle(_):
     assert run(script, bus) == ["1", "-15"]
 
 
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_a_signal_that_does_not_wake_the_main_thread_stops_the_loop(bus, concurrency):
+    script = f"""
+import signal, threading
+from storybus_client import Consumer, Producer
+Producer(**P).publish(BODY)
+later = threading.Timer(0.1, signal.raise_signal, [signal.SIGTERM])
+(consumer := Consumer(**C)).run(lambda _: later.start(), concurrency={concurrency})
+print(consumer.health().state)
+"""
+    assert run(script, bus) == ["stopped"]
+
+
 def test_a_header_that_trickles_ends_at_the_timeout():
     def serve():
         with server.accept()[0] as client, contextlib.suppress(OSError):

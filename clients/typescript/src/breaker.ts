@@ -80,7 +80,8 @@ export class Breaker {
     const isUsedUp =
       message.strikes >= maxRejections &&
       message.rejections >= maxRejections + 2 * this.#toleranceAt(now);
-    const isOneOfFew = !this.isPaused && message.streak === this.#streak;
+    const isOneOfFew =
+      !this.isPaused && message.streak === this.#streak && message.strikes > message.evidence;
     const isToBlame = message.isSuspect || isOneOfFew || (tookAnother && !message.inOutage);
     if (isUsedUp && isToBlame && !this.#isCancelled(message)) return "give_up";
     return this.isPaused && !tookAnother ? "probe" : "try";

@@ -103,7 +103,7 @@ test("a private authority is trusted only when it is named, also in a bundle", a
       minify: true,
       platform: "node",
       format: "esm",
-      outfile: "bundle.mjs",
+      outfile: `${process.cwd()}/bundle.mjs`,
     });
     assert.match(String(execSync("node bundle.mjs")), /duplicate: false/);
   } finally {

@@ -4,12 +4,13 @@ A producer sends in the caller's thread. A consumer's loop has threads while it 
 extend the visibility timeout while a handler blocks.
 """
 
+import contextlib
 import contextvars
 import math
 import queue
 import threading
 from collections.abc import Callable, Iterable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 
 from typing_extensions import Self, Unpack
 
@@ -25,6 +26,9 @@ from ._run_options import RunOptions, RunSettings
 from ._runtime import BLOCKING, complete, resolve
 from ._settings import Options
 from ._signals import stop_on_signals
+
+# A signal that comes just before a thread blocks does not wake it, so the main thread polls.
+_SIGNAL_SECONDS = 0.2
 
 
 class _BlockingProducer(AsyncProducer):
@@ -165,6 +169,8 @@ class _Workers:
         """Returns after `close`. Raises what must end the program, such as SystemExit."""
         if not self._is_pool:
             self._work()
+        while not self._ended.done():
+            wait([self._ended], _SIGNAL_SECONDS)
         if error := self._ended.result():
             raise error
 
@@ -172,9 +178,14 @@ class _Workers:
         self._calls.put(None)
         resolve(self._ended)
 
+    def _next_call(self) -> _HandlerCall | None:
+        while True:
+            with contextlib.suppress(queue.Empty):
+                return self._calls.get(timeout=None if self._is_pool else _SIGNAL_SECONDS)
+
     def _work(self) -> None:
         try:
-            while call := self._calls.get():
+            while call := self._next_call():
                 error = complete(call_handler(BLOCKING, self._handler, call.message))
                 self._idle.release()
                 resolve(call, error)

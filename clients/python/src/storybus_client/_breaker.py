@@ -79,7 +79,11 @@ class Breaker:
             message.strikes >= max_rejections
             and message.rejections >= max_rejections + 2 * self._tolerance_at(now)
         )
-        is_one_of_few = not self.is_paused and message.streak == self._streak
+        is_one_of_few = (
+            not self.is_paused
+            and message.streak == self._streak
+            and message.strikes > message.evidence
+        )
         is_to_blame = (
             message.is_suspect or is_one_of_few or (took_another and not message.in_outage)
         )
