@@ -143,11 +143,11 @@ def test_a_message_that_kills_the_process_dies_alone(concurrency, max_receives):
 
     async def live():
         async def handler(message):
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(0.2)
             if label(message) == "9-1":
                 queue.broken = httpx.Response(502)
                 process.cancel()
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(0.2)
 
         process = asyncio.create_task(queue.consumer.run(handler, concurrency=concurrency))
         await asyncio.wait([process], timeout=100)

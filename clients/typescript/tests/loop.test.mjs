@@ -154,8 +154,8 @@ test("a message that kills the process dies alone", async () => {
       while (queue.entries.size > 0) {
         const stop = new AbortController();
         const handler = async (message) => {
-          await wait(0.5);
-          if (label(message) !== "9-1") return wait(0.5);
+          await wait(0.2);
+          if (label(message) !== "9-1") return wait(0.2);
           queue.broken = [502];
           stop.abort();
         };
