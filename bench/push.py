@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 STORIES = 16
-ROUNDS = 3
+ROUNDS = 10
 
 
 class Endpoints:

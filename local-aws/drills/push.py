@@ -4,6 +4,9 @@ import json
 import random
 import threading
 import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
@@ -46,6 +49,24 @@ class Endpoint(ThreadingHTTPServer):
             return 204
 
 
+class Firewall(Endpoint):
+    """Lets 10 requests through in each period, and answers 403 to the rest while it is away."""
+
+    def __init__(self, period_seconds: int) -> None:
+        super().__init__()
+        self.period_seconds = period_seconds
+        self.counts: Counter[float] = Counter()
+
+    def answer(self, body: bytes, headers: dict[str, str]) -> int:
+        with self.lock:
+            period = time.monotonic() // self.period_seconds
+            self.counts[period] += 1
+            if self.is_away and self.counts[period] > 10:
+                return 403
+            self.handled.append(json.loads(body))
+            return 204
+
+
 class Handler(BaseHTTPRequestHandler):
     server: Endpoint
 
@@ -78,12 +99,37 @@ def pass_failing_messages(workspace: Workspace, endpoint: Endpoint, consumer: Cl
     wait_for("the dead letter", lambda: workspace.admin(letters)["messages"], 90)
 
 
+@contextmanager
+def behind_firewall(stack: Stack, period_seconds: int) -> Iterator[None]:
+    """Pushes 60 good messages through a rate limit, while the caller does something else."""
+    with Firewall(period_seconds) as endpoint:
+        threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+        workspace = Workspace(stack)
+        url = f"http://127.0.0.1:{endpoint.server_port}/hook"
+        path = f"consumers/{workspace.connect('consumers', push_url=url, max_receives=3).id}"
+        workspace.publish(60, is_one_story=False)
+        yield
+
+        def ended() -> int:
+            dead = workspace.admin(f"{path}/queue")["dead_lettered"]
+            check(dead <= 4, f"a rate limit has made {dead} dead letters")
+            return len({envelope["message_id"] for envelope in endpoint.handled}) + int(dead)
+
+        wait_for("four periods of the rate limit", lambda: ended() > 30, 300)
+        endpoint.is_away = False
+        wait_for("the messages behind the rate limit", lambda: ended() == 60, 180)
+        workspace.operator.patch(f"admin/tenants/{workspace.id}/{path}", {"push_url": None})
+        endpoint.shutdown()
+
+
 def short(stack: Stack) -> str:
-    return run(stack, away_seconds=5, stories=2)
+    with behind_firewall(stack, period_seconds=10):
+        return run(stack, away_seconds=5, stories=2)
 
 
 def long(stack: Stack) -> str:
-    return run(stack, away_seconds=3600, stories=20)
+    with behind_firewall(stack, period_seconds=30):
+        return run(stack, away_seconds=3600, stories=20)
 
 
 def run(stack: Stack, away_seconds: int, stories: int) -> str:

@@ -292,6 +292,10 @@ pub struct Consumer {
     /// Its endpoint, if the bus pushes its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<Box<Push>>,
+    /// When its endpoint was removed, if messages waited then. The bus limits its receives instead of the
+    /// queue, which has counted those of push. Never set for a consumer with a reader's role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push_ended_at: Option<Millis>,
     /// Whether it may start replays and redrives of its own queue.
     pub self_service: bool,
     /// The skills that an operator has registered for it.
@@ -311,6 +315,7 @@ impl Default for Consumer {
             pause: None,
             former_filters: Vec::new(),
             push: None,
+            push_ended_at: None,
             self_service: true,
             registrations: Vec::new(),
         }

@@ -108,11 +108,11 @@ impl Bus {
             max_receives: consumer.max_receives,
             attempt: request.attempt.clone(),
         };
-        self.ports
-            .queues
-            .receive(&queue, &receive)
-            .await
-            .map_err(|e| refused_by_store("receive", &e))
+        let received = match consumer.push_ended_at {
+            Some(at) => self.receive_after_push(&queue, receive, at).await,
+            None => self.ports.queues.receive(&queue, &receive).await,
+        };
+        received.map_err(|e| refused_by_store("receive", &e))
     }
 
     /// Acknowledges: an answer for each handle, in order.

@@ -132,6 +132,10 @@ impl Breaker {
             (message.in_outage, message.strikes, message.evidence) = (true, 0, 0);
         }
         message.evidence = message.evidence.saturating_add(took_another.into());
+        // A message that always got a 500 is not to blame when a firewall begins to answer 403.
+        if kind == FailureKind::Rejected && message.rejections == 0 {
+            message.evidence = 0;
+        }
         // A suspect's failure says nothing about a receiver that has been reliable.
         if message.streak != Some(self.streak) && (!message.is_suspect() || self.tolerance(now) > 0) {
             message.streak = Some(self.streak);
@@ -158,7 +162,9 @@ impl Breaker {
         let (is_paused, took_another) = (self.paused_since.is_some(), self.has_delivered_since(message));
         let is_used_up = message.strikes >= max_rejections
             && message.rejections >= max_rejections.saturating_add(self.tolerance(now).saturating_mul(2));
-        let is_one_of_few = !is_paused && message.streak == Some(self.streak);
+        // The first to fail after each delivery is not one of few: the others have not had their turn.
+        let is_one_of_few =
+            !is_paused && message.streak == Some(self.streak) && message.strikes > message.evidence;
         let is_to_blame = message.is_suspect() || is_one_of_few || (took_another && !message.in_outage);
         if is_used_up && is_to_blame && !self.is_cancelled(message) {
             NextAttempt::GiveUp
@@ -179,6 +185,12 @@ impl Breaker {
     #[must_use]
     pub fn paused_since(&self) -> Option<Millis> {
         self.paused_since
+    }
+
+    /// When the latest attempt began that delivered a message.
+    #[must_use]
+    pub fn delivered_at(&self) -> Option<Millis> {
+        self.delivered_at
     }
 
     /// When the last pause ended.

@@ -131,17 +131,21 @@ fn only_rejections_count_towards_the_dead_letters() {
 }
 
 #[test]
-fn many_rejected_messages_become_dead_letters_once_the_endpoint_has_taken_another() {
+fn many_rejected_messages_become_dead_letters_while_the_endpoint_takes_others() {
     for host in HOSTS {
         let pushed = Pushed::new(|number, _| status(if number < 3000 { 422 } else { 204 }));
         let mut bus = pushed.start(host);
         pushed.publish(stories(30, 1));
         bus.run(5);
-        pushed.publish([3000]);
-        bus.run(90);
+        let good = [3000, 3001, 3002, 3003, 3004];
+        for number in good {
+            assert!(pushed.dead_letters() <= 4, "{host:?}");
+            pushed.publish([number]);
+            bus.run(25);
+        }
         assert_eq!(
             (pushed.dead_letters(), pushed.accepted()),
-            (30, vec![3000]),
+            (30, good.to_vec()),
             "{host:?}"
         );
     }
@@ -290,4 +294,56 @@ fn a_request_that_was_cut_off_is_repeated_within_35_seconds() {
         pushed.start(host).run(35);
         assert_eq!(pushed.accepted(), [1, 2, 3], "{host:?}");
     }
+}
+
+#[test]
+fn rejected_messages_among_good_ones_become_dead_letters_without_further_traffic() {
+    for host in HOSTS {
+        let pushed = Pushed::new(|number, _| status(if number % 1000 == 0 { 422 } else { 204 }));
+        pushed.publish(stories(100, 2));
+        pushed.start(host).run(30);
+        assert_eq!(
+            (pushed.dead_letters(), pushed.accepted().len()),
+            (10, 190),
+            "{host:?}"
+        );
+    }
+}
+
+#[test]
+fn a_consumer_that_pulls_again_has_all_receives_of_the_messages_that_waited() {
+    for host in HOSTS {
+        let pushed = Pushed::new(|_, _| status(503));
+        pushed.publish(stories(2, 2));
+        pushed.start(host).run(600);
+        pushed.change(json!({"push_url": null})).is_ok();
+        let (tenant, consumer) = (&pushed.room.tenant, &pushed.room.consumer);
+        let path = format!("/v1/tenants/{tenant}/consumers/{}/messages", consumer.id);
+        for expected in [vec![1; 4], vec![2; 4], vec![3; 4], vec![]] {
+            pushed.world.clock.advance(super::SECOND * 100);
+            let answer = pushed.world.send(super::ask("GET", path.clone()).of(consumer));
+            let messages = answer.json["messages"].as_array().expect("messages");
+            assert_eq!(
+                Vec::from_iter(messages.iter().map(|one| one["receive_count"].clone())),
+                expected
+            );
+        }
+        assert_eq!(pushed.dead_letters(), 4);
+    }
+}
+
+#[test]
+fn messages_that_got_500_are_no_dead_letters_when_a_firewall_answers_403() {
+    let pushed = Pushed::new(|number, at| match (number % 200, at) {
+        (_, 100..) => status(403),
+        (0, _) => status(500),
+        _ => status(204),
+    });
+    let mut bus = pushed.start(Host::Process);
+    for number in stories(20, 1) {
+        pushed.publish([number]);
+        bus.run(3);
+    }
+    bus.run(200);
+    assert_eq!(pushed.dead_letters(), 0);
 }

@@ -2,6 +2,7 @@
 
 mod answers;
 mod budget;
+mod outages;
 mod settings;
 mod simulation;
 mod steering;

@@ -13,6 +13,7 @@ use crate::visit::Visit;
 
 pub(super) fn facts(v: &Visit, consumer: &Consumer) -> Facts {
     let Consumer {
+        push_ended_at: _,
         filter,
         max_receives,
         visibility_seconds,

@@ -186,6 +186,7 @@ impl TryFrom<Connection> for admin::Consumer {
             return Err(Refusal::internal());
         };
         let Consumer {
+            push_ended_at: _,
             filter,
             max_receives,
             visibility_seconds,
@@ -361,6 +362,7 @@ impl Bus {
                 at: self.ports.clock.now(),
             }));
         }
+        let has_backlog = members.push_url == Some(None) && self.may_have_backlog(tenant, id).await;
         let filter_changed = AtomicBool::new(false);
         let connection = self
             .connection_change(actor, &path(tenant, id), &write, |connection| {
@@ -377,6 +379,12 @@ impl Bus {
                         changed.pause.clone_from(&pause);
                     }
                     self.set_push(&mut changed, members, connection.version + 1)?;
+                    // The bus cannot count for a role that reads the queue itself.
+                    if changed.push.is_some() || changed.reader_role_arn.is_some() {
+                        changed.push_ended_at = None;
+                    } else if consumer.push.is_some() && has_backlog {
+                        changed.push_ended_at = Some(self.ports.clock.now());
+                    }
                     let filter = std::mem::replace(&mut changed.filter, consumer.filter.clone());
                     filter_changed.store(filter != changed.filter, Ordering::Relaxed);
                     changed.set_filter(filter, self.ports.clock.now());

@@ -1,27 +1,20 @@
-//! When a message is tried, and what its answer says about the endpoint. No input, no output.
+//! When a message is sent to an endpoint. No input, no output.
 //!
-//! A failure alone does not tell a bad message from a bad endpoint. Other stories do, so a message
-//! that has not failed is always tried at once. That is no more load than a healthy endpoint gets.
-//!
-//! | the endpoint is | because | a message that has failed |
-//! |---|---|---|
-//! | active | it has taken a message | is retried after its back-off |
-//! | paused | five messages failed, and it has taken none since | waits, except for a probe now and then |
-//! | throttled | it has asked to wait | waits, as do all others |
-//! | gone | it has answered 410 | waits for an operator, as do all others |
-//!
-//! A message is *bad* if it fails again although the endpoint has taken a later one. Its failures
-//! say nothing about the endpoint. The queue hands out the oldest message first, so retries get only
-//! a quarter of the time of the requests that may run side by side.
+//! The [`Breaker`] tells bad messages from outages, and the [`Throttle`] obeys an endpoint that asks
+//! to wait. This module adds the times. A message that has not failed is tried at once: that is no
+//! more load than a healthy endpoint gets. The queue hands out the oldest message first, so retries
+//! get only a quarter of the time of the requests that may run side by side.
 //!
 //! `crates/api/tests/routes/push/simulation.rs` holds all this to the promises of `docs/push.md`.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use storybus_protocol::breaker::{Breaker, FailureKind, FailureRecord, NextAttempt};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{LastAnswer, PushState, PushStatus};
 
+use super::throttle::{Jitter, Throttle, doubled};
 use crate::domain::time::Millis;
 use crate::domain::webhook::{Outcome, Reply};
 
@@ -36,29 +29,15 @@ const SHORT_REST: Duration = seconds(20);
 /// What each waiting story adds to the rest of all, so that looking at them leaves time for others.
 const REST_PER_STORY: Duration = Duration::from_millis(5);
 const LONGEST_CROWDED_REST: Duration = seconds(900);
-/// So many messages must fail before the endpoint pauses. One fewer can become dead letters.
-const FAILURES_TO_PAUSE: u32 = 5;
+/// After so many failures between deliveries of others, a message's back-off grows to the longest.
+const EVIDENCE_TO_SLOW_DOWN: u32 = 20;
 const FIRST_BACKOFF: Duration = seconds(1);
 const LONGEST_BACKOFF: Duration = seconds(300);
-/// The time between two probes of a paused endpoint grows from the first to the second.
-const PROBES: (Duration, Duration) = (seconds(1), seconds(10));
 /// Probes may all hit bad messages, so each message is also tried after a time in this range.
 const OVERDUE: (Duration, Duration) = (seconds(30), seconds(900));
-/// The first and the longest wait after a 429 without `Retry-After`.
-const RATE_LIMIT: (Duration, Duration) = (seconds(5), seconds(60));
 const LONGEST_RETRY_AFTER: Duration = seconds(3600);
-/// A `Retry-After` that may be about one message holds back the others for at most the first of these
-/// times within the second.
-const DOUBTFUL_HOLD: (Duration, Duration) = (seconds(30), seconds(120));
 /// A request of this length ties up what the endpoints share.
 const SLOW: Duration = seconds(5);
-
-/// Makes a time shorter by a random part.
-pub type Jitter<'a> = &'a (dyn Fn(Duration) -> Duration + Sync);
-
-fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
-    first.saturating_mul(2_u32.saturating_pow(times)).min(longest)
-}
 
 /// What the consumer's settings and the deployment allow.
 #[derive(Debug, Clone, Copy)]
@@ -89,13 +68,13 @@ pub struct FinishedAttempt {
 pub struct Failures {
     /// Those that lengthen its back-off.
     all: u32,
-    /// Those that count towards the dead letters.
-    rejected: u32,
+    record: FailureRecord,
     /// The status of the last rejection.
     pub status: u16,
     /// The status of the last answer, whatever it meant.
     pub(super) last_status: Option<u16>,
-    is_bad: bool,
+    #[serde(alias = "is_bad")]
+    had_second_chance: bool,
     /// When the last one began.
     pub(super) began: Option<Millis>,
     took: Duration,
@@ -125,27 +104,17 @@ pub enum Step {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EndpointState {
-    /// When the latest request began that delivered a message.
-    delivered_at: Option<Millis>,
+    #[serde(flatten)]
+    pub(super) breaker: Breaker,
+    #[serde(flatten)]
+    throttle: Throttle,
+    /// When a message was last delivered that had used its second chance. All others then get a new one.
+    misjudged_at: Option<Millis>,
     /// Requests that failed in a row.
     failures: u32,
     /// When the first of them ended.
     pub(crate) failing_since: Option<Millis>,
-    /// Messages that failed for the first time, in requests that began after `delivered_at`.
-    failed_messages: u32,
-    paused_since: Option<Millis>,
-    /// When the last pause ended.
-    pub(super) recovered_at: Option<Millis>,
-    /// Messages that got a 429 and may be good. One can be a bad message, two are a rate limit.
-    rate_limited: u32,
-    /// How often the rate limit has held everything back since the last delivery.
-    holds: u32,
-    held_until: Option<Millis>,
-    /// When the time of [`DOUBTFUL_HOLD`] began.
-    doubted_at: Option<Millis>,
     gone: bool,
-    /// How many requests may run at a time, while a rate limit makes them fewer.
-    window: Option<usize>,
     /// Whether the last request was slow.
     pub(super) is_slow: bool,
     /// About how many stories wait for a retry.
@@ -159,29 +128,26 @@ pub struct EndpointState {
 impl EndpointState {
     /// How long no message at all may be sent.
     pub(super) fn closed_for(&self, now: Millis) -> Option<Duration> {
-        let held = self.held_until.filter(|until| now < *until);
+        let held = self.throttle.held_until(now);
         (self.gone.then_some(LONGEST_REST)).or(held.map(|until| now.until(until)))
     }
 
     /// How many requests may run at a time, of the most that the settings allow.
     #[must_use]
     pub fn at_once(&self, most: usize) -> usize {
-        self.window.unwrap_or(most).clamp(1, most.max(1))
+        self.throttle.at_once(most)
     }
 
     /// Takes over what was stored, but keeps a later delivery: not each one is stored.
     pub(super) fn refresh(&mut self, stored: Self) {
-        let delivered_at = self.delivered_at.max(stored.delivered_at);
-        *self = Self {
-            delivered_at,
-            ..stored
-        };
+        let known = std::mem::replace(self, stored);
+        self.breaker.merge_deliveries(&known.breaker);
     }
 
     /// Whether this attempt changes nothing that another pusher or an operator has to know soon.
     pub(super) fn is_routine(&self, attempt: &FinishedAttempt) -> bool {
         attempt.reply.outcome() == Outcome::Delivered
-            && (self.failures, self.window) == (0, None)
+            && (self.failures, self.throttle.window, self.breaker.paused_since()) == (0, None, None)
             && self.is_slow == (attempt.began.until(attempt.ended) >= SLOW)
             && self.last.as_ref().map(|last| last.status) == Some(attempt.reply.status())
     }
@@ -214,34 +180,35 @@ impl EndpointState {
         if let Some(due) = earlier.due.filter(|due| now < *due) {
             return Step::Wait(now.until(due));
         }
-        let failed_in_outage = self.paused_since.is_some() || self.recovered_at > earlier.began;
-        if earlier.rejected >= limits.max_rejections && (earlier.is_bad || !failed_in_outage) {
-            return Step::DeadLetter;
-        }
         let turn = earlier.took * 4 / limits.lanes.max(1);
-        let retry = |probe| Step::Retry { turn, probe };
-        let Some(since) = self.paused_since else {
-            // It may have failed only because the endpoint was away, and then its story must not wait.
-            let has_second_chance = !earlier.is_bad && self.has_worked_since(earlier);
-            return if has_second_chance {
-                Step::Send
-            } else {
-                retry(None)
-            };
+        let probe = match self
+            .breaker
+            .next_attempt(&earlier.record, limits.max_rejections, now)
+        {
+            NextAttempt::GiveUp => return Step::DeadLetter,
+            _ if self.has_second_chance(earlier) => return Step::Send,
+            NextAttempt::Try => None,
+            NextAttempt::Probe if self.is_overdue(earlier, now) => None,
+            // Probes are for the messages that may be good.
+            NextAttempt::Probe if earlier.record.evidence() >= EVIDENCE_TO_SLOW_DOWN => {
+                return Step::Wait(Self::until_next_turn(jitter));
+            }
+            NextAttempt::Probe => self.breaker.probe_interval(now),
         };
-        let began = earlier.began.unwrap_or(since);
-        if began.until(now) >= since.until(began).clamp(OVERDUE.0, OVERDUE.1) {
-            retry(None)
-        } else if earlier.is_bad {
-            Step::Wait(Self::until_next_turn(jitter))
-        } else {
-            retry(Some((since.until(now) / 30).clamp(PROBES.0, PROBES.1)))
-        }
+        Step::Retry { turn, probe }
     }
 
-    /// A request that ended later may have begun before an outage, so their beginnings are compared.
-    fn has_worked_since(&self, earlier: &Failures) -> bool {
-        self.delivered_at.is_some() && self.delivered_at >= earlier.began
+    /// It may have failed only because the endpoint was away, and then its story must not wait for a turn.
+    fn has_second_chance(&self, earlier: &Failures) -> bool {
+        self.breaker.delivered_at() >= earlier.began
+            && (!earlier.had_second_chance || self.misjudged_at >= earlier.began)
+    }
+
+    fn is_overdue(&self, earlier: &Failures, now: Millis) -> bool {
+        let times = self.breaker.paused_since().zip(earlier.began);
+        times.is_some_and(|(paused, began)| {
+            began.until(now) >= paused.until(began).clamp(OVERDUE.0, OVERDUE.1)
+        })
     }
 
     /// Notes an attempt. If its message stays in the queue, returns what to remember of it.
@@ -260,7 +227,7 @@ impl EndpointState {
             error: attempt.reply.error().map(str::to_owned),
         });
         if attempt.reply.outcome() == Outcome::Delivered {
-            self.delivered(attempt, limits);
+            self.delivered(attempt, earlier.unwrap_or(&Failures::default()), limits);
             self.waiting = self.waiting.saturating_sub(earlier.is_some().into());
             return None;
         }
@@ -270,24 +237,13 @@ impl EndpointState {
         Some(failures)
     }
 
-    fn delivered(&mut self, attempt: &FinishedAttempt, limits: Limits) {
-        self.delivered_at = self.delivered_at.max(Some(attempt.began));
+    fn delivered(&mut self, attempt: &FinishedAttempt, earlier: &Failures, limits: Limits) {
+        self.breaker
+            .delivered(&earlier.record, attempt.began, attempt.ended);
+        self.throttle.delivered(limits.at_once, attempt.ended);
         (self.failures, self.failing_since, self.retry_at) = (0, None, None);
-        // A slow request from before the pause says nothing about the present.
-        if self.paused_since.is_none_or(|since| attempt.began >= since) {
-            self.failed_messages = 0;
-            self.recovered_at = self
-                .paused_since
-                .take()
-                .map(|_| attempt.began)
-                .or(self.recovered_at);
-        }
-        if self.closed_for(attempt.ended).is_none() {
-            (self.rate_limited, self.holds) = (0, 0);
-            self.window = self
-                .window
-                .map(|window| window + 1)
-                .filter(|window| *window < limits.at_once);
+        if earlier.had_second_chance {
+            self.misjudged_at = Some(attempt.ended);
         }
     }
 
@@ -298,76 +254,48 @@ impl EndpointState {
         limits: Limits,
         jitter: Jitter<'_>,
     ) -> Failures {
-        let (now, outcome) = (attempt.ended, attempt.reply.outcome());
+        let (now, reply) = (attempt.ended, &attempt.reply);
         let mut failures = earlier.cloned().unwrap_or_default();
-        let had_second_chance = earlier.is_some_and(|earlier| self.has_worked_since(earlier));
-        let may_be_good = earlier.is_none() || (had_second_chance && !failures.is_bad);
-        // What fails during a pause is the endpoint's fault.
-        let counts = earlier.is_none() || self.paused_since.is_none();
+        let was_second_chance = earlier.is_some_and(|earlier| self.has_second_chance(earlier));
+        let next = |breaker: &Breaker, record: &_| breaker.next_attempt(record, limits.max_rejections, now);
+        let was_probe = next(&self.breaker, &failures.record) == NextAttempt::Probe;
         self.failures = self.failures.saturating_add(1);
         self.failing_since.get_or_insert(now);
-        if earlier.is_none() {
-            self.waiting = self.waiting.saturating_add(1);
-            if Some(attempt.began) > self.delivered_at {
-                self.failed_messages = self.failed_messages.saturating_add(1);
-            }
-            if self.failed_messages >= FAILURES_TO_PAUSE {
-                self.paused_since.get_or_insert(now);
-            }
-        }
+        self.waiting = self.waiting.saturating_add(earlier.is_none().into());
 
-        failures.is_bad |= had_second_chance && counts;
-        let longest = if failures.is_bad && counts {
-            LONGEST_BACKOFF
-        } else {
-            SHORT_REST
-        };
-        let asked = attempt
-            .reply
+        let asked = reply
             .retry_after()
             .map(|wait| wait.clamp(FIRST_BACKOFF, LONGEST_RETRY_AFTER));
-        let mut wait = jitter(doubled(FIRST_BACKOFF, failures.all, longest)).max(asked.unwrap_or_default());
-        failures.all = failures.all.saturating_add(counts.into());
-        match outcome {
-            Outcome::Rejected if counts => {
-                failures.rejected = failures.rejected.saturating_add(1);
-                failures.status = attempt.reply.status().unwrap_or_default();
-                // It becomes a dead letter when it comes again: by then the requests beside it have ended.
-                if failures.rejected >= limits.max_rejections {
-                    wait = FIRST_BACKOFF;
-                }
+        let mut kind = FailureKind::Unavailable;
+        match reply.outcome() {
+            Outcome::Rejected => {
+                (kind, failures.status) = (FailureKind::Rejected, reply.status().unwrap_or_default())
             }
-            Outcome::Throttled if may_be_good => {
-                let asked = asked.unwrap_or_else(|| jitter(doubled(RATE_LIMIT.0, self.holds, RATE_LIMIT.1)));
-                self.hold(attempt, asked, limits);
+            Outcome::Throttled if earlier.is_none() || was_second_chance => {
+                self.throttle
+                    .hold(reply.status() == Some(429), asked, limits.at_once, now, jitter);
             }
             Outcome::Gone => self.gone = true,
             _ => {}
         }
+        self.breaker.failed(&mut failures.record, kind, now);
+
+        let doublings = failures.record.evidence().saturating_sub(EVIDENCE_TO_SLOW_DOWN);
+        let longest = doubled(SHORT_REST, doublings, LONGEST_BACKOFF);
+        let wait = match next(&self.breaker, &failures.record) {
+            // It becomes a dead letter when it comes again: by then the requests beside it have ended.
+            NextAttempt::GiveUp => FIRST_BACKOFF,
+            _ => jitter(doubled(FIRST_BACKOFF, failures.all, longest)).max(asked.unwrap_or_default()),
+        };
         Failures {
-            last_status: attempt.reply.status(),
+            all: failures.all.saturating_add((!was_probe).into()),
+            had_second_chance: failures.had_second_chance || was_second_chance,
+            last_status: reply.status(),
             began: Some(attempt.began),
             took: attempt.began.until(now),
             due: Some(now.plus(wait)),
             ..failures
         }
-    }
-
-    /// Holds back all messages, because the endpoint has asked for that.
-    fn hold(&mut self, attempt: &FinishedAttempt, asked: Duration, limits: Limits) {
-        let (now, mut until) = (attempt.ended, attempt.ended.plus(asked));
-        let is_429 = attempt.reply.status() == Some(429);
-        self.rate_limited = self.rate_limited.saturating_add(is_429.into());
-        if is_429 && self.rate_limited >= 2 {
-            if self.rate_limited == 2 || self.closed_for(now).is_none() {
-                self.holds = self.holds.saturating_add(1);
-                self.window = Some((self.at_once(limits.at_once) / 2).max(1));
-            }
-        } else {
-            let since = self.doubted_at.filter(|since| since.until(now) < DOUBTFUL_HOLD.1);
-            until = until.min(self.doubted_at.insert(since.unwrap_or(now)).plus(DOUBTFUL_HOLD.0));
-        }
-        self.held_until = self.held_until.max(Some(until));
     }
 
     /// A message that had failed has become a dead letter.
@@ -386,8 +314,8 @@ impl EndpointState {
     pub(super) fn status(&self, now: Millis) -> PushStatus {
         let (state, next_attempt_at) = match self.retry_at {
             _ if self.gone => (PushState::Gone, None),
-            _ if self.closed_for(now).is_some() => (PushState::Throttled, self.held_until),
-            at if self.paused_since.is_some() => (PushState::Paused, at),
+            _ if self.closed_for(now).is_some() => (PushState::Throttled, self.throttle.held_until(now)),
+            at if self.breaker.paused_since().is_some() => (PushState::Paused, at),
             Some(at) => (PushState::Retrying, Some(at)),
             None => (PushState::Active, None),
         };

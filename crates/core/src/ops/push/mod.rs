@@ -2,13 +2,15 @@
 //!
 //! The queue keeps the order: it hands out nothing of a story while one of its messages is hidden.
 //!
-//! - `endpoint` is the state machine that decides when a message is tried.
+//! - `endpoint` decides, with its `throttle`, when a message is tried.
 //! - `pusher` carries its decisions out for one message, and `memos` stores what it knows.
 //! - `process` is the loop on one machine, within the `budget` of the whole bus. `function` is the
 //!   same for a function that is handed batches.
 //! - `attempts` and `steer` are what operators see and do.
+//! - `backlog` is for a consumer that goes back to pulling.
 
 mod attempts;
+mod backlog;
 mod budget;
 mod endpoint;
 mod function;
@@ -17,11 +19,13 @@ mod process;
 mod pusher;
 mod steer;
 mod target;
+mod throttle;
 
 pub use attempts::ATTEMPTS_KEPT_FOR;
 pub use budget::Budget;
-pub use endpoint::{EndpointState, Failures, FinishedAttempt, Jitter, Limits, Step};
+pub use endpoint::{EndpointState, Failures, FinishedAttempt, Limits, Step};
 pub use function::FUNCTIONS_PER_CONSUMER;
 pub use memos::Order;
 pub use process::AT_ONCE;
 pub use pusher::Pusher;
+pub use throttle::Jitter;

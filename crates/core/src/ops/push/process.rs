@@ -47,7 +47,8 @@ struct State {
     short_of: Option<usize>,
     /// The messages that were put back: until when, and their receipt handles.
     hidden: VecDeque<(Millis, String)>,
-    next_retry_at: Option<Millis>,
+    /// Of quick retries and of slow ones, so that a message that hangs does not starve the others.
+    next_retry_at: [Option<Millis>; 2],
     next_probe_at: Option<Millis>,
     /// Until then messages are received although none may be sent, because one of them has an order.
     open_until: Option<Millis>,
@@ -127,14 +128,15 @@ impl Process<'_> {
             Next::Nothing => return None,
             Next::Wait(rest) => return self.put_back(message, rest).await,
             Next::Send(earlier) => (earlier, None),
-            Next::Retry { earlier, turn, probe } if self.has_turn(probe.is_some()) => {
+            Next::Retry { earlier, turn, probe } if self.has_turn(turn, probe.is_some()) => {
                 (earlier, Some((turn, probe)))
             }
             Next::Retry { .. } => return self.put_back(message, self.pusher.until_next_turn()).await,
         };
         if let Some((turn, probe)) = turn {
             let (mut state, now) = (locked(&self.state), self.pusher.now());
-            state.next_retry_at = Some(state.next_retry_at.unwrap_or(now).max(now).plus(turn));
+            let next = &mut state.next_retry_at[usize::from(turn > BURST)];
+            *next = Some(next.unwrap_or(now).max(now).plus(turn));
             state.next_probe_at = probe.map(|wait| now.plus(wait)).or(state.next_probe_at);
         }
         Some(Ready {
@@ -195,9 +197,10 @@ impl Process<'_> {
             .endpoint(|endpoint| endpoint.closed_for(self.pusher.now()).is_some())
     }
 
-    fn has_turn(&self, is_probe: bool) -> bool {
+    fn has_turn(&self, turn: Duration, is_probe: bool) -> bool {
         let (state, now) = (locked(&self.state), self.pusher.now());
-        state.next_retry_at <= Some(now.plus(BURST)) && (!is_probe || state.next_probe_at <= Some(now))
+        state.next_retry_at[usize::from(turn > BURST)] <= Some(now.plus(BURST))
+            && (!is_probe || state.next_probe_at <= Some(now))
     }
 
     fn claim(&self, bytes: usize) -> Claim {
@@ -269,14 +272,14 @@ impl Process<'_> {
             let order: Option<String> = order.unwrap_or_else(|_| last_order.clone());
             let has_order = order.is_some() && order != last_order;
             last_order = order;
-            let recovered_at = pusher.endpoint(|endpoint| endpoint.recovered_at);
+            let recovered_at = pusher.endpoint(|endpoint| endpoint.breaker.recovered_at());
             let has_recovered =
                 recovered_at > Some(fetched_at) && fetched_at.until(now) >= BETWEEN_RECOVERIES;
             let handles: Vec<_> = {
                 let mut state = locked(&self.state);
                 let has_changed = state.revision.replace(target.push.revision) != Some(target.push.revision);
                 if has_changed {
-                    (state.next_retry_at, state.next_probe_at) = (None, None);
+                    (state.next_retry_at, state.next_probe_at) = ([None; 2], None);
                 }
                 if has_order {
                     state.open_until = Some(now.plus(LONGEST_REST + SETTLING));

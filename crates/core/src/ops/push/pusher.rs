@@ -188,7 +188,14 @@ impl Pusher {
                     .await;
                 Next::Nothing
             }
-            Ok(_) => Next::Wait(AFTER_ERROR),
+            Ok(settled) => {
+                let error = match settled.first() {
+                    Some(Settled::NotArchived) => "it is not in the archive",
+                    _ => "its visibility timeout is over",
+                };
+                tracing::warn!(consumer = %self.queue.consumer, message_id = %message.message_id, error, "cannot move a pushed message to the dead letters; trying again");
+                Next::Wait(AFTER_ERROR)
+            }
             Err(error) => {
                 tracing::error!(consumer = %self.queue.consumer, %error, "cannot move a pushed message to the dead letters");
                 Next::Wait(AFTER_ERROR)
