@@ -96,3 +96,14 @@ pub struct Answer {
     /// Whether the partner may have recorded the message.
     pub left: Left,
 }
+
+impl Answer {
+    /// Whether it refuses the sender with a bare HTTP status that partners also give to single messages,
+    /// such as 403 or 404.
+    #[must_use]
+    pub fn is_ambiguous(&self) -> bool {
+        (self.about, self.outcome) == (About::Sender, Outcome::Refused)
+            && self.rule.as_deref().is_none_or(|rule| rule.starts_with("http."))
+            && matches!(self.status, Some(300..=400 | 402..=406 | 408..=510))
+    }
+}

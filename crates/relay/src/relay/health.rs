@@ -1,6 +1,6 @@
 //! Whether a relay can do its work: the database answers, and no partner refuses the sender itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ struct State {
     trouble: Option<(String, Duration)>,
     /// Which targets refuse the sender: why, and since when.
     refused: BTreeMap<String, (String, Duration)>,
+    /// Which targets have taken a message.
+    accepted: BTreeSet<String>,
 }
 
 /// Why a relay is not well.
@@ -56,6 +58,7 @@ impl Health {
                 started: false,
                 trouble: None,
                 refused: BTreeMap::new(),
+                accepted: BTreeSet::new(),
             }),
         }
     }
@@ -88,6 +91,10 @@ impl Health {
         since.is_none()
     }
 
+    pub(super) fn has_accepted(&self, target: &str) -> bool {
+        self.state().accepted.contains(target)
+    }
+
     /// A partner answered. Returns its new status, if that has changed. `delay` is the time until the next attempt.
     pub(super) fn answered(
         &self,
@@ -107,6 +114,9 @@ impl Health {
         let now = self.clock.elapsed();
         let mut state = self.state();
         if welcome {
+            if !state.accepted.contains(target) {
+                state.accepted.insert(target.to_owned());
+            }
             return state.refused.remove(target).map(|_| SenderStatus::Accepted);
         }
         let since = state.refused.get(target).map(|(_, since)| *since);

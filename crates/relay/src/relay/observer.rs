@@ -75,7 +75,19 @@ impl Observer for RelayObserver {
                 "the target can be reached again"
             );
         }
+        // The retries of one bad message say nothing new about a partner that takes others.
+        if attempt.attempt > 1 && answer.is_ambiguous() && self.health.has_accepted(target) {
+            return;
+        }
         match self.health.answered(target, answer, attempt.delay) {
+            Some(SenderStatus::Refused) if answer.is_ambiguous() => tracing::error!(
+                target_name = target,
+                key = attempt.key,
+                status = answer.status,
+                rule,
+                detail = answer.detail.as_deref(),
+                "the partner refuses this sender, or only this message; it is tried again after a pause"
+            ),
             Some(SenderStatus::Refused) => tracing::error!(
                 target_name = target,
                 status = answer.status,

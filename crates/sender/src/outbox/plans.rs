@@ -14,6 +14,11 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             vec![Arg::Text("bus"), Arg::Int(1), Arg::Int(64)],
             "sender_log_due",
         ),
+        (
+            &step::PROBE,
+            vec![Arg::Text("bus"), Arg::Int(1)],
+            "sender_log_due",
+        ),
         (&step::NEXT_DUE, vec![Arg::Text("bus")], "sender_log_due"),
         (&step::TARGETS, vec![], "sender_log_new"),
         (&step::TARGETS, vec![], "sender_log_due"),

@@ -54,7 +54,10 @@ pub(super) enum Standing {
     /// It may send.
     Good,
     /// It may not.
-    Refused,
+    Refused {
+        /// Whether the partner may mean this message alone.
+        is_ambiguous: bool,
+    },
     /// It sends too much for now.
     Later {
         /// When the attempt began.
@@ -177,7 +180,9 @@ impl Relay {
             (_, Outcome::Accepted | Outcome::Duplicate) | (About::Message, Outcome::Refused) => {
                 Some(Standing::Good)
             }
-            (About::Sender, _) if answer.retry != Retry::Backoff => Some(Standing::Refused),
+            (About::Sender, _) if answer.retry != Retry::Backoff => Some(Standing::Refused {
+                is_ambiguous: answer.is_ambiguous(),
+            }),
             // These are about one message alone.
             _ if matches!(
                 answer.rule.as_deref(),

@@ -1,8 +1,15 @@
 //! What a relay knows of a target: how much is under way to it, whether it pauses, and how much it takes at once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use storybus_protocol::breaker::{Breaker, FailureKind, FailureRecord};
+use storybus_protocol::time::Millis;
+
 use crate::call::Limits;
+
+/// The most refused messages of a target that are remembered. Other relays may have delivered them.
+const REMEMBERED: usize = 10_000;
 
 /// A target as this relay sees it. Times are by this process's clock.
 #[derive(Debug, Default)]
@@ -15,6 +22,13 @@ pub(super) struct Traffic {
     slowed: Option<Slowed>,
     /// Messages that it took since it asked to wait last.
     taken: usize,
+    breaker: Breaker,
+    /// The messages at which it has refused the sender, by their ids.
+    refusals: BTreeMap<i64, FailureRecord>,
+}
+
+fn instant(elapsed: Duration) -> Millis {
+    Millis(0).plus(elapsed)
 }
 
 /// A target that takes less than is sent to it.
@@ -47,6 +61,36 @@ impl Traffic {
                 self.slowed = None;
             }
         }
+    }
+
+    /// Notes that it has taken this message, or said something final about it.
+    pub(super) fn delivered(&mut self, id: i64, now: Duration) {
+        let record = self.refusals.remove(&id).unwrap_or_default();
+        self.breaker.delivered(&record, instant(now), instant(now));
+    }
+
+    pub(super) fn has_refused(&self, id: i64) -> bool {
+        self.refusals.contains_key(&id)
+    }
+
+    /// Notes that it has refused the sender at this message. Returns whether that holds for all messages.
+    pub(super) fn note_refusal(&mut self, id: i64, is_ambiguous: bool, now: Duration) -> bool {
+        if self.refusals.len() >= REMEMBERED {
+            self.refusals.pop_first();
+        }
+        let record = self.refusals.entry(id).or_default();
+        self.breaker
+            .failed(record, FailureKind::Unavailable, instant(now));
+        record.evidence() == 0 && (!is_ambiguous || self.breaker.paused_since().is_some())
+    }
+
+    /// Whether it has taken nothing since it refused the sender, or since it asked twice to wait.
+    pub(super) fn needs_probe(&self) -> bool {
+        self.refused.is_some()
+            || self
+                .slowed
+                .as_ref()
+                .is_some_and(|slowed| slowed.times > 1 && slowed.window == 1)
     }
 
     /// It refuses the sender: after a pause one message tries.

@@ -167,7 +167,7 @@ impl Run<'_> {
                     biased;
                     () = &mut self.stop, if !self.stopping => self.stopping = true,
                     stepped = &mut step => break stepped,
-                    Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, made),
+                    Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, self.goal, made),
                 }
             }
         };
@@ -284,7 +284,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop, if !self.stopping => self.stopping = true,
-                Some(made) = self.running.next(), if running > 0 => self.work.came_back(relay, made),
+                Some(made) = self.running.next(), if running > 0 => self.work.came_back(relay, self.goal, made),
                 () = &mut timer => return,
                 () = relay.outbox.woken(), if !failing && !over => {
                     if running == self.work.slow {
@@ -307,7 +307,7 @@ impl Run<'_> {
             tokio::select! {
                 biased;
                 () = &mut self.stop => self.stopping = true,
-                Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, made),
+                Some(made) = self.running.next(), if !self.running.is_empty() => self.work.came_back(relay, self.goal, made),
                 () = &mut timer => return,
             }
         }
@@ -353,6 +353,7 @@ impl Relay {
                             .unwrap_or(self.policy.span()),
                     ),
                     parked_turn: self.policy.parked_turn(),
+                    is_probe: traffic.needs_probe(),
                 })
             })
             .filter(|want| want.slots > 0 && want.bytes > 0)
@@ -472,17 +473,30 @@ impl Relay {
 }
 
 impl Work {
-    fn came_back(&mut self, relay: &Relay, made: Made) {
+    fn came_back(&mut self, relay: &Relay, goal: &mut Goal, mut made: Made) {
         self.slow = self.slow.saturating_sub(usize::from(made.schedule.is_some()));
         if let Some(traffic) = self.traffic.get_mut(&made.target) {
             let now = relay.clock.elapsed();
+            let id = made.settling.image.id;
+            let pause = made.schedule.map_or(relay.policy.target_pause, |own| own.pause);
             match made.sender {
-                Some(Standing::Good) => traffic.takes(relay.concurrency),
-                Some(Standing::Refused) => {
-                    let pause = made.schedule.map_or(relay.policy.target_pause, |own| own.pause);
-                    if !pause.is_zero() {
+                Some(Standing::Good) => {
+                    traffic.delivered(id, now);
+                    traffic.takes(relay.concurrency);
+                }
+                Some(Standing::Refused { .. }) if pause.is_zero() => {}
+                Some(Standing::Refused { is_ambiguous }) => {
+                    // A program that sends and ends leaves the message due for its next run. It comes
+                    // again at once if given messages wait behind it.
+                    let is_in_the_way = matches!(goal, Goal::These(_)) && traffic.has_refused(id);
+                    if traffic.note_refusal(id, is_ambiguous, now) || is_in_the_way {
                         traffic.refuses_the_sender(now, pause);
                         relay.observer.paused(&made.target, pause);
+                    } else if made.kept {
+                        match goal {
+                            Goal::Everything => made.settling.pause = millis(pause),
+                            Goal::These(these) => these.give_up(id),
+                        }
                     }
                 }
                 Some(Standing::Later {

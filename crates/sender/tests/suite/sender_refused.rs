@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use storybus_sender::answer::{Answer, Left};
 use storybus_sender::call::Limits;
 use storybus_sender::outbox::State;
 use storybus_sender::relay::{OnSender, Policy};
@@ -11,7 +12,58 @@ use crate::support::partner::{busy, sender_refused, unauthenticated};
 use crate::support::recorder::Told;
 use crate::support::{Partner, Recorder, message, on_both};
 
+fn bare(status: u16) -> Answer {
+    Answer {
+        status: Some(status),
+        rule: Some(format!("http.{status}")),
+        ..sender_refused()
+    }
+}
+
 on_both! {
+    async fn a_status_that_may_mean_one_message_stops_no_other(db) {
+        let (partner, recorder) = (Partner::new(), Recorder::new());
+        for status in [403, 404, 410, 302] {
+            partner.says(&format!("m{status}"), [bare(status)]);
+            db.enqueue(&message(&format!("m{status}"))).await;
+        }
+        db.enqueue(&message("good")).await;
+        let relay = Running::start(db.relay(&partner, &recorder).concurrency(1));
+        recorder.until(|told| told.contains(&Told::Paused) || partner.keys().len() >= 5).await;
+        assert_eq!(partner.keys().last().expect("a key"), "good");
+        recorder.ended(1).await;
+        db.end_pause(Duration::from_secs(31));
+        recorder.ended(5).await;
+        relay.stop().await;
+    }
+
+    async fn five_in_a_row_pause_the_target_and_the_probe_is_a_new_message(db) {
+        let (partner, recorder) = (Partner::new(), Recorder::new());
+        for n in 0..20 {
+            partner.says(&format!("m{n}"), vec![bare(404); 9]);
+            db.enqueue(&message(&format!("m{n}"))).await;
+        }
+        let relay = Running::start(db.relay(&partner, &recorder).concurrency(1));
+        recorder.until(|told| told.contains(&Told::Paused)).await;
+        db.enqueue(&message("good")).await;
+        db.end_pause(Duration::from_secs(31));
+        partner.has_got(6).await;
+        relay.stop().await;
+        assert_eq!(partner.keys()[4..6], ["m4", "good"]);
+    }
+
+    async fn what_may_have_arrived_is_no_probe_for_a_partner_without_memory(db) {
+        let (partner, recorder) = (Partner::with(9, Duration::ZERO), Recorder::new());
+        partner.says("a", [Answer { left: Left::Maybe, ..sender_refused() }]);
+        db.enqueue(&message("a")).await;
+        let relay = Running::start(db.relay(&partner, &recorder));
+        recorder.until(|told| told.contains(&Told::Paused)).await;
+        db.end_pause(Duration::from_secs(31));
+        recorder.ended(1).await;
+        relay.stop().await;
+        assert_eq!((db.state("a").await, partner.keys().len()), (State::Parked, 1));
+    }
+
     async fn a_no_to_the_sender_refuses_nothing_and_pauses_the_target(db) {
         let (partner, recorder) = (Partner::new(), Recorder::new());
         partner.always(Some(sender_refused()));

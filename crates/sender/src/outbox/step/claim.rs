@@ -40,7 +40,16 @@ pub(in crate::outbox) static DUE: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// The same of given messages. It is written so that the database uses only the index of the ids.
+/// The newest message that was never sent: the least like those that failed, and it cannot have arrived.
+pub(in crate::outbox) static PROBE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "SELECT {COLUMNS} FROM sender_log
+         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at <= $2 AND attempts = 0
+         ORDER BY due_at DESC, id DESC LIMIT 1"
+    ))
+});
+
+/// [`DUE`] of given messages. It is written so that the database uses only the index of the ids.
 pub(in crate::outbox) static ONLY_DUE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "SELECT {COLUMNS} FROM sender_log
@@ -79,9 +88,18 @@ pub(super) async fn claim(
 ) -> Result<(), OutboxError> {
     let mut slots = want.slots;
     let mut bytes = want.bytes;
+    let mut probe = Vec::new();
+    if want.is_probe && lines.is_none() {
+        conn.run(&PLACE, &[Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)])
+            .await?;
+        probe = conn
+            .rows(&PROBE, &[Arg::Text(want.target), Arg::Int(now)])
+            .await?;
+    }
     for look in 0.. {
         let limit = count(slots);
         let due = match lines {
+            None if !probe.is_empty() => std::mem::take(&mut probe),
             None => {
                 conn.rows(&DUE, &[Arg::Text(want.target), Arg::Int(now), Arg::Int(limit)])
                     .await?

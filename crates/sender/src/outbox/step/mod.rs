@@ -20,7 +20,7 @@ use super::{OutboxError, State, Trouble};
 
 pub(super) use claim::RULE_FORGOTTEN;
 #[cfg(test)]
-pub(super) use claim::{CLAIM, DUE, ONLY_DUE, PLACE};
+pub(super) use claim::{CLAIM, DUE, ONLY_DUE, PLACE, PROBE};
 #[cfg(test)]
 pub(super) use next::{FAR_AHEAD, NEARER, NEXT_DUE, ONLY_NEXT_DUE};
 #[cfg(test)]
@@ -49,6 +49,8 @@ pub(crate) struct Want<'a> {
     pub(crate) far: i64,
     /// The place of what is parked.
     pub(crate) parked_turn: Option<Turn>,
+    /// Whether the target has paused. The message that it refused may be bad, so another one goes first.
+    pub(crate) is_probe: bool,
 }
 
 /// What a step is to do.
