@@ -5,7 +5,7 @@ const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-/** @import { Bus, Client, Json, Options } from "./index.d.cts" */
+/** @import { Bus, Client, FaultOptions, Json, Options } from "./index.d.cts" */
 
 /** @type {Set<() => void>} Each ends a bus that was not stopped. */
 const running = new Set();
@@ -116,6 +116,15 @@ async function busOf(data, log, stop) {
     if (client) return client;
     throw new Error(`the bus started with ${found.length} ${what}; give client() a unique name or id`);
   };
+  /** @type {(fault: string, options?: FaultOptions, members?: Json) => Promise<void>} */
+  const order = async (fault, { times, client } = {}, members = {}) => {
+    const answer = await fetch(`${operator.login.url}testing/faults`, {
+      method: "POST",
+      headers: { authorization: `Bearer ${await operator.token()}` },
+      body: JSON.stringify({ fault, times, client_id: client?.clientId, ...members }),
+    });
+    if (!answer.ok) throw new Error(`the bus refused ${fault}: ${await answer.text()}`);
+  };
   return {
     url: operator.env.STORYBUS_URL,
     sqsEndpoint: new URL(operator.env.STORYBUS_URL).origin,
@@ -132,6 +141,11 @@ async function busOf(data, log, stop) {
     },
     example: async (messageType = "story.context", systemId = "demo-ncs") =>
       JSON.parse(await run({}, ["example", messageType, "--system-id", systemId])),
+    loseAnswer: (on, options) => order("lose_answer", options, { on }),
+    refusePublish: (rule, options) =>
+      order("refuse_publish", options, { rule, retry_after: options?.retryAfter }),
+    refuseToken: (options) => order("refuse_token", options),
+    deliverTwice: (options) => order("deliver_twice", options),
     log,
     stop,
     [Symbol.asyncDispose]: stop,
@@ -151,7 +165,7 @@ async function server({ definitions, sqs = false, args = [], timeoutMs = 60_000 
   const flags = [...(file ? ["--definitions", file] : ["--demo"]), ...(sqs ? ["--sqs"] : [])];
   const descriptor = fs.openSync(logFile, "w");
   const child = spawn(program, ["serve", "--data", data, ...flags, ...args], {
-    env: environment({ STORYBUS_ADDR: "127.0.0.1:0" }),
+    env: environment({ STORYBUS_ADDR: "127.0.0.1:0", STORYBUS_ALLOW_FAULTS: "true" }),
     stdio: ["ignore", "ignore", descriptor],
   });
   fs.closeSync(descriptor);

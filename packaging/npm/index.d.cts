@@ -35,6 +35,14 @@ export interface Client {
   pull(): Promise<Json[]>;
 }
 
+/** How often a fault happens, and to which client. */
+export interface FaultOptions {
+  /** Once by default. */
+  times?: number;
+  /** Any client by default. */
+  client?: Client;
+}
+
 /** A running bus, with the clients that it had at its start. */
 export interface Bus extends AsyncDisposable {
   /** The base URL, which ends with `/v1/`. */
@@ -49,6 +57,14 @@ export interface Bus extends AsyncDisposable {
   client(name: string): Client;
   /** A valid message with new ids. */
   example(messageType?: string, systemId?: string): Promise<Json>;
+  /** The bus carries out the next request, and closes the connection without an answer. */
+  loseAnswer(on?: "publish" | "receive" | "ack", options?: FaultOptions): Promise<void>;
+  /** The bus refuses the next publish with this rule, or `rate.exceeded`, and stores nothing. */
+  refusePublish(rule?: string, options?: FaultOptions & { retryAfter?: number }): Promise<void>;
+  /** The bus answers the next publish, receive or ack with 401, as for an expired token. */
+  refuseToken(options?: FaultOptions): Promise<void>;
+  /** The next message that is acknowledged is delivered again. */
+  deliverTwice(options?: FaultOptions): Promise<void>;
   /** What the bus has logged so far. */
   log(): string;
   /** Ends the bus and removes its data. */

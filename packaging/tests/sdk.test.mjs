@@ -38,3 +38,20 @@ test("the SDK consumes from the bus", async (t) => {
 
 test("a failed start says why", () =>
   assert.rejects(server({ definitions: { typo: 1 } }), /unknown field `typo`/));
+
+test("a test orders faults", async (t) => {
+  const bus = await server();
+  t.after(bus.stop);
+  const message = await bus.example();
+  const headers = { authorization: `Bearer ${await bus.producer.token()}` };
+  const post = () => fetch(`${bus.url}jwt/messages`, { method: "POST", headers, body: JSON.stringify(message) });
+  await bus.refusePublish("bus.unavailable", { times: 2, retryAfter: 7 });
+  await bus.refuseToken({ client: bus.producer });
+  await bus.loseAnswer("publish");
+  await bus.deliverTwice();
+  assert.equal((await post()).headers.get("retry-after"), "7");
+  assert.deepEqual([(await post()).status, (await post()).status], [503, 401]);
+  await assert.rejects(post());
+  assert.deepEqual(await bus.consumer.pull(), [message, message]);
+  await assert.rejects(bus.refusePublish("typo"), /must be one of/);
+});

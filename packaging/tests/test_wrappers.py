@@ -13,7 +13,7 @@ def test_python_command(storybus, tmp_path):
 
 def test_python_examples(storybus, tmp_path):
     (tmp_path / "test_guide.py").write_text("\n".join(blocks("testing.md", "python")))
-    assert "2 passed" in run("pytest", cwd=tmp_path)
+    assert "3 passed" in run("pytest", cwd=tmp_path)
 
 
 FIXTURE_TESTS = """
@@ -72,4 +72,4 @@ def test_npm(packages, tmp_path):
     (tmp_path / "node_modules/@aws-sdk").symlink_to(TOOLS / "node_modules/@aws-sdk")
     shutil.copy(ROOT / "packaging/tests/sdk.test.mjs", tmp_path)
     (tmp_path / "guide.test.mjs").write_text(blocks("testing.md", "js")[0])
-    assert "# pass 3" in run("node", "--test", "--test-reporter=tap", cwd=tmp_path)
+    assert "# pass 4" in run("node", "--test", "--test-reporter=tap", cwd=tmp_path)

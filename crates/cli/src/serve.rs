@@ -76,6 +76,9 @@ pub struct ServeArgs {
     /// Let storybus apply set fixed IDs and secrets, as --definitions does; for tests
     #[arg(long)]
     pub allow_fixed_secrets: bool,
+    /// Let admins order lost answers, refusals and second deliveries; for tests
+    #[arg(long, env = "STORYBUS_ALLOW_FAULTS", value_parser = clap::builder::BoolishValueParser::new())]
+    pub allow_faults: bool,
     /// Let AWS SDKs read every consumer's queue as an SQS queue, with any credentials; for tests
     #[arg(long)]
     pub sqs: bool,
@@ -216,6 +219,7 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
         public_url: args.public_url.clone(),
         definitions: definitions.transpose()?,
         allow_fixed_secrets: args.allow_fixed_secrets,
+        allow_faults: args.allow_faults,
         sqs: args.sqs,
         address: args.addr,
         certificate: args.tls.certificate(args.addr, !args.proxies.is_empty())?,

@@ -8,12 +8,13 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 __all__ = ["Bus", "Client", "Error", "binary", "server"]
 
@@ -153,6 +154,46 @@ class Bus:
         text = self.operator.run("example", message_type, "--system-id", system_id)
         return dict(json.loads(text))
 
+    def lose_answer(
+        self,
+        on: Literal["publish", "receive", "ack"] | None = None,
+        *,
+        times: int = 1,
+        client: Client | None = None,
+    ) -> None:
+        """The bus carries out the next request, and closes the connection without an answer."""
+        self._order("lose_answer", client, times=times, on=on)
+
+    def refuse_publish(
+        self,
+        rule: str = "rate.exceeded",
+        *,
+        times: int = 1,
+        retry_after: int | None = None,
+        client: Client | None = None,
+    ) -> None:
+        """The bus refuses the next publish with this rule and its status, and stores nothing."""
+        self._order("refuse_publish", client, times=times, rule=rule, retry_after=retry_after)
+
+    def refuse_token(self, *, times: int = 1, client: Client | None = None) -> None:
+        """The bus answers the next publish, receive or ack with 401, as for an expired token."""
+        self._order("refuse_token", client, times=times)
+
+    def deliver_twice(self, *, times: int = 1, client: Client | None = None) -> None:
+        """The next message that is acknowledged is delivered again."""
+        self._order("deliver_twice", client, times=times)
+
+    def _order(self, fault: str, client: Client | None, **members: object) -> None:
+        members |= {"fault": fault, "client_id": client and client.client_id}
+        headers = {"authorization": f"Bearer {self.operator.token()}"}
+        body = json.dumps(members).encode()
+        request = urllib.request.Request(self.url + "testing/faults", body, headers)
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            direct.open(request, timeout=60).close()
+        except urllib.error.HTTPError as error:
+            raise Error(f"the bus refused {fault}: {error.read().decode()}") from None
+
     def log(self) -> str:
         """What the bus has logged so far."""
         return (self._folder / "log").read_text("utf-8", "replace")
@@ -179,7 +220,7 @@ def server(
         command = [binary(), "serve", "--data", str(folder / "data"), *args]
         command += ["--demo"] if definitions is None else ["--definitions", os.fspath(definitions)]
         command += ["--sqs"] if sqs else []
-        env = _environment() | {"STORYBUS_ADDR": "127.0.0.1:0"}
+        env = _environment() | {"STORYBUS_ADDR": "127.0.0.1:0", "STORYBUS_ALLOW_FAULTS": "true"}
         with (folder / "log").open("wb") as log:
             null = subprocess.DEVNULL
             process = subprocess.Popen(command, env=env, stdin=null, stdout=null, stderr=log)

@@ -21,6 +21,7 @@ use storybus_protocol::id::{MessageId, WorkspaceId};
 use tokio::sync::watch;
 
 use super::metrics::Metrics;
+use super::planned_faults::PlannedFaults;
 use storybus_host::listener::client_left;
 
 /// A topic that counts.
@@ -125,6 +126,8 @@ pub(super) struct CountedQueues<Q> {
     pub metrics: Arc<Metrics>,
     /// Becomes true when the server stops.
     pub stopping: watch::Receiver<bool>,
+    /// What tests have ordered, on a bus that allows it.
+    pub planned: Option<Arc<PlannedFaults>>,
 }
 
 fn done(settled: &Result<Vec<Settled>, StoreError>) -> u64 {
@@ -157,9 +160,18 @@ impl<Q: Queues> Queues for CountedQueues<Q> {
     }
 
     async fn acknowledge(&self, queue: &QueueKey, handles: &[String]) -> Result<Vec<Settled>, StoreError> {
+        let comes_again = |_: &&String| {
+            self.planned
+                .as_ref()
+                .is_some_and(|planned| planned.delivers_twice(&queue.consumer))
+        };
+        let (again, handles) = handles.split_at(handles.iter().take_while(comes_again).count());
         let settled = self.inner.acknowledge(queue, handles).await;
         self.metrics.acknowledged.inc_by(done(&settled));
-        settled
+        if again.is_empty() {
+            return settled;
+        }
+        Ok([self.inner.release(queue, again, Duration::ZERO).await?, settled?].concat())
     }
 
     async fn release(

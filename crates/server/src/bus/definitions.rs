@@ -82,6 +82,23 @@ pub(super) fn route(bus: Bus, store: Store) -> Router {
         .with_state((bus, store, Arc::default()))
 }
 
+/// The caller, who must be an admin of all workspaces.
+pub(super) async fn admin_of_all(
+    bus: &Bus,
+    headers: &HeaderMap,
+) -> Result<storybus_core::domain::connection::Connection, Refusal> {
+    let token = headers
+        .get(AUTHORIZATION)
+        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let operator = bus.operator(token).await?;
+    permit(
+        &operator.rights().cloned().ok_or_else(Refusal::internal)?.into(),
+        OperatorRole::Admin,
+        Scope::All,
+    )?;
+    Ok(operator)
+}
+
 async fn answer(
     State((bus, store, turn)): State<(Bus, Store, Arc<Mutex<()>>)>,
     Extension(body): Extension<Body>,
@@ -89,15 +106,7 @@ async fn answer(
     headers: HeaderMap,
 ) -> Response {
     let answered = async {
-        let token = headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-        let operator = bus.operator(token).await?;
-        permit(
-            &operator.rights().cloned().ok_or_else(Refusal::internal)?.into(),
-            OperatorRole::Admin,
-            Scope::All,
-        )?;
+        let operator = admin_of_all(&bus, &headers).await?;
         let Body::Complete(body) = body else {
             let why =
                 format!("definitions with fixed values may have {MAX_BODY} bytes as JSON; split the file");

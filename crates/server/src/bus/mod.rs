@@ -17,6 +17,7 @@ pub mod limits;
 mod log;
 pub mod metrics;
 mod monitoring;
+mod planned_faults;
 pub mod ports;
 mod push;
 mod sqs;
@@ -47,6 +48,7 @@ use self::first_start::FirstStart;
 use self::jobs::WakingJobs;
 use self::metrics::Metrics;
 use self::monitoring::Monitoring;
+use self::planned_faults::PlannedFaults;
 use self::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
 use self::push::ReportingConnections;
 use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS};
@@ -95,6 +97,8 @@ pub struct Options {
     pub allow_fixed_secrets: bool,
     /// Whether AWS SDKs may read every queue, without credentials.
     pub sqs: bool,
+    /// Whether admins may order lost answers, refusals and second deliveries.
+    pub allow_faults: bool,
     /// Whether requests may ask for a fault with `x-storybus-fault`.
     #[cfg(feature = "faults")]
     pub faults: bool,
@@ -273,7 +277,14 @@ pub async fn prepare_on(
     let (metrics, stopping) = (Arc::new(Metrics::default()), watch::Sender::new(false));
     let wake = Arc::new(Notify::new());
     let sqs_origin = options.sqs.then(|| origin(&base_url));
-    let mut ports = ports(&store, clock, keys, &metrics, &stopping, &wake, sqs_origin);
+    let planned = options.allow_faults.then(Arc::<PlannedFaults>::default);
+    let queues = Arc::new(CountedQueues {
+        inner: store.queues(),
+        metrics: metrics.clone(),
+        stopping: stopping.subscribe(),
+        planned: planned.clone(),
+    });
+    let mut ports = ports(&store, clock, keys, &metrics, queues, &wake, sqs_origin);
     let (written, changed_clients) = mpsc::unbounded_channel();
     let inner = store.connections();
     ports.connections = Arc::new(ReportingConnections { inner, written });
@@ -316,7 +327,7 @@ pub async fn prepare_on(
         if !options.pushes {
             tracing::warn!("started without pushes: messages for push endpoints wait in their queues");
         }
-        let router = router(bus.clone(), &store, metrics, sso, options);
+        let router = router(bus.clone(), &store, metrics, sso, planned, options);
         let listener = Listener::start(socket, router, limits, counts, stopping);
         tracing::info!(version = env!("CARGO_PKG_VERSION"), base_url, %address, data = %options.data.display(), "listening");
 
@@ -360,6 +371,7 @@ fn router(
     store: &Store,
     metrics: Arc<Metrics>,
     sso: Option<sso::FileSettings>,
+    planned: Option<Arc<PlannedFaults>>,
     options: &Options,
 ) -> Router {
     let layers = layers::Options {
@@ -375,6 +387,10 @@ fn router(
     let routes = match options.faults {
         true => faults::obeyed(routes, bus.clone()),
         false => routes,
+    };
+    let routes = match planned {
+        Some(planned) => planned_faults::around(routes, bus.clone(), planned),
+        None => routes,
     };
     let routes = routes.merge(routes_for_tests(&bus, store, options));
     let monitoring = Monitoring {
@@ -412,7 +428,7 @@ fn ports(
     clock: Arc<SystemClock>,
     keys: FileKeys,
     metrics: &Arc<Metrics>,
-    stopping: &watch::Sender<bool>,
+    queues: Arc<dyn storybus_core::ports::Queues>,
     wake: &Arc<Notify>,
     sqs_origin: Option<String>,
 ) -> Ports {
@@ -425,11 +441,7 @@ fn ports(
             inner: store.topic(),
             metrics: metrics.clone(),
         }),
-        queues: Arc::new(CountedQueues {
-            inner: store.queues(),
-            metrics: metrics.clone(),
-            stopping: stopping.subscribe(),
-        }),
+        queues,
         queue_control: Arc::new(CountedControl {
             inner: store.queue_control(),
             sqs_origin,

@@ -59,6 +59,7 @@ async fn serve() -> Served {
         public_url: None,
         definitions: None,
         allow_fixed_secrets: false,
+        allow_faults: false,
         sqs: false,
         #[cfg(feature = "faults")]
         faults: false,

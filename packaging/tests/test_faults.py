@@ -1,0 +1,58 @@
+"""The faults that a vendor's test orders from its bus."""
+
+import json
+import urllib.error
+import urllib.request
+
+import pytest
+
+
+def post(client, body, path="jwt/messages"):
+    """One request without retries: the status, the first rule and Retry-After."""
+    headers = {"authorization": f"Bearer {client.token()}"}
+    request = urllib.request.Request(client.url + path, json.dumps(body).encode(), headers)
+    try:
+        with urllib.request.urlopen(request, timeout=60) as answer:
+            return answer.status, None, None
+    except urllib.error.HTTPError as error:
+        return error.code, json.load(error)["violations"][0]["rule"], error.headers["retry-after"]
+
+
+def test_refusals_come_in_order_and_store_nothing(storybus):
+    with storybus.server() as bus:
+        message, rules = bus.example(), ["bus.unavailable", "bus.publish_failed", "message.in_flight"]
+        bus.refuse_token(client=bus.consumer)
+        bus.refuse_publish(times=2, retry_after=7)
+        for rule in rules:
+            bus.refuse_publish(rule)
+        bus.refuse_token(client=bus.producer)
+        assert [post(bus.producer, message) for _ in range(7)] == [
+            *[(429, "rate.exceeded", "7")] * 2,
+            *[(503, rule, "1") for rule in rules],
+            (401, "producer.unauthenticated", None),
+            (202, None, None),
+        ]
+        with pytest.raises(storybus.Error, match="must be one of"):
+            bus.refuse_publish("typo")
+
+
+def test_a_request_whose_answer_is_lost_has_its_effect(storybus):
+    with storybus.server() as bus:
+        message = bus.example()
+        bus.lose_answer("receive")
+        bus.lose_answer()
+        with pytest.raises(ConnectionError):
+            post(bus.producer, message)
+        assert bus.consumer.pull() == [message]
+
+
+def test_only_the_admin_of_a_bus_for_tests_orders_faults(storybus, tmp_path, monkeypatch):
+    order = {"fault": "lose_answer"}, "testing/faults"
+    with storybus.server() as bus:
+        assert post(bus.producer, *order)[0] in {401, 403}
+    ordinary = tmp_path / "storybus"
+    ordinary.write_text(f'#!/bin/sh\nunset STORYBUS_ALLOW_FAULTS\nexec "{storybus.binary()}" "$@"')
+    ordinary.chmod(0o700)
+    monkeypatch.setenv("STORYBUS_BINARY", str(ordinary))
+    with storybus.server() as bus:
+        assert post(bus.operator, *order)[:2] == (404, "route.not_found")
