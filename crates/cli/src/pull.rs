@@ -109,6 +109,9 @@ pub fn pull(args: PullArgs) -> Result<u8, Failure> {
     })
 }
 
+/// On SQS, a receive that does not wait may find nothing although messages wait.
+const LAST_POLL: Duration = Duration::from_secs(1);
+
 struct Puller {
     args: PullArgs,
     receiver: Consumer,
@@ -125,7 +128,7 @@ struct Puller {
 
 impl Puller {
     fn new(args: PullArgs, consumer: Consumer, stop: Stop) -> Self {
-        let wait = if args.follow { LONG_POLL } else { Duration::ZERO };
+        let wait = if args.follow { LONG_POLL } else { LAST_POLL };
         let patience = match args.patience {
             Some(patience) => patience,
             None if args.follow => Duration::MAX,
