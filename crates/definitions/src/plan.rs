@@ -12,6 +12,17 @@ use super::matching::{Found, Workspace, find, operators_workspaces};
 use super::push_headers::{self, PUSH_HEADERS};
 use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, workspaces};
 
+/// The settings that came with the route for limits, in release 0.3.0.
+const SINCE_LIMITS: [&str; 7] = [
+    "snapshot_days",
+    "enforce_story_owner",
+    "self_service",
+    "registrations",
+    PUSH_HEADERS,
+    "push_concurrency",
+    "push_trust",
+];
+
 /// What happens to a workspace or client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -226,6 +237,8 @@ fn differences(entry: &Entry, existing: &Existing, known: &HashSet<&str>) -> BTr
     let settings = entry.settings.iter().chain(&entry.state);
     settings
         .filter(|(key, _)| (*key != "tenants" || !has_its_workspaces) && *key != PUSH_HEADERS)
+        // An older bus lacks some settings, and behaves as their defaults say.
+        .filter(|(key, to)| existing.settings.contains_key(*key) || !entry.kind.is_default(key, to))
         .filter_map(|(key, to)| {
             let from = existing.settings.get(key).cloned().unwrap_or_default();
             (from != *to).then(|| (key.clone(), Difference { from, to: to.clone() }))
@@ -322,6 +335,20 @@ impl Plan<'_> {
             faults.extend(fault.map(|fault| format!("{}: {fault}", change.describe())));
         }
         let Some(limits) = registry.limits().await? else {
+            for (entry, change) in self.entries.iter().zip(&self.changes) {
+                let is_used = |key: &&str| {
+                    entry
+                        .settings
+                        .get(*key)
+                        .is_some_and(|value| !entry.kind.is_default(key, value))
+                };
+                faults.extend(SINCE_LIMITS.into_iter().filter(is_used).map(|key| {
+                    format!(
+                        "{}: {key}: this bus is too old for it; remove it, or upgrade the bus",
+                        change.describe()
+                    )
+                }));
+            }
             return Ok(faults);
         };
         faults.extend(beyond_capacity(definitions, all, found, &limits));

@@ -1,9 +1,11 @@
 //! What definitions need from a bus.
 
+use std::sync::LazyLock;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use storybus_core::ops::admin::{Members, Purpose};
+use storybus_core::ops::admin::{Members, Purpose, members_of};
 use storybus_protocol::Violation;
 use storybus_protocol::admin::{
     ClientSecret, ConsumerMembers, Limits, OperatorMembers, ProducerMembers, TenantMembers, Warning,
@@ -36,6 +38,23 @@ impl Kind {
             Self::Consumer => "consumer",
             Self::Operator => "operator",
         }
+    }
+
+    /// Whether a request means the same without this setting.
+    #[must_use]
+    pub fn is_default(self, key: &str, value: &Value) -> bool {
+        static DEFAULTS: LazyLock<[(Kind, Settings); 4]> = LazyLock::new(|| {
+            [
+                (Kind::Workspace, members_of(&TenantMembers::defaults())),
+                (Kind::Producer, members_of(&ProducerMembers::defaults())),
+                (Kind::Consumer, members_of(&ConsumerMembers::defaults())),
+                (Kind::Operator, members_of(&OperatorMembers::defaults())),
+            ]
+        });
+        value.is_null()
+            || DEFAULTS
+                .iter()
+                .any(|(kind, defaults)| *kind == self && defaults.get(key) == Some(value))
     }
 
     /// Names one in a message, such as `consumer "web" in "Harbour News"`.

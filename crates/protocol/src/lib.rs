@@ -8,6 +8,7 @@ pub mod batch;
 pub mod breaker;
 pub mod health;
 pub mod id;
+mod newer;
 pub mod pull;
 pub mod push;
 pub mod rights;

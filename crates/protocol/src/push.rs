@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::ClientSecret;
 use crate::id::{MessageId, SecretId};
+use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
 /// A secret that signs a consumer's webhooks. The engines store it in this form, too.
@@ -24,6 +25,8 @@ pub struct PushSecret {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushStatus {
     /// What the bus does now.
+    /// One that only a newer bus knows is read as `Retrying`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub state: PushState,
     /// How many requests in a row have failed.
     pub failures: u32,
@@ -208,4 +211,8 @@ impl PushResult {
             Self::Failed => "failed",
         }
     }
+}
+
+impl StandIn for PushState {
+    const FOR_UNKNOWN: Self = Self::Retrying;
 }

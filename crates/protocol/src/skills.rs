@@ -1,6 +1,6 @@
 //! The skills that an operator has registered for a consumer: the answer of `…/skills`.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 /// One configured instance of a skill. The bus stores it and does not interpret it.
@@ -20,6 +20,26 @@ pub struct Registration {
     /// Whether the consumer should not run it for now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
+}
+
+/// Reads the registrations of an answer without the members that only a newer bus knows. In a request
+/// those are mistakes.
+pub fn known_members<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Registration>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(remote = "Registration")]
+    struct Members {
+        skill_id: String,
+        skill_version: Option<String>,
+        instance_label: String,
+        values: Map<String, Value>,
+        paused: Option<bool>,
+    }
+    #[derive(Deserialize)]
+    struct Answered(#[serde(with = "Members")] Registration);
+    Ok(Vec::deserialize(deserializer)?
+        .into_iter()
+        .map(|Answered(one)| one)
+        .collect())
 }
 
 impl Registration {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::{Args, Subcommand};
-use storybus_client::Named as _;
+use storybus_client::{Document, Named as _};
 use storybus_core::ops::admin::push_settings::trust_in_words;
 use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
 use storybus_protocol::skills::Registration;
@@ -326,7 +326,7 @@ fn replay_latest(api: &Api, consumer: &Consumer) -> Result<(), Failure> {
 
 const HEAD: [&str; 6] = ["CONSUMER", "NAME", "STATE", "TYPES", "TOPICS", "SOURCES"];
 
-fn row(consumer: &Consumer) -> Vec<Cell> {
+fn row(consumer: &Document<Consumer>) -> Vec<Cell> {
     vec![
         Cell::value(&consumer.client_id),
         Cell::value(&consumer.name),

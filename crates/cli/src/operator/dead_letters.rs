@@ -78,7 +78,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
                 },
                 Cell::time(letter.dead_lettered_at),
                 Cell::value(&letter.receive_count),
-                Cell::value(&letter.cause),
+                Cell::value(&letter.text_at("/cause")),
                 came_by(letter),
                 Cell::value(&letter.reason),
             ]);
@@ -170,7 +170,7 @@ fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Resu
         receive_count,
         enqueued_at,
         dead_lettered_at,
-        cause,
+        cause: _,
         reason,
         redelivery,
         job_id,
@@ -187,7 +187,7 @@ fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Resu
         ("enqueued", Cell::time(*enqueued_at)),
         ("received", Cell::value(receive_count)),
         ("dead since", Cell::time(*dead_lettered_at)),
-        ("cause", Cell::value(cause)),
+        ("cause", Cell::value(&letter.text_at("/cause"))),
         ("reason", Cell::value(reason)),
     ];
     fields.extend(redelivery.as_ref().map(|by| ("came by", Cell::value(by))));

@@ -8,11 +8,13 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use storybus_client::Document;
 use storybus_protocol::admin::{Consumer, Job, JobKind, JobState, Operator};
+use storybus_protocol::rule;
 
-use super::api::{Api, note_more};
+use super::any_job::AnyJob;
+use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
 use crate::exit::{self, Failure};
-use crate::output::{self, Cell, Table, Tone, words};
+use crate::output::{self, Cell, Table, Tone};
 
 /// The first pause between two looks at a job, which grows to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -63,7 +65,7 @@ pub(super) fn run(noun: &Noun<JobsVerb>) -> Result<u8, Failure> {
 }
 
 fn list(api: &Api, workspace: &str, paging: &Paging, json: bool) -> Result<(), Failure> {
-    let all = api.list(api.operator.jobs(workspace), paging)?;
+    let all = api.list(api.operator.any_jobs(workspace), paging)?;
     if json {
         return output::answer(&all.json());
     }
@@ -71,11 +73,31 @@ fn list(api: &Api, workspace: &str, paging: &Paging, json: bool) -> Result<(), F
         "JOB", "KIND", "CONSUMER", "STATE", "PROGRESS", "MOVED", "SCANNED", "CREATED", "BY", "OF", "ERROR",
     ]);
     let (consumers, operators) = (api.names::<Consumer>(), api.names::<Operator>());
-    for job in &all.entries {
+    let mut jobs: Vec<_> = all
+        .entries
+        .iter()
+        .map(AnyJob::from_answer)
+        .collect::<Result<_, _>>()?;
+    // The bus lists erasures apart, for the clients of earlier releases.
+    let erasures = api.optional(
+        limited(api.operator.erasures(workspace), paging).all(),
+        &[rule::ROUTE_NOT_FOUND],
+    )?;
+    for erasure in erasures.iter().flat_map(|list| &list.entries) {
+        jobs.push(AnyJob::from_answer(erasure)?);
+    }
+    jobs.sort_by_key(|job| std::cmp::Reverse(job.created_at));
+    let most = paging.most().unwrap_or(usize::MAX);
+    let next = all
+        .next
+        .or(erasures.and_then(|list| list.next))
+        .or(jobs.get(most).map(|job| job.job_id.to_string()));
+    for job in jobs.iter().take(most) {
         table.row(vec![
             Cell::value(&job.job_id),
-            Cell::value(&job.kind),
-            consumers.cell(job.consumer.as_str()),
+            Cell::value(&job.text("kind")),
+            job.text("consumer")
+                .map_or_else(|| Cell::new("-"), |id| consumers.cell(&id)),
             state(job),
             Cell::new(percent(job)),
             Cell::value(&job.moved),
@@ -87,7 +109,7 @@ fn list(api: &Api, workspace: &str, paging: &Paging, json: bool) -> Result<(), F
         ]);
     }
     table.print("no jobs; storybus redrive and storybus replay create them")?;
-    note_more(all.next.as_deref());
+    note_more(next.as_deref());
     Ok(())
 }
 
@@ -97,8 +119,8 @@ fn entries<T>(list: &Option<Vec<T>>) -> &[T] {
 }
 
 /// Which messages the job selects, on one line.
-fn selection(job: &Job) -> String {
-    let mut parts = Vec::new();
+fn selection(job: &AnyJob) -> String {
+    let mut parts = Vec::from_iter(job.text("story_id"));
     parts.extend(job.latest.then(|| "last snapshots".to_owned()));
     if let (Some(from), Some(to)) = (job.from, job.to) {
         parts.push(format!("{} to {}", from.to_rfc3339(), to.to_rfc3339()));
@@ -118,14 +140,15 @@ fn selection(job: &Job) -> String {
     }
 }
 
-fn state(job: &Job) -> Cell {
-    let cell = Cell::value(&job.state);
+fn state(job: &AnyJob) -> Cell {
+    let word = job.text("state").unwrap_or_default();
+    let cell = Cell::new(&word);
     match job.state {
         JobState::Done => cell.toned(Tone::Good),
         JobState::Failed => cell.toned(Tone::Bad),
         JobState::Cancelled => cell.toned(Tone::Warn),
         JobState::Queued | JobState::Running if job.cancel_requested => {
-            Cell::new(format!("{}, cancelling", words(&job.state))).toned(Tone::Warn)
+            Cell::new(format!("{word}, cancelling")).toned(Tone::Warn)
         }
         JobState::Queued | JobState::Running => cell,
     }
@@ -148,15 +171,15 @@ fn unless_empty<T: Serialize>(list: &Option<Vec<T>>) -> Option<Cell> {
     (!entries(list).is_empty()).then(|| Cell::value(list))
 }
 
-fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
+fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
     if json {
         return output::answer(job.json());
     }
     let Job {
         job_id,
-        kind,
+        kind: _,
         tenant: _,
-        consumer,
+        consumer: _,
         moved,
         scanned,
         message_ids,
@@ -181,8 +204,12 @@ fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
     } = &**job;
     let fields = [
         ("job", Some(Cell::value(job_id))),
-        ("kind", Some(Cell::value(kind))),
-        ("consumer", Some(api.names::<Consumer>().field(consumer.as_str()))),
+        ("kind", job.text("kind").map(Cell::new)),
+        (
+            "consumer",
+            job.text("consumer").map(|id| api.names::<Consumer>().field(&id)),
+        ),
+        ("story", job.text("story_id").map(Cell::new)),
         ("state", Some(state(job))),
         ("progress", Some(Cell::new(percent(job)))),
         ("moved", Some(Cell::value(moved))),
@@ -214,13 +241,15 @@ fn show(api: &Api, job: &Document<Job>, json: bool) -> Result<(), Failure> {
 }
 
 /// Shows the job's progress until it ends, and prints it. The exit code says how it ended.
-fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
+fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
     let mut pause = FIRST_PAUSE;
     let mut progress = Progress::new();
     let code = loop {
         match job.state {
             JobState::Done => break exit::DONE,
             JobState::Failed | JobState::Cancelled => break exit::JOB_NOT_DONE,
+            // It has ended in a state that only a newer bus knows.
+            _ if job.finished_at.is_some() => break exit::JOB_NOT_DONE,
             JobState::Queued | JobState::Running => progress.update(&job),
         }
         api.pause(pause);
@@ -229,6 +258,9 @@ fn wait(api: &Api, mut job: Document<Job>, json: bool) -> Result<u8, Failure> {
     };
     progress.end();
     show(api, &job, json)?;
+    if !job.delivers() {
+        return Ok(code);
+    }
     if code == exit::DONE && job.moved == 0 {
         output::note(&why_nothing_moved(&job, &api.carried));
         return Ok(exit::NOTHING_MOVED);
@@ -295,6 +327,7 @@ fn suggest_checks(job: &Job, carried: &str) -> Result<(), Failure> {
 
 /// Waits for a new job, or says how to.
 pub(super) fn started(api: &Api, job: Document<Job>, wait_for_it: bool, json: bool) -> Result<u8, Failure> {
+    let job = AnyJob::from_answer(&job)?;
     let id = &job.job_id;
     if wait_for_it {
         output::note(&format!(
@@ -332,8 +365,8 @@ impl Progress {
         Self { bar, printed: None }
     }
 
-    fn update(&mut self, job: &Job) {
-        let (state, share) = (words(&job.state), share(job));
+    fn update(&mut self, job: &AnyJob) {
+        let (state, share) = (job.text("state").unwrap_or_default(), share(job));
         if let Some(bar) = &self.bar {
             bar.set_prefix(format!("{} {state}", job.job_id));
             bar.set_message(format!("{} moved", job.moved));

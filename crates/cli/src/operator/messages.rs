@@ -47,7 +47,7 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     }
     let MessageTrace {
         message_id: id,
-        state,
+        state: _,
         recorded_at,
         published_at,
         archived,
@@ -59,7 +59,7 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     } = &*trace;
     output::fields(&[
         ("message", Cell::value(id)),
-        ("state", Cell::value(state)),
+        ("state", Cell::value(&trace.text_at("/state"))),
         ("type", Cell::value(message_type)),
         ("story", Cell::value(story_id)),
         ("correlation", Cell::value(correlation_id)),
@@ -71,16 +71,23 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     output::text("\n")?;
     let mut table = Table::new(&["CONSUMER", "NAME", "STATE", "RECEIVED", "AT", "CAME BY", "REASON"]);
     let (mut dead, mut handed_over) = (None, false);
-    for consumer in consumers {
-        for delivery in &consumer.deliveries {
+    let answered: serde_json::Value = serde_json::from_str(trace.json()).unwrap_or_default();
+    for (place, consumer) in consumers.iter().enumerate() {
+        for (index, delivery) in consumer.deliveries.iter().enumerate() {
+            let word = &answered["consumers"][place]["deliveries"][index]["state"];
+            let is_known = *word == serde_json::json!(delivery.state);
             if delivery.state == DeliveryState::DeadLettered {
                 dead = Some(&consumer.client_id);
             }
-            handed_over |= delivery.state == DeliveryState::Delivered;
+            handed_over |= is_known && delivery.state == DeliveryState::Delivered;
             table.row(vec![
                 Cell::value(&consumer.client_id),
                 Cell::value(&consumer.name),
-                delivery_state(delivery.state),
+                if is_known {
+                    delivery_state(delivery.state)
+                } else {
+                    Cell::value(word)
+                },
                 Cell::value(&delivery.receive_count),
                 Cell::time(delivery.at),
                 Cell::value(&delivery.redelivery),

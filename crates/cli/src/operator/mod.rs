@@ -8,6 +8,7 @@
 //! section in `docs/command-line.md`; tests hold these equal.
 
 mod activity;
+mod any_job;
 mod api;
 mod audit;
 pub(crate) mod complete;

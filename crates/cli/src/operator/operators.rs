@@ -1,7 +1,7 @@
 //! `storybus operators`.
 
 use clap::{Args, Subcommand};
-use storybus_client::Named as _;
+use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{Operator, OperatorMembers, Tenant};
 use storybus_protocol::id::WorkspaceId;
 use storybus_protocol::rights::{OperatorRole, Rights};
@@ -99,7 +99,7 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
         OperatorsVerb::List { paging } => resources::list(&api, paging, json, &HEAD, row),
-        OperatorsVerb::Show { operator } => resources::show(&api.named(operator)?, json, fields),
+        OperatorsVerb::Show { operator } => show(&api.named(operator)?, json),
         OperatorsVerb::Create {
             name,
             role_arn,
@@ -115,7 +115,10 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
                 _non_exhaustive: (),
             };
             let file = secret.secret_file.as_deref();
-            resources::create(&api, api.operator.create_operator(&members), file, json, fields).map(drop)
+            resources::create(&api, api.operator.create_operator(&members), file, json, |new| {
+                fields(new, new.rights.role.name())
+            })
+            .map(drop)
         }
         OperatorsVerb::Update {
             operator,
@@ -136,7 +139,7 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
             let found = api.named::<Operator>(operator)?;
             resources::require_change(&members)?;
             let changed = api.call(api.operator.update_operator(found.id(), &members))?;
-            resources::show(&changed, json, fields)?;
+            show(&changed, json)?;
             if changed.name != found.name {
                 resources::note_similar_name(&api, &*changed);
             }
@@ -161,14 +164,14 @@ const HEAD: [&str; 7] = [
     "WORKSPACES",
 ];
 
-fn row(operator: &Operator) -> Vec<Cell> {
+fn row(operator: &Document<Operator>) -> Vec<Cell> {
     vec![
         Cell::value(&operator.client_id),
         Cell::value(&operator.name),
         state(operator.disabled, false),
         Cell::time(operator.created_at),
         Cell::value(&operator.role_arn),
-        Cell::value(&operator.rights.role),
+        Cell::value(&role(operator)),
         workspaces(&operator.rights.tenants),
     ]
 }
@@ -181,12 +184,23 @@ fn workspaces(ids: &[WorkspaceId]) -> Cell {
     }
 }
 
-fn fields(operator: &Operator) -> Fields {
+/// In the bus's own word, because a newer one may have more roles.
+fn role(operator: &Document<Operator>) -> String {
+    operator
+        .text_at("/role")
+        .unwrap_or_else(|| operator.rights.role.name().to_owned())
+}
+
+fn show(operator: &Document<Operator>, json: bool) -> Result<(), Failure> {
+    resources::show(operator, json, |shown| fields(shown, &role(operator)))
+}
+
+fn fields(operator: &Operator, role: &str) -> Fields {
     let Operator {
         client_id,
         name,
         rights: Rights {
-            role,
+            role: _,
             tenants: workspace_ids,
         },
         role_arn,
@@ -196,7 +210,7 @@ fn fields(operator: &Operator) -> Fields {
     vec![
         ("operator", Cell::value(client_id)),
         ("name", Cell::value(name)),
-        ("role", Cell::value(role)),
+        ("role", Cell::new(role)),
         ("workspaces", workspaces(workspace_ids)),
         ("AWS role", Cell::value(role_arn)),
         ("state", state(*disabled, false)),

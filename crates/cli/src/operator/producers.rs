@@ -1,7 +1,7 @@
 //! `storybus producers`.
 
 use clap::{Args, Subcommand};
-use storybus_client::Named as _;
+use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{Producer, ProducerMembers, Rate, RateMembers, Tenant};
 
 use super::api::Api;
@@ -179,7 +179,7 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
 
 const HEAD: [&str; 5] = ["PRODUCER", "NAME", "STATE", "SYSTEMS", "TYPES"];
 
-fn row(producer: &Producer) -> Vec<Cell> {
+fn row(producer: &Document<Producer>) -> Vec<Cell> {
     vec![
         Cell::value(&producer.client_id),
         Cell::value(&producer.name),

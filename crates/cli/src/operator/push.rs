@@ -21,6 +21,7 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
         return Ok(Vec::new());
     }
     let health = api.call(api.operator.health(consumer.tenant.as_str(), consumer.id()))?;
+    let word = health.text_at("/push/state").unwrap_or_default();
     let Some(status) = health.into_inner().push else {
         return Ok(Vec::new());
     };
@@ -34,7 +35,7 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
         .map(|last| format!("{last}, at {}", last.at.to_rfc3339()));
     let state = match status.switched_off {
         true => "not used: this bus was started without pushes".to_owned(),
-        false => status.state.to_string(),
+        false => word,
     };
     let mut fields = vec![
         ("endpoint", Cell::new(state).toned(tone)),

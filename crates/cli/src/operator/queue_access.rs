@@ -4,6 +4,7 @@ use serde_json::value::RawValue;
 use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
 use storybus_protocol::admin::{Consumer, DeadLetter, Job, RedriveMembers, RedrivePreview, ReplayMembers};
 
+use super::any_job::AnyJob;
 use super::api::Api;
 use super::names::Resource as _;
 use crate::exit::Failure;
@@ -33,12 +34,16 @@ impl Api {
     }
 
     /// Reads a job, or with `cancel` asks it to end.
-    pub(super) fn job(&self, id: &str, cancel: bool) -> Result<Document<Job>, Failure> {
+    pub(super) fn job(&self, id: &str, cancel: bool) -> Result<AnyJob, Failure> {
         match (self.consumer.as_ref().map(|own| own.own_queue()), cancel) {
-            (Some(own), false) => self.call(own.job(id)),
-            (Some(own), true) => self.call(own.cancel_job(id)),
-            (None, false) => self.call(self.operator.job(self.workspace_id()?, id)),
-            (None, true) => self.call(self.operator.cancel_job(self.workspace_id()?, id)),
+            (Some(own), false) => AnyJob::from_answer(&self.call(own.job(id))?),
+            (Some(own), true) => AnyJob::from_answer(&self.call(own.cancel_job(id))?),
+            (None, false) => {
+                AnyJob::from_answer(&self.call(self.operator.any_job(self.workspace_id()?, id))?)
+            }
+            (None, true) => {
+                AnyJob::from_answer(&self.call(self.operator.cancel_any_job(self.workspace_id()?, id))?)
+            }
         }
     }
 }

@@ -47,7 +47,8 @@ impl Registry for Api {
     async fn create(&mut self, workspace: Option<&str>, entry: &Entry) -> Result<Created, Failure> {
         let (operator, workspace) = (&self.operator, workspace.unwrap_or_default());
         let mut settings = entry.settings.clone();
-        settings.retain(|_, value| !value.is_null());
+        // An older bus refuses a member that it does not know, even with the default.
+        settings.retain(|key, value| !entry.kind.is_default(key, value));
         Ok(match entry.kind {
             Kind::Workspace => Created {
                 id: self

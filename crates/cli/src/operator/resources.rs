@@ -20,7 +20,7 @@ pub(super) fn list<T: Resource>(
     paging: &Paging,
     json: bool,
     head: &[&'static str],
-    row: impl Fn(&T) -> Vec<Cell>,
+    row: impl Fn(&Document<T>) -> Vec<Cell>,
 ) -> Result<(), Failure> {
     let all = api.list(T::pager(api)?, paging)?;
     if json {

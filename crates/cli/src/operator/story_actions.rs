@@ -93,7 +93,7 @@ fn print(api: &Api, jobs: &[Document<Erasure>]) -> Result<(), Failure> {
         table.row(vec![
             Cell::value(&job.job_id),
             Cell::value(&job.story_id),
-            Cell::value(&job.state),
+            Cell::value(&job.text_at("/state")),
             Cell::value(&job.erased),
             Cell::time(job.created_at),
             operators.cell(&job.created_by),

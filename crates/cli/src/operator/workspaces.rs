@@ -95,14 +95,20 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
     match &noun.verb {
         WorkspacesVerb::List { paging } => {
             let head = ["WORKSPACE", "NAME", "STRICT", "CREATED"];
-            resources::list(&api, paging, json, &head, |workspace: &Tenant| {
-                vec![
-                    Cell::value(&workspace.tenant),
-                    Cell::value(&workspace.name),
-                    Cell::value(&workspace.strict_message_types),
-                    Cell::time(workspace.created_at),
-                ]
-            })
+            resources::list(
+                &api,
+                paging,
+                json,
+                &head,
+                |workspace: &storybus_client::Document<Tenant>| {
+                    vec![
+                        Cell::value(&workspace.tenant),
+                        Cell::value(&workspace.name),
+                        Cell::value(&workspace.strict_message_types),
+                        Cell::time(workspace.created_at),
+                    ]
+                },
+            )
         }
         WorkspacesVerb::Show { workspace_name } => resources::show(&api.named(workspace_name)?, json, fields),
         WorkspacesVerb::Create {

@@ -11,4 +11,4 @@ pub(crate) mod times;
 pub(crate) use print::{
     Yes, again, answer, confirm, document, line, note, quoted, read_on, stdout, text, value,
 };
-pub(crate) use table::{Cell, Fields, Table, Tone, columns, count, fields, next, span, words};
+pub(crate) use table::{Cell, Fields, Table, Tone, columns, count, fields, next, span};

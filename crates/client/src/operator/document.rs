@@ -1,5 +1,6 @@
 //! An answer as a value and as the text that the bus wrote.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::ops::Deref;
 
@@ -21,6 +22,25 @@ impl<T> Document<T> {
     #[must_use]
     pub fn json(&self) -> &str {
         self.json.get()
+    }
+
+    /// The text at a JSON Pointer such as `/state`, as the bus wrote it. For a kind or state that only a
+    /// newer bus knows, the value has a stand-in.
+    #[must_use]
+    pub fn text_at(&self, pointer: &str) -> Option<String> {
+        let mut found: &RawValue = &self.json;
+        for step in pointer.split('/').skip(1) {
+            found = match (found.get().starts_with('['), step.parse::<usize>()) {
+                (true, Ok(index)) => serde_json::from_str::<Vec<&RawValue>>(found.get())
+                    .ok()?
+                    .into_iter()
+                    .nth(index)?,
+                _ => serde_json::from_str::<HashMap<String, &RawValue>>(found.get())
+                    .ok()?
+                    .remove(&step.replace("~1", "/").replace("~0", "~"))?,
+            };
+        }
+        serde_json::from_str(found.get()).ok()
     }
 
     /// The value without the text.

@@ -1,6 +1,7 @@
 //! Queues, dead letters, and the jobs that deliver messages again.
 
 use http::Method;
+use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
     DeadLetter, DeadLetterGroup, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers, RedrivePreview,
@@ -137,6 +138,22 @@ impl Operator {
     /// Reads a job's state and progress.
     pub async fn job(&self, workspace: &str, job: &str) -> Result<Document<Job>, Error> {
         self.get(&in_workspace(workspace, &["jobs", job])).await
+    }
+
+    /// Lists [`jobs`](Self::jobs) as plain JSON, whatever members the jobs have.
+    pub fn any_jobs(&self, workspace: &str) -> Pager<Value> {
+        self.pager(in_workspace(workspace, &["jobs"]), Paging::after("jobs"))
+    }
+
+    /// Reads a job of any kind as plain JSON, such as an erasure.
+    pub async fn any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
+        self.get(&in_workspace(workspace, &["jobs", job])).await
+    }
+
+    /// Asks a job of any kind to end after its current step.
+    pub async fn cancel_any_job(&self, workspace: &str, job: &str) -> Result<Document<Value>, Error> {
+        let path = in_workspace(workspace, &["jobs", job]);
+        read(&self.send_repeatable(Method::DELETE, &path, b"").await?)
     }
 
     /// Asks a job to end after its current step.

@@ -35,7 +35,7 @@ pub struct Consumer {
     #[serde(default)]
     pub self_service: bool,
     /// What it reads at `…/skills`.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::skills::known_members")]
     pub registrations: Vec<Registration>,
     /// The names of the headers that each push has besides the bus's own. Values are never shown.
     #[serde(default)]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::members::members;
 use super::stories::StoryMessage;
 use crate::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
+use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
 /// A replay or a redrive, which works in the background.
@@ -15,12 +16,16 @@ pub struct Job {
     /// Its id.
     pub job_id: JobId,
     /// What it does.
+    /// One that only a newer bus knows is read as `Replay`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub kind: JobKind,
     /// The workspace.
     pub tenant: WorkspaceId,
     /// The consumer into whose queue it delivers.
     pub consumer: ConnectionId,
     /// Its state.
+    /// One that only a newer bus knows is read as `Running`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub state: JobState,
     /// How many messages it has delivered.
     pub moved: u64,
@@ -87,6 +92,8 @@ pub struct Erasure {
     /// The story.
     pub story_id: String,
     /// Its state. It cannot be cancelled.
+    /// One that only a newer bus knows is read as `Running`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub state: JobState,
     /// How many archived messages it has erased.
     #[serde(rename = "moved")]
@@ -204,4 +211,12 @@ pub struct RedrivePreview {
     pub outdated_message_ids: Vec<MessageId>,
     /// Whether all dead letters were counted.
     pub complete: bool,
+}
+
+impl StandIn for JobKind {
+    const FOR_UNKNOWN: Self = Self::Replay;
+}
+
+impl StandIn for JobState {
+    const FOR_UNKNOWN: Self = Self::Running;
 }

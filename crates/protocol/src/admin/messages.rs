@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::answer::MessageState;
 use crate::id::{ConnectionId, MessageId};
+use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
 /// Where a message is, for each consumer.
@@ -12,6 +13,8 @@ pub struct MessageTrace {
     /// Its id.
     pub message_id: MessageId,
     /// Its state.
+    /// One that only a newer bus knows is read as `InFlight`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub state: MessageState,
     /// When it was recorded.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
@@ -51,6 +54,8 @@ pub struct ConsumerTrace {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
     /// Its state.
+    /// One that only a newer bus knows is read as `Delivered`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub state: DeliveryState,
     /// How often it was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,4 +89,12 @@ pub enum DeliveryState {
     Gone,
     /// The consumer's filter did not match, or the consumer is newer than the message.
     NotRouted,
+}
+
+impl StandIn for MessageState {
+    const FOR_UNKNOWN: Self = Self::InFlight;
+}
+
+impl StandIn for DeliveryState {
+    const FOR_UNKNOWN: Self = Self::Delivered;
 }

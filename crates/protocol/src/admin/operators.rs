@@ -1,11 +1,12 @@
 //! Operators.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::members::{members, null_is_absent, nullable};
 use super::secrets::ClientSecret;
-use crate::id::ConnectionId;
-use crate::rights::Rights;
+use crate::id::{ConnectionId, WorkspaceId};
+use crate::newer::{StandIn, or_stand_in};
+use crate::rights::{OperatorRole, Rights};
 use crate::time::{Millis, rfc3339};
 
 /// An operator.
@@ -15,8 +16,8 @@ pub struct Operator {
     pub client_id: ConnectionId,
     /// Its name, for people.
     pub name: String,
-    /// Its role and workspaces.
-    #[serde(flatten)]
+    /// Its role and workspaces. A role that only a newer bus knows is read as `Viewer`.
+    #[serde(flatten, deserialize_with = "answered_rights")]
     pub rights: Rights,
     /// The AWS role that it may log in with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,4 +53,20 @@ pub struct Ticket {
     pub ticket: ClientSecret,
     /// For how many seconds it can be used.
     pub expires_in: u64,
+}
+
+impl StandIn for OperatorRole {
+    const FOR_UNKNOWN: Self = Self::Viewer;
+}
+
+/// Stored rights and settings stay strict.
+fn answered_rights<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Rights, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Answered {
+        #[serde(deserialize_with = "or_stand_in")]
+        role: OperatorRole,
+        tenants: Vec<WorkspaceId>,
+    }
+    Answered::deserialize(deserializer).map(|Answered { role, tenants }| Rights { role, tenants })
 }

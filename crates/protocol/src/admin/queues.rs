@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ConnectionId, JobId, MessageId};
+use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
 /// How full a consumer's queue is.
@@ -51,6 +52,8 @@ pub struct DeadLetter<E> {
     #[serde(with = "rfc3339")]
     pub dead_lettered_at: Millis,
     /// Why.
+    /// One that only a newer bus knows is read as `Rejected`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub cause: Cause,
     /// Why, for people. The consumer's own reason, if it rejected the message.
     pub reason: String,
@@ -82,6 +85,8 @@ pub enum Cause {
 #[non_exhaustive]
 pub struct DeadLetterGroup {
     /// Why they became dead letters.
+    /// One that only a newer bus knows is read as `Rejected`.
+    #[serde(deserialize_with = "or_stand_in")]
     pub cause: Cause,
     /// The consumer's reason, if it rejected them.
     pub reason: Option<String>,
@@ -104,4 +109,8 @@ pub struct DeadLettersDeleted {
     /// Where the next request continues, if this one ran out of time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+impl StandIn for Cause {
+    const FOR_UNKNOWN: Self = Self::Rejected;
 }

@@ -17,6 +17,7 @@ pub(crate) mod terminal;
 mod tools;
 mod typed;
 mod unlucky;
+mod versions;
 
 use serde_json::Value;
 

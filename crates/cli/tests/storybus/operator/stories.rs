@@ -158,6 +158,21 @@ fn an_erased_story_is_in_no_file_and_no_log_and_stays_away() {
     let seen = last_seen(&bus, bus.text("/tenant"), &bus.credentials["consumer"]);
     assert!(seen.keys().eq(["other"]));
     assert!(done(&home, &["stories", "erasures"]).contains("trial"));
+    let erasures = json(&home, &["stories", "erasures"]);
+    let job = erasures["erasures"][0]["job_id"].as_str().unwrap();
+    for words in [
+        &["jobs", "list"][..],
+        &["jobs", "show", job],
+        &["jobs", "wait", job],
+    ] {
+        let out = done(&home, words);
+        assert!(out.contains("erasure") && out.contains("trial"), "{out}");
+    }
+    assert!(
+        super::run(&home, &["jobs", "cancel", job])
+            .2
+            .contains("the job is over")
+    );
 
     done(&home, &["stories", "reset", "trial", "--yes"]);
     assert_eq!(producer.publish(&snapshot("trial", 1)).status, 202);

@@ -10,7 +10,7 @@ use super::terminal::on_terminal;
 use super::{done, fails, json, run};
 use crate::verbs::command;
 
-fn job(state: &str, more: &Value) -> Turn {
+pub(super) fn job(state: &str, more: &Value) -> Turn {
     let mut job = json!({"job_id": "j1", "kind": "redrive", "tenant": "w1", "consumer": "c1", "state": state, "moved": 2,
         "scanned": 4, "progress": 0.5, "created_at": "2026-09-11T10:00:00.000Z", "created_by": "o1", "cancel_requested": false});
     job.as_object_mut()
