@@ -60,17 +60,22 @@ impl Producer {
     /// other error no more is sent, and the list may end early.
     pub async fn publish_all<E: AsRef<[u8]> + Sync>(&self, envelopes: &[E]) -> Vec<Result<Published, Error>> {
         let envelopes: Vec<&[u8]> = envelopes.iter().map(AsRef::as_ref).collect();
+        let turn = match self.1.turn(&envelopes).await {
+            Ok(turn) => turn,
+            Err(error) => return vec![Err(error)],
+        };
         let mut results = Vec::with_capacity(envelopes.len());
         while results.len() < envelopes.len() {
             let (rest, done) = (&envelopes[results.len()..], results.len());
             match fitting(rest.iter().copied()) {
-                0 | 1 => results.push(self.publish(rest[0]).await),
+                0 | 1 => results.push(self.submit(rest[0], false).await),
                 lines => results.extend(self.publish_lines(&rest[..lines]).await),
             }
             if results[done..].iter().any(ends_all) {
                 break;
             }
         }
+        turn.end(&results);
         results
     }
 
@@ -102,7 +107,7 @@ impl Producer {
                 }
                 Ok(None) => {
                     for n in open {
-                        if ends_all(results[n].insert(self.publish(lines[n]).await)) {
+                        if ends_all(results[n].insert(self.submit(lines[n], false).await)) {
                             break;
                         }
                     }

@@ -43,7 +43,7 @@ const LONGEST_REQUEST: Duration = Duration::from_secs(30);
 ///
 /// A clone shares the connections, the access token and the receives that were interrupted.
 #[derive(Clone)]
-pub struct Consumer(Connection, Options, Arc<Mutex<Vec<Attempt>>>);
+pub struct Consumer(pub(crate) Connection, Options, Arc<Mutex<Vec<Attempt>>>);
 
 settings!(Consumer);
 
@@ -112,6 +112,14 @@ impl Consumer {
     pub fn visibility(mut self, visibility: Duration) -> Self {
         self.1.visibility = Some(visibility);
         self
+    }
+
+    pub(crate) fn chosen_visibility(&self) -> Option<Duration> {
+        self.1.visibility
+    }
+
+    pub(crate) fn clock(&self) -> &dyn crate::ports::Clock {
+        self.0.http.clock()
     }
 
     /// Receives the next messages, in the order of each `correlation_id`. It returns an empty list if no
@@ -183,6 +191,7 @@ impl Consumer {
                 received: read(json.get().as_bytes())?,
                 json,
                 consumer: self.clone(),
+                is_settled: Arc::default(),
             })
         };
         received.messages.into_iter().map(message).collect()
@@ -223,6 +232,7 @@ impl Consumer {
     pub async fn registrations(&self) -> Result<Vec<Registration>, Error> {
         #[derive(Deserialize)]
         struct Skills {
+            #[serde(deserialize_with = "storybus_protocol::skills::known_members")]
             registrations: Vec<Registration>,
         }
         let reply = self
@@ -279,7 +289,9 @@ pub struct Message {
     received: ReceivedMessage<Box<RawValue>>,
     json: Box<RawValue>,
     max_receives: Option<u32>,
-    consumer: Consumer,
+    pub(crate) consumer: Consumer,
+    /// Whether one of its own methods has settled it. Clones share this.
+    pub(crate) is_settled: Arc<tokio::sync::Mutex<bool>>,
 }
 
 impl std::ops::Deref for Message {
@@ -327,17 +339,27 @@ impl Message {
 
     /// Acknowledges the message: it leaves the queue. After [`Error::Unsettled`] it may be delivered again.
     pub async fn ack(&self) -> Result<(), Error> {
-        settled(self.consumer.ack(std::slice::from_ref(self)).await?)
+        self.settle(self.consumer.ack(std::slice::from_ref(self))).await
     }
 
     /// Makes the message visible again after a delay, because it cannot be processed now.
     pub async fn nack(&self, delay: Duration) -> Result<(), Error> {
-        settled(self.consumer.nack(std::slice::from_ref(self), delay).await?)
+        self.settle(self.consumer.nack(std::slice::from_ref(self), delay))
+            .await
     }
 
     /// Moves the message to the dead letters, because it can never be processed.
     pub async fn reject(&self, reason: &str) -> Result<(), Error> {
-        settled(self.consumer.reject(std::slice::from_ref(self), reason).await?)
+        self.settle(self.consumer.reject(std::slice::from_ref(self), reason))
+            .await
+    }
+
+    async fn settle(
+        &self,
+        request: impl Future<Output = Result<Vec<Unsettled>, Error>>,
+    ) -> Result<(), Error> {
+        *self.is_settled.lock().await = true;
+        settled(request.await?)
     }
 }
 

@@ -3,6 +3,7 @@
 //! - [`Producer`] publishes messages. It retries for you: a message is never lost and never published
 //!   twice.
 //! - [`Consumer`] receives messages and acknowledges them. Its [`OwnQueue`] replays and redrives.
+//! - [`Worker`] is a consumer's loop around your handler.
 //! - [`Operator`] administrates workspaces, clients and queues. It has a method for each operation.
 //!
 //! ```no_run
@@ -57,7 +58,11 @@ mod retry_after;
 #[cfg(feature = "http")]
 mod signer;
 #[cfg(feature = "http")]
+mod story_order;
+#[cfg(feature = "http")]
 mod token;
+#[cfg(feature = "http")]
+mod worker;
 
 pub use secret::{NoSecret, Secret, SecretSource};
 pub use storybus_protocol as protocol;
@@ -71,6 +76,7 @@ pub use self::{
     operator::{ClientRef, Document, List, Lookup, Named, Operator, OwnQueue, Pager},
     producer::{Producer, Published, message_id_of},
     signer::Signer,
+    worker::{ConsumerHealth, ConsumerState, Worker},
 };
 #[cfg(feature = "http")]
 pub use storybus_protocol::pull::{ReceivedMessage, Unsettled};

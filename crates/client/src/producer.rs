@@ -1,11 +1,14 @@
 //! Publishes messages.
 
+use std::sync::Arc;
+
 use serde::Deserialize;
 use storybus_protocol::id::MessageId;
 
 use crate::connection::{Call, Connection, Failed, settings};
 use crate::error::Error;
 use crate::http::Reply;
+use crate::story_order::StoryOrder;
 use crate::text::is_object;
 use crate::verdict::{self, Reason, Verdict};
 
@@ -23,15 +26,15 @@ use crate::verdict::{self, Reason, Verdict};
 /// # }
 /// ```
 ///
-/// A clone shares the connections and the access token.
+/// A clone shares the connections, the access token and the order of each story.
 #[derive(Clone)]
-pub struct Producer(pub(crate) Connection);
+pub struct Producer(pub(crate) Connection, pub(crate) Arc<StoryOrder>);
 
 settings!(Producer);
 
 impl From<Connection> for Producer {
     fn from(connection: Connection) -> Self {
-        Self(connection)
+        Self(connection, Arc::default())
     }
 }
 
@@ -58,8 +61,15 @@ impl Producer {
     /// [`patience`](Self::patience) is over. The bus recognises the message by its `message_id` and
     /// publishes it once. After [`Error::Unavailable`] the same envelope can be published again at any
     /// time within 7 days.
+    ///
+    /// Concurrent calls for one story go in the order in which they were first polled. If one ends with
+    /// [`Error::Unavailable`] or is dropped in mid-flight, those that wait for it end so without being sent.
     pub async fn publish(&self, envelope: impl AsRef<[u8]> + Send) -> Result<Published, Error> {
-        self.submit(envelope.as_ref(), false).await
+        let envelope = envelope.as_ref();
+        let turn = self.1.turn(&[envelope]).await?;
+        let result = self.submit(envelope, false).await;
+        turn.end(std::slice::from_ref(&result));
+        result
     }
 
     /// Checks an envelope as [`publish`](Self::publish) would now, and publishes nothing.
@@ -73,7 +83,7 @@ impl Producer {
         self.0.snapshot(story_id).await
     }
 
-    async fn submit(&self, envelope: &[u8], dry_run: bool) -> Result<Published, Error> {
+    pub(crate) async fn submit(&self, envelope: &[u8], dry_run: bool) -> Result<Published, Error> {
         let id = message_id_of(envelope);
         let mut retries = self.0.retries(true);
         loop {

@@ -42,6 +42,7 @@
 //! - [`message`], [`envelope`], [`keys`]: messages, SOM envelopes, and message ids that are derived from your own keys.
 //! - [`outbox`]: the table, on SQLite and PostgreSQL: enqueue, list, show, resend, drop.
 //! - [`relay`]: sends what is in an outbox. [`transport`]: one attempt, to a bus or to a REST partner.
+//! - [`inbox`]: the consumer's side, which gives each message one effect.
 //! - [`answer`]: the result of an attempt. [`ports`]: time and randomness.
 //!
 //! To publish without an outbox, use `storybus-client`.
@@ -60,6 +61,7 @@ compile_error!("storybus-sender needs a database: turn on the feature `sqlite` o
 #[cfg(feature = "relay")]
 pub mod call;
 pub mod envelope;
+pub mod inbox;
 pub mod keys;
 pub mod message;
 pub mod outbox;
@@ -68,6 +70,7 @@ pub mod relay;
 #[cfg(feature = "relay")]
 pub mod transport;
 
+pub use inbox::Inbox;
 pub use message::{Group, Key, Message, Target};
 pub use outbox::{Outbox, enqueue};
 #[cfg(feature = "relay")]

@@ -29,3 +29,4 @@ mod start;
 mod stop;
 mod validate;
 mod verbs;
+mod worker;

@@ -349,3 +349,29 @@ async fn a_consumer_continues_as_the_client_of_its_new_credentials() {
         ]
     );
 }
+
+#[tokio::test]
+async fn a_publish_does_not_overtake_an_earlier_one_of_its_story() {
+    let accepted = Turn::Answer(202, json!({"accepted": true, "message_id": ID}).to_string());
+    let of_story = |number: u8| json!({"message_id": ID, "correlation_id": ID, "n": number}).to_string();
+    let (first, second) = (of_story(1), [of_story(2)]);
+    let server = Server::new(vec![
+        Turn::Lose,
+        accepted.clone(),
+        accepted.clone(),
+        Turn::Lose,
+        accepted,
+    ])
+    .await;
+    let producer = client!(Producer, server);
+    let (one, two) = futures::join!(producer.publish(&first), producer.publish_all(&second));
+    assert!(one.is_ok() && two[0].is_ok());
+
+    let producer = producer.patience(Duration::ZERO);
+    let (one, two) = futures::join!(producer.publish(&first), producer.publish(&second[0]));
+    assert!(matches!(one, Err(Error::Unavailable { sent: true, .. })));
+    assert!(matches!(two, Err(Error::Unavailable { sent: false, .. })));
+    producer.publish(&first).await.unwrap();
+    let sent = Vec::from_iter(server.seen().into_iter().map(|(_, body)| body));
+    assert_eq!(sent, [1, 1, 2, 1, 1].map(of_story));
+}

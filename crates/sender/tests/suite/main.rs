@@ -6,6 +6,7 @@ mod clock_set_back;
 mod crash;
 mod database;
 mod enqueue;
+mod inbox;
 mod journal;
 mod later;
 mod leases;

@@ -1,0 +1,90 @@
+//! Each message has one effect, or none that is acknowledged.
+
+use std::time::Duration;
+
+use serde_json::json;
+use sqlx::Connection as _;
+use storybus_sender::Inbox;
+use storybus_sender::inbox::InboxOutcome::{Duplicate, Handled, Outdated};
+
+use crate::support::{Caller, on_both};
+
+fn snapshot(number: u8) -> String {
+    let (id, payload) = (
+        format!("0199a1c4-7a2e-7b31-8c55-{number:012}"),
+        json!({"story_id": "s'1", "sequence_number": f64::from(number)}),
+    );
+    json!({"message_id": id, "message_type": "story.context", "payload": payload}).to_string()
+}
+
+/// Runs the body with a connection of its own type, in a task as a server would.
+macro_rules! connected {
+    ($db:ident, |$conn:ident| $body:expr) => {
+        match $db.caller().await {
+            Caller::Sqlite(mut $conn) => tokio::spawn(async move { $body }),
+            Caller::Postgres(mut $conn) => tokio::spawn(async move { $body }),
+        }
+    };
+}
+
+macro_rules! handle {
+    ($conn:ident, $envelope:expr, $sql:expr) => {
+        Inbox::default()
+            .handle(&mut $conn, &$envelope, async |tx| {
+                sqlx::query($sql).persistent(false).execute(tx).await
+            })
+            .await
+    };
+}
+
+const EFFECT: &str = "INSERT INTO effects VALUES (1)";
+
+on_both! {
+    async fn duplicates_and_older_snapshots_have_no_effect_until_a_reset(db) {
+        db.caller().await.run("CREATE TABLE effects (n INTEGER)").await;
+        connected!(db, |conn| {
+            let inbox = Inbox::default();
+            inbox.create_table(&mut conn).await.expect("tables");
+            let shouted = snapshot(2).replace("a1c4", "A1C4");
+            for (envelope, outcome) in [(snapshot(2), Handled), (shouted, Duplicate), (snapshot(1), Outdated)] {
+                assert_eq!(handle!(conn, envelope, EFFECT).ok(), Some(outcome));
+            }
+            inbox.reset_story(&mut conn, "s'1").await.expect("a reset");
+            assert_eq!(handle!(conn, snapshot(1), EFFECT).ok(), Some(Handled));
+            let age = "UPDATE storybus_inbox SET recorded_at = 0 WHERE message_id LIKE '%1'";
+            assert_eq!(handle!(conn, snapshot(3), age).ok(), Some(Handled));
+            assert_eq!(inbox.purge(&mut conn, Duration::from_secs(3600)).await.ok(), Some(1));
+        }).await.expect("no panic");
+        assert_eq!(db.caller().await.int("SELECT count(*) FROM effects").await, 2);
+    }
+
+    async fn what_is_not_committed_is_an_error_and_its_retry_no_duplicate(db) {
+        db.caller().await.run("CREATE TABLE effects (n INTEGER)").await;
+        let is_postgres = db.is_postgres();
+        connected!(db, |conn| {
+            let (inbox, envelope) = (Inbox::default(), snapshot(1));
+            inbox.create_table(&mut conn).await.expect("tables");
+            assert!(handle!(conn, envelope, "SELECT * FROM missing").is_err());
+            if is_postgres {
+                let careless = inbox.handle(&mut conn, &envelope, async |tx| {
+                    Ok::<_, sqlx::Error>(sqlx::query("SELECT 1 / 0").persistent(false).execute(tx).await.is_ok())
+                });
+                assert!(careless.await.is_err());
+            }
+            let mut open = conn.begin().await.expect("a transaction");
+            let nested = inbox.handle(&mut *open, &envelope, async |_| Ok::<_, sqlx::Error>(())).await;
+            assert!(nested.expect_err("a refusal").to_string().contains("a transaction is open"));
+            drop(open);
+            let (began, cancel) = tokio::sync::oneshot::channel();
+            tokio::select! {
+                _ = cancel => {}
+                ended = inbox.handle(&mut conn, &envelope, async move |_| {
+                    began.send(()).expect("a receiver");
+                    std::future::pending::<Result<(), sqlx::Error>>().await
+                }) => unreachable!("{ended:?}"),
+            }
+            assert_eq!(handle!(conn, envelope, EFFECT).ok(), Some(Handled));
+        }).await.expect("no panic");
+        assert_eq!(db.caller().await.int("SELECT count(*) FROM effects").await, 1);
+    }
+}
