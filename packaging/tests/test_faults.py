@@ -20,7 +20,10 @@ def post(client, body, path="jwt/messages"):
 
 def test_refusals_come_in_order_and_store_nothing(storybus):
     with storybus.server() as bus:
-        message, rules = bus.example(), ["bus.unavailable", "bus.publish_failed", "message.in_flight"]
+        message, rules = (
+            bus.example(),
+            ["bus.unavailable", "bus.publish_failed", "message.in_flight"],
+        )
         bus.refuse_token(client=bus.consumer)
         bus.refuse_publish(times=2, retry_after=7)
         for rule in rules:

@@ -137,9 +137,9 @@ fn many_rejected_messages_become_dead_letters_while_the_endpoint_takes_others() 
         let mut bus = pushed.start(host);
         pushed.publish(stories(30, 1));
         bus.run(5);
-        let good = [3000, 3001, 3002, 3003, 3004];
+        let good = [3000, 3001, 3002, 3003, 3004, 3005];
         for number in good {
-            assert!(pushed.dead_letters() <= 4, "{host:?}");
+            assert!(number == 3005 || pushed.dead_letters() == 0, "{host:?}");
             pushed.publish([number]);
             bus.run(25);
         }

@@ -232,7 +232,7 @@ impl Scenario {
 }
 
 fn mixes(host: Host) {
-    let failed = (std::env::var("S0").map_or(0,|s|s.parse().unwrap())..std::env::var("S1").map_or(8,|s|s.parse().unwrap())).filter_map(|seed| {
+    let failed = (0..by_length(8, 24, 1000)).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let Scenario { outages, restarts, concurrency, .. } = &scenario;
         let (bad, hanging, why) = (scenario.bad.len(), scenario.hanging(), scenario.check(host).err()?);
