@@ -90,6 +90,7 @@ impl World {
             pause: None,
             reader_renewals: 0,
             push: None,
+            push_ended_at: None,
             former_filters: Vec::new(),
         });
         for (id, role) in [
