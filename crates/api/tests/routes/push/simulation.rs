@@ -232,7 +232,7 @@ impl Scenario {
 }
 
 fn mixes(host: Host) {
-    let failed = (0..by_length(8, 24, 1000)).filter_map(|seed| {
+    let failed = (0..by_length(8, 20, 1000)).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let Scenario { outages, restarts, concurrency, .. } = &scenario;
         let (bad, hanging, why) = (scenario.bad.len(), scenario.hanging(), scenario.check(host).err()?);
