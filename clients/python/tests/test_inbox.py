@@ -23,6 +23,7 @@ from storybus_client import (
     DatabaseAdapter,
     Inbox,
     Received,
+    Reject,
     TransactionError,
     enqueue,
     enqueue_async,
@@ -233,3 +234,11 @@ def test_the_loop_does_not_acknowledge_a_savepoint(bus, postgres):
 
     consumer.run(handle, retry_delay=0)
     assert len(bus.consumer.pull()) == 1
+
+
+@pytest.mark.parametrize("name", ["sqlite3", "psycopg2 pool", "sessionmaker"])
+def test_a_handler_that_commits_and_then_fails_is_rejected(name, address):
+    db = SOURCES[name](address)
+    inbox.create_table(db)
+    with pytest.raises(Reject, match="committed and then failed"):
+        inbox.handle(db, FIRST, lambda tx, _: tx.commit() or 1 / 0)

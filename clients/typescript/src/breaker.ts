@@ -58,6 +58,7 @@ export class Breaker {
     if (this.#isCancelled(message))
       [message.inOutage, message.strikes, message.evidence] = [true, 0, 0];
     if (tookAnother) message.evidence += 1;
+    if (isRejected && message.rejections === 0) message.evidence = 0;
     if (message.streak !== this.#streak && (!message.isSuspect || this.#toleranceAt(now) > 0)) {
       message.streak = this.#streak;
       this.#failedMessages += 1;

@@ -4,7 +4,7 @@ import { functionMs, type LambdaContext, withinFunction } from "./deadline.js";
 import { ConfigError } from "./errors.js";
 import { callHandler, type Handler } from "./handler.js";
 import type { Logger } from "./settings.js";
-import type { Members } from "./text.js";
+import { type Members, membersOf } from "./text.js";
 
 // What the function keeps for its answer.
 const RESERVE_MS = 500;
@@ -48,7 +48,8 @@ export function sqsHandler(handler: Handler, { logger = console }: { logger?: Lo
           );
           continue;
         } catch (error) {
-          logger.warn(`storybus: a message of the story ${story} failed`, error);
+          const name = membersOf(record.body).message_id ?? record.messageId;
+          logger.warn(`storybus: ${name} failed`, error);
           failedStories.add(story);
         } finally {
           if (before < Infinity) longest = Math.max(longest, before - functionMs(context));

@@ -59,6 +59,8 @@ class Breaker:
         if self._is_cancelled(message):
             message.in_outage, message.strikes, message.evidence = True, 0, 0
         message.evidence += took_another
+        if is_rejected and message.rejections == 0:
+            message.evidence = 0
         if message.streak != self._streak and (not message.is_suspect or self._tolerance_at(now)):
             message.streak = self._streak
             self._failed_messages += 1

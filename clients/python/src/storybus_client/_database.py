@@ -2,14 +2,14 @@
 
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from contextvars import ContextVar
 from datetime import timedelta
 from typing import Any, TypeVar
 
 from ._commit_guard import note_record
 from ._drivers import Database, awaited, connected, database_of
-from ._errors import KeyReused, TransactionError
+from ._errors import KeyReused, Reject, TransactionError
 from ._keys import report_outdated, snapshot_version, story_key, uuid_key
 from ._message import Message, MessageLike, as_message
 from ._runtime import ASYNCIO, BLOCKING, Future, Runtime, complete
@@ -122,9 +122,9 @@ class AsyncInbox:
                     "inbox.handle cannot commit, since the connection is in a transaction already:"
                     " commit first (a SELECT can begin one), or give it a pool or an engine"
                 )
-            is_handled = False
-            async with database.transaction():
-                if not await self._insert(database, message):
+            is_handled, now = False, _millis(timedelta())
+            async with AsyncExitStack() as afterwards, database.transaction():
+                if not await self._insert(database, message, now):
                     return False
                 version = snapshot_version(message)
                 if version and not await database.change(_ADVANCE, self._name, *version):
@@ -132,7 +132,11 @@ class AsyncInbox:
                     await database.query(f"DELETE {_OWN_ROW}", *key)
                     report_outdated(message)
                     return False
-                await awaited(self._runtime, handler(database.connection, message))
+                try:
+                    await awaited(self._runtime, handler(database.connection, message))
+                except Exception:
+                    afterwards.push_async_callback(_reject_if_committed, database, key, now)
+                    raise
                 # This fails in an aborted transaction, whose COMMIT would roll back in silence.
                 is_handled = bool(await database.query(f"SELECT 1 {_OWN_ROW}", *key))
                 if not is_handled:
@@ -144,7 +148,7 @@ class AsyncInbox:
 
     async def record(self, connection: object, message: Message) -> bool:
         database = database_of(self._runtime, connection)
-        is_new = await self._insert(database, message)
+        is_new = await self._insert(database, message, _millis(timedelta()))
         await note_record(database, message, is_new=is_new)
         return is_new
 
@@ -156,10 +160,10 @@ class AsyncInbox:
         async with _joined_or_committed(self._runtime, connection) as database:
             return await database.change(_PURGE, self._name, _millis(older_than))
 
-    async def _insert(self, database: Database, message: Message) -> bool:
+    async def _insert(self, database: Database, message: Message, now: int) -> bool:
         message_id = uuid_key("message_id", message.message_id)
         await database.require_transaction()
-        return await database.change(_RECORD, self._name, message_id, _millis(timedelta())) > 0
+        return await database.change(_RECORD, self._name, message_id, now) > 0
 
 
 class _BlockingInbox(AsyncInbox):
@@ -211,6 +215,21 @@ async def _exclusive(database: Database) -> AsyncIterator[bool]:
         _enclosing.reset(token)
         del _in_use[key]
         own.set_result(None)
+
+
+async def _reject_if_committed(database: Database, key: tuple[str, str], recorded_at: int) -> None:
+    """A row that has survived the rollback would make the retry a duplicate, in silence."""
+    rows = None
+    with suppress(Exception):
+        async with database.transaction():
+            rows = await database.query(
+                f"SELECT 1 {_OWN_ROW} AND recorded_at = ?", *key, recorded_at
+            )
+    if rows:
+        raise Reject(
+            "the handler has committed and then failed, so its work may be incomplete: leave the"
+            " commit to inbox.handle, and do not use `with` on its connection"
+        )
 
 
 def _rolled_back() -> TransactionError:

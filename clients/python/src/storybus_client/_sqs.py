@@ -14,7 +14,7 @@ from ._commit_guard import call_handler
 from ._deadline import LambdaContext, function_seconds, within_function
 from ._errors import ConfigError, HandlerTimeout
 from ._message import Received
-from ._retry import log
+from ._retry import json_object, log
 from ._runtime import ASYNCIO, BLOCKING, complete
 
 # What the function keeps for its answer.
@@ -72,7 +72,8 @@ def sqs_handler(handler: Callable[[Received], object]) -> LambdaHandler:
                         longest = max(longest, before - function_seconds(context))
                     if failure is None:
                         continue
-                    log.error("storybus: a message of the story %s failed", story, exc_info=failure)
+                    name = json_object(record["body"]).get("message_id", record["messageId"])
+                    log.error("storybus: %s failed", name, exc_info=failure)
                     failed_stories.add(story)
                 returned.append({"itemIdentifier": record["messageId"]})
         if late:
