@@ -457,18 +457,34 @@ Resources:
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
 
-  # Only topics of this bus may send.
+  # Only topics of this bus may send. SQS takes one resource in a statement, so each queue has its own policy.
   ArchiveQueuePolicy:
     Type: AWS::SQS::QueuePolicy
     Properties:
-      Queues: [!Ref ArchiveQueue, !Ref ArchiveUndelivered]
+      Queues: [!Ref ArchiveQueue]
       PolicyDocument:
         Version: "2012-10-17"
         Statement:
           - Effect: Allow
             Principal: {Service: sns.amazonaws.com}
             Action: sqs:SendMessage
-            Resource: [!GetAtt ArchiveQueue.Arn, !GetAtt ArchiveUndelivered.Arn]
+            Resource: !GetAtt ArchiveQueue.Arn
+            Condition:
+              ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
+              StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
+
+  ArchiveUndeliveredPolicy:
+    Type: AWS::SQS::QueuePolicy
+    DependsOn: ArchiveQueuePolicy # its update from release 0.3 clears the policy of this queue
+    Properties:
+      Queues: [!Ref ArchiveUndelivered]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Principal: {Service: sns.amazonaws.com}
+            Action: sqs:SendMessage
+            Resource: !GetAtt ArchiveUndelivered.Arn
             Condition:
               ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
               StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
@@ -1274,7 +1290,7 @@ Resources:
     DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     DependsOn: [SigningKeys, SetupRole, PushFunction, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
-      ArchiveQueuePolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
+      ArchiveUndeliveredPolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
       TokenRoute, KeysRoute, PullRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
       ProducerActivityRoute, OwnQueueRoute, OwnDeadLettersRoute, OwnRedrivesRoute, OwnRedrivePreviewsRoute, OwnReplaysRoute,
       OwnJobsRoute, OwnPushAttemptsRoute, OwnPushTestsRoute, OwnPushesRoute, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]

@@ -4,7 +4,7 @@ Callers that sign with the key `unlimited` are exempt from throttles and delays,
 CloudFormation. Eventual consistency is not emulated: lists and filters change at once.
 """
 
-from . import backups, dynoxide, queues, rates, recursion, stacks
+from . import backups, delivery, dynoxide, queues, rates, recursion, stacks, validation
 
 
 def install() -> None:
@@ -15,3 +15,5 @@ def install() -> None:
     stacks.install()
     backups.install()
     dynoxide.install()
+    delivery.install()
+    validation.install()

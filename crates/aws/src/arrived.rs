@@ -11,6 +11,7 @@ use storybus_json::Document;
 use storybus_protocol::id::{CorrelationId, MessageId};
 
 use crate::item::unreadable;
+use crate::sns_attributes;
 
 /// The attribute of what a job delivered: `replay:<job>` or `redrive:<job>`.
 pub const REDELIVERY: &str = "redelivery";
@@ -85,7 +86,7 @@ impl Arrived {
             let value = self.attributes.get(name).cloned();
             value.ok_or_else(|| unreadable(name))
         };
-        Ok(Attributes {
+        let encoded = Attributes {
             message_type: get("message_type")?,
             family: self.attributes.get("family").cloned(),
             topic: get("topic")?,
@@ -98,7 +99,8 @@ impl Arrived {
             trace: self.attributes.get(TRACEPARENT).and_then(|parent| {
                 TraceContext::of_headers(parent, self.attributes.get(TRACESTATE).map(String::as_str))
             }),
-        })
+        };
+        Ok(sns_attributes::restore(encoded, &self.body))
     }
 
     /// `replay:<job>` or `redrive:<job>` for a message that came that way.

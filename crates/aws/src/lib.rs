@@ -38,6 +38,7 @@ pub mod resources;
 pub mod restore;
 mod retag;
 mod signing_keys;
+mod sns_attributes;
 mod sso;
 mod stories;
 pub mod sweeper;

@@ -42,6 +42,9 @@ struct Progress {
     /// Topics and queues may have another key. If not, one that was set by hand stays.
     #[serde(default)]
     stale_key: bool,
+    /// Releases up to 0.3 did not escape the values of filters.
+    #[serde(default)]
+    escapes_filters: bool,
 }
 
 impl Aws {
@@ -84,14 +87,15 @@ impl Aws {
             progress.alarm_topic != aws.config.alarm_topic,
             progress.kms_key != kms_key,
         );
-        if tags != progress.tags || new_topic || new_key {
+        if tags != progress.tags || new_topic || new_key || !progress.escapes_filters {
             let former = progress.former.into_iter().chain(progress.tags.0.into_keys());
             progress = Progress {
                 former: former.filter(|key| !tags.0.contains_key(key)).collect(),
                 tags,
                 alarm_topic: aws.config.alarm_topic.clone(),
                 kms_key,
-                stale_settings: progress.stale_settings || new_topic,
+                stale_settings: progress.stale_settings || new_topic || !progress.escapes_filters,
+                escapes_filters: true,
                 stale_key: progress.stale_key || new_key,
                 ..Progress::default()
             };

@@ -12,8 +12,8 @@ use storybus_core::domain::message::{MAX_WITH_ATTRIBUTES, Publication};
 use storybus_core::ports::Topic;
 use storybus_core::ports::topic::PublishError;
 
-use crate::Aws;
 use crate::call::{Failed, Outcome, within};
+use crate::{Aws, sns_attributes};
 
 /// [`Topic`] on SNS.
 #[derive(Clone)]
@@ -42,7 +42,8 @@ impl Topic for SnsTopic {
         } = publication;
         // What SNS would take and SQS then refuse, or what SNS refuses, was refused by the checks before: this is the last look.
         let body = std::str::from_utf8(body).map_err(|_| refused("the body is not UTF-8"))?;
-        let mut size = body.len();
+        let attributes = sns_attributes::encode(attributes, body.len());
+        let size = body.len() + sns_attributes::encoded_len(&attributes);
         let mut request = self
             .aws
             .sns
@@ -50,8 +51,7 @@ impl Topic for SnsTopic {
             .topic_arn(self.aws.config.topic_arn(workspace))
             .message_group_id(format!("{workspace}.{correlation_id}"))
             .message_deduplication_id(format!("{workspace}.{message_id}"));
-        for (name, value) in attributes.pairs() {
-            size += name.len() + "String".len() + value.len();
+        for (name, value) in attributes {
             let value = MessageAttributeValue::builder()
                 .data_type("String")
                 .string_value(value)

@@ -106,9 +106,15 @@ impl Action {
         (!self.values.is_empty()).then(|| self.values.clone())
     }
 
+    /// Only a write with a condition asks for the item that it failed on.
+    fn item_on_failure(&self) -> Option<ReturnValuesOnConditionCheckFailure> {
+        self.condition
+            .as_ref()
+            .map(|_| ReturnValuesOnConditionCheckFailure::AllOld)
+    }
+
     fn in_transaction(self, table: &str) -> Result<TransactWriteItem, StoreError> {
-        const OLD: ReturnValuesOnConditionCheckFailure = ReturnValuesOnConditionCheckFailure::AllOld;
-        let (names, values) = (self.names(), self.values());
+        let (names, values, old) = (self.names(), self.values(), self.item_on_failure());
         let of = TransactWriteItem::builder();
         let built = match self.kind {
             Kind::Put => Put::builder()
@@ -117,7 +123,7 @@ impl Action {
                 .set_condition_expression(self.condition)
                 .set_expression_attribute_names(names)
                 .set_expression_attribute_values(values)
-                .return_values_on_condition_check_failure(OLD)
+                .set_return_values_on_condition_check_failure(old)
                 .build()
                 .map(|put| of.put(put)),
             Kind::Update(expression) => Update::builder()
@@ -127,7 +133,7 @@ impl Action {
                 .set_condition_expression(self.condition)
                 .set_expression_attribute_names(names)
                 .set_expression_attribute_values(values)
-                .return_values_on_condition_check_failure(OLD)
+                .set_return_values_on_condition_check_failure(old)
                 .build()
                 .map(|update| of.update(update)),
             Kind::Delete => Delete::builder()
@@ -136,7 +142,7 @@ impl Action {
                 .set_condition_expression(self.condition)
                 .set_expression_attribute_names(names)
                 .set_expression_attribute_values(values)
-                .return_values_on_condition_check_failure(OLD)
+                .set_return_values_on_condition_check_failure(old)
                 .build()
                 .map(|delete| of.delete(delete)),
             Kind::Check => ConditionCheck::builder()
@@ -145,7 +151,7 @@ impl Action {
                 .set_condition_expression(self.condition)
                 .set_expression_attribute_names(names)
                 .set_expression_attribute_values(values)
-                .return_values_on_condition_check_failure(OLD)
+                .set_return_values_on_condition_check_failure(old)
                 .build()
                 .map(|check| of.condition_check(check)),
         };
@@ -222,8 +228,7 @@ impl Aws {
     }
 
     async fn try_one(&self, table: &str, action: Action) -> Result<Check, Failed> {
-        const OLD: ReturnValuesOnConditionCheckFailure = ReturnValuesOnConditionCheckFailure::AllOld;
-        let (names, values) = (action.names(), action.values());
+        let (names, values, old) = (action.names(), action.values(), action.item_on_failure());
         match action.kind {
             Kind::Put => {
                 let request = self
@@ -234,7 +239,7 @@ impl Aws {
                     .set_condition_expression(action.condition)
                     .set_expression_attribute_names(names)
                     .set_expression_attribute_values(values)
-                    .return_values_on_condition_check_failure(OLD);
+                    .set_return_values_on_condition_check_failure(old);
                 match request.send().await {
                     Ok(_) => Ok(Check::Held),
                     Err(error) => match error.as_service_error() {
@@ -255,7 +260,7 @@ impl Aws {
                     .set_condition_expression(action.condition)
                     .set_expression_attribute_names(names)
                     .set_expression_attribute_values(values)
-                    .return_values_on_condition_check_failure(OLD);
+                    .set_return_values_on_condition_check_failure(old);
                 match request.send().await {
                     Ok(_) => Ok(Check::Held),
                     Err(error) => match error.as_service_error() {
@@ -275,7 +280,7 @@ impl Aws {
                     .set_condition_expression(action.condition)
                     .set_expression_attribute_names(names)
                     .set_expression_attribute_values(values)
-                    .return_values_on_condition_check_failure(OLD);
+                    .set_return_values_on_condition_check_failure(old);
                 match request.send().await {
                     Ok(_) => Ok(Check::Held),
                     Err(error) => match error.as_service_error() {

@@ -19,6 +19,7 @@ use crate::call::Failed;
 use crate::item::unreadable;
 use crate::keys::hex;
 use crate::queues::of_entry;
+use crate::sns_attributes;
 
 /// The most messages of a batch.
 const MOST: usize = 10;
@@ -99,11 +100,8 @@ fn next(waiting: &[usize], messages: &[Redelivery]) -> Vec<usize> {
         if !groups.insert(message.correlation_id) {
             continue;
         }
-        let pairs = message
-            .attributes
-            .pairs()
-            .map(|(name, value)| name.len() + 6 + value.len());
-        let size = message.body.len() + pairs.sum::<usize>() + 200;
+        let attributes = sns_attributes::encode(&message.attributes, message.body.len());
+        let size = message.body.len() + sns_attributes::encoded_len(&attributes) + 200;
         if !batch.is_empty() && bytes + size > MOST_BYTES {
             break;
         }
@@ -126,9 +124,9 @@ fn entry(queue: &QueueKey, job: &JobId, mark: &str, message: &Redelivery) -> Res
         .message_group_id(format!("{}.{}", queue.workspace, message.correlation_id))
         .message_deduplication_id(format!("{}.{}", hex(&digest[..16]), message.message_id))
         .message_attributes(REDELIVERY, text(mark)?);
-    // an attribute without a value is none
-    for (name, value) in message.attributes.pairs().filter(|(_, value)| !value.is_empty()) {
-        entry = entry.message_attributes(name, text(value)?);
+    // A direct reader of the queue gets the same values as from the topic.
+    for (name, value) in sns_attributes::encode(&message.attributes, body.len()) {
+        entry = entry.message_attributes(name, text(&value)?);
     }
     entry.build().map_err(unreadable)
 }

@@ -12,6 +12,10 @@ use super::ResourceError;
 use super::topic::gone_is_done;
 use crate::Aws;
 use crate::call::Failed;
+use crate::sns_attributes::escape;
+
+/// The policy that removes a subscription's filter. A new subscription leaves it out.
+const NO_FILTER: &str = "{}";
 
 /// A filter as an SNS filter policy over message attributes; `{}` takes everything.
 ///
@@ -31,13 +35,13 @@ fn policy_of(filter: &Filter) -> String {
         let prefixes = filter
             .topic_prefixes
             .iter()
-            .map(|prefix| json!({"prefix": prefix}));
+            .map(|prefix| json!({"prefix": escape(prefix)}));
         put(&mut policy, "topic", prefixes);
     }
     put(
         &mut policy,
         "system_id",
-        filter.sources.iter().map(|source| json!(source)),
+        filter.sources.iter().map(|source| json!(escape(source))),
     );
     Value::Object(policy).to_string()
 }
@@ -63,7 +67,7 @@ pub(super) async fn of_consumer(
             "RedrivePolicy",
             redrive(&config.queue_arn(&config.undelivered_name(consumer))),
         ),
-        ("FilterPolicyScope", "MessageAttributes".to_owned()),
+        // Its default scope is the attributes.
         ("FilterPolicy", policy_of(filter)),
     ];
     let queue = config.queue_arn(&config.queue_name(consumer));
@@ -119,7 +123,7 @@ async fn subscribe(
                 .topic_arn(&topic)
                 .protocol("sqs")
                 .endpoint(queue);
-            for (name, value) in attributes {
+            for (name, value) in attributes.iter().filter(|(_, value)| value != NO_FILTER) {
                 subscribe = subscribe.attributes(*name, value);
             }
             match subscribe.send().await {

@@ -17,7 +17,7 @@ use storybus_aws::{Aws, Config};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Random};
 use storybus_testaws::{Emulator, tables};
-use storybus_testkit::suite::{Ability, Engine, Factory, Stores};
+use storybus_testkit::suite::{Ability, Engine, Factory, Stores, World};
 use storybus_testkit::{FakeClock, SeededRandom};
 
 use activity::Followed;
@@ -207,5 +207,26 @@ impl Factory for AwsFactory {
 
     fn lacks(&self) -> &[Ability] {
         crate::conformance::LACKS
+    }
+}
+
+/// A deployment with a clock that begins at the emulator's time.
+pub(crate) struct Deployed {
+    pub(crate) aws: Aws,
+    pub(crate) clock: FakeClock,
+}
+
+impl Deployed {
+    pub(crate) async fn new() -> Self {
+        Self {
+            aws: deployment().await,
+            clock: FakeClock::at(AwsFactory.begins()),
+        }
+    }
+
+    /// The ports of one function instance, which shares no memory with the others.
+    pub(crate) async fn instance(&self) -> World {
+        let engine = AwsEngine::on(self.aws.clone(), self.clock.clone()).await;
+        World::new(Box::new(engine), self.clock.clone())
     }
 }

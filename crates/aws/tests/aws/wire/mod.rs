@@ -1,5 +1,6 @@
 //! What goes over the wire: how many requests a publish takes, and what is sure when one of them is lost, late, refused or throttled.
 
+mod attributes;
 mod faults;
 mod foreign;
 mod forged;

@@ -1,0 +1,122 @@
+//! Message attributes and filter values in a form that SNS can filter.
+//!
+//! SNS accepts an attribute with a quote, a backslash or a control character, and then drops the
+//! message for every subscription with a filter, whichever attribute the filter names.
+//! <https://github.com/aws/aws-sdk-java-v2/issues/5828>
+//!
+//! So each such character becomes [`ESCAPE`] and two hexadecimal digits, in attributes and filters
+//! alike. That keeps equal values equal and prefixes prefixes. Other values do not change. A reader
+//! does not decode: it takes an escaped value from the envelope, which is also right for messages of
+//! releases that did not escape.
+
+use std::borrow::Cow;
+
+use storybus_core::domain::message::{Attributes, MAX_WITH_ATTRIBUTES};
+use storybus_core::domain::trace_context::TRACESTATE;
+use storybus_json::Document;
+
+/// `␛`. A common character such as `%` would change values that work as they are.
+const ESCAPE: char = '\u{241B}';
+/// If escaping makes a message too large, longer values are cut to so many bytes. That is more than
+/// any topic prefix or source of a filter, and four such values fit next to the largest body.
+const TRUNCATED_LEN: usize = 4096;
+
+fn breaks_filters(c: char) -> bool {
+    matches!(c, '"' | '\\') || c.is_control()
+}
+
+/// Escapes the value of an attribute or of a filter.
+pub(crate) fn escape(value: &str) -> Cow<'_, str> {
+    if !value.contains(|c| c == ESCAPE || breaks_filters(c)) {
+        return Cow::Borrowed(value);
+    }
+    let mut escaped = String::with_capacity(value.len());
+    for c in value.chars() {
+        match c {
+            ESCAPE => escaped.extend([ESCAPE, ESCAPE]),
+            c if breaks_filters(c) => escaped.push_str(&format!("{ESCAPE}{:02X}", u32::from(c))),
+            c => escaped.push(c),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+/// The attributes that are sent with a body of `body_len` bytes.
+pub(crate) fn encode(attributes: &Attributes, body_len: usize) -> Vec<(&'static str, Cow<'_, str>)> {
+    let encoded = attributes.pairs().map(|(name, value)| match name {
+        // The envelope does not have it, and tracing may lose an entry.
+        TRACESTATE => {
+            let entries: Vec<_> = value
+                .split(',')
+                .filter(|entry| !entry.contains(breaks_filters))
+                .collect();
+            (name, Cow::Owned(entries.join(",")))
+        }
+        _ => (name, escape(value)),
+    });
+    // SNS and SQS refuse an empty value.
+    let mut encoded: Vec<_> = encoded.filter(|(_, value)| !value.is_empty()).collect();
+    if body_len + encoded_len(&encoded) > MAX_WITH_ATTRIBUTES {
+        for (_, value) in encoded
+            .iter_mut()
+            .filter(|(_, value)| value.len() > TRUNCATED_LEN)
+        {
+            let kept = &value[..value.floor_char_boundary(TRUNCATED_LEN)];
+            *value = Cow::Owned(format!("{kept}{ESCAPE}"));
+        }
+    }
+    encoded
+}
+
+/// What attributes count towards the size of a message.
+pub(crate) fn encoded_len(encoded: &[(&'static str, Cow<'_, str>)]) -> usize {
+    let sizes = encoded
+        .iter()
+        .map(|(name, value)| Attributes::size_of([(*name, Some(value.as_ref()))]));
+    sizes.sum()
+}
+
+/// Replaces the values that were escaped or cut by those of the envelope.
+pub(crate) fn restore(mut attributes: Attributes, body: &str) -> Attributes {
+    for (value, path) in [
+        (&mut attributes.message_type, &["message_type"][..]),
+        (&mut attributes.topic, &["topic"]),
+        (&mut attributes.system_id, &["originating_system", "system_id"]),
+        (&mut attributes.som_version, &["som_version"]),
+    ] {
+        if value.contains(ESCAPE)
+            && let Ok(envelope) = Document::parse(body.as_bytes())
+            && let Some(member) = path
+                .iter()
+                .try_fold(envelope.root(), |parent, name| parent.get(name))
+            && let Some(original) = member.as_str()
+        {
+            original.clone_into(value);
+        }
+    }
+    attributes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A prefix code keeps equality and prefixes for all texts, so this covers every filter.
+    #[test]
+    fn the_escapes_of_all_characters_are_safe_and_none_begins_another() {
+        let mut codes: Vec<String> = (char::MIN..=char::MAX)
+            .map(|c| escape(&c.to_string()).into_owned())
+            .collect();
+        assert_eq!(
+            codes.iter().filter(|code| code.chars().count() > 1).count(),
+            65 + 3
+        );
+        assert!(
+            codes
+                .iter()
+                .all(|code| code.bytes().all(|b| b >= b' ' && b != b'"' && b != b'\\'))
+        );
+        codes.sort();
+        assert!(codes.windows(2).all(|pair| !pair[1].starts_with(&pair[0])));
+    }
+}
