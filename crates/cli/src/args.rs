@@ -88,7 +88,7 @@ pub enum Command {
 
 /// The commands in the order of `--help`, by task. One that is in no group comes last.
 pub const GROUPS: &[(&str, &[&str])] = &[
-    ("Bus", &["serve", "ping", "backup", "restore", "check"]),
+    ("Bus", &["serve", "ping", "verify", "backup", "restore", "check"]),
     (
         "The bus on AWS",
         &[

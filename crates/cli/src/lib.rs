@@ -24,6 +24,7 @@ mod profiles;
 pub mod publish;
 pub mod pull;
 mod runtime;
+mod scratch_workspace;
 pub mod sender;
 pub mod serve;
 mod settings;

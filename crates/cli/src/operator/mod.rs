@@ -37,6 +37,7 @@ mod setup;
 mod status;
 mod stories;
 mod story_actions;
+mod verify;
 mod workspaces;
 
 use clap::{Command, Subcommand};
@@ -54,6 +55,9 @@ pub enum Verb {
     /// Print a link that signs you in to the web console, or sign everyone out
     #[command(after_help = console::HELP)]
     Console(console::ConsoleArgs),
+    /// Test that a running bus loses, doubles and reorders nothing
+    #[command(after_help = verify::HELP)]
+    Verify(verify::VerifyArgs),
     /// Show or purge a consumer's queue
     #[command(after_help = queue::HELP)]
     Queue(queue::QueueArgs),
@@ -114,6 +118,7 @@ impl Verb {
         match self {
             Self::Status(args) => args.common.json,
             Self::Console(args) => args.common.json,
+            Self::Verify(args) => args.common.json,
             Self::Queue(args) => args.common.json,
             Self::DeadLetters(noun) => noun.common.json,
             Self::Push(noun) => noun.common.json,
@@ -152,6 +157,7 @@ fn ran(verb: &Verb, command: impl FnOnce() -> Command) -> Result<u8, Failure> {
     match verb {
         Verb::Status(args) => status::run(args)?,
         Verb::Console(args) => console::run(args)?,
+        Verb::Verify(args) => verify::run(args)?,
         Verb::Queue(args) => queue::run(args)?,
         Verb::DeadLetters(noun) => dead_letters::run(noun)?,
         Verb::Push(noun) => return pushes::run(noun),

@@ -1,91 +1,59 @@
-//! The consumer: takes everything that is there from the bus itself, and acknowledges it.
+//! The consumer: takes everything that is there from the bus itself, and judges it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use serde::Deserialize;
-use serde_json::json;
-use serde_json::value::RawValue;
+use storybus_client::{BusConfig, Consumer, Message, Secret, message_id_of};
+use storybus_verify::{
+    DeliveryPath, DeliveryRecord, History, Judgement, PublishAnswer, PublishRecord, ReaderEvent, judge,
+};
 
 use crate::chaos::desk::Written;
-use crate::chaos::http::Client;
 use crate::chaos::processes::Bus;
 
-#[derive(Deserialize)]
-struct Received<'a> {
-    #[serde(borrow)]
-    messages: Vec<Message<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Message<'a> {
-    receipt_handle: &'a str,
-    correlation_id: String,
-    receive_count: u64,
-    #[serde(borrow)]
-    envelope: &'a RawValue,
-}
-
-#[derive(Deserialize)]
-struct Envelope {
-    message_id: String,
-}
-
-#[derive(Deserialize)]
-struct Acknowledged {
-    ok: Vec<String>,
-}
-
-/// Everything that is in the demo's queue, story by story, in the order in which it came.
-pub(crate) async fn drain(bus: &Bus) -> BTreeMap<String, Vec<Written>> {
-    let (id, secret) = (
-        bus.text("/consumer/client_id"),
-        bus.text("/consumer/client_secret"),
-    );
-    let mut client = Client::log_in(&bus.address, id, secret).await;
-    let queue = format!("/v1/tenants/{}/consumers/{id}", bus.text("/tenant"));
-    let mut drained: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    loop {
-        let answer = client.get(&format!("{queue}/messages?max=10")).await;
-        let received: Received<'_> = serde_json::from_slice(&answer).expect("messages");
-        if received.messages.is_empty() {
-            return drained;
-        }
-        let handles: Vec<_> = received
-            .messages
-            .iter()
-            .map(|message| message.receipt_handle)
-            .collect();
-        for message in &received.messages {
-            // Nothing was received before: so nothing is here because an acknowledgement was lost.
-            assert_eq!(message.receive_count, 1);
-            let body = message.envelope.get().to_owned();
-            let envelope: Envelope = serde_json::from_str(&body).expect("an envelope");
-            drained
-                .entry(message.correlation_id.clone())
-                .or_default()
-                .push((envelope.message_id, body));
-        }
-        let answer = client
-            .post(&format!("{queue}/ack"), &json!({ "receipt_handles": handles }))
-            .await;
-        let acknowledged: Acknowledged = serde_json::from_slice(&answer).expect("an answer");
-        assert_eq!(acknowledged.ok.len(), handles.len(), "all are acknowledged");
-    }
-}
-
-/// What was committed has arrived, once each, unchanged, in its story's order, and nothing else.
-pub(crate) fn compare(written: &BTreeMap<String, Vec<Written>>, drained: &BTreeMap<String, Vec<Written>>) {
-    let ids = |messages: &[Written]| messages.iter().map(|(id, _)| id.clone()).collect::<Vec<_>>();
+/// What was committed is in the demo's queue, once each, unchanged, in its story's order, and nothing else.
+pub(crate) async fn assert_delivered_once(bus: &Bus, written: &BTreeMap<String, Vec<Written>>) {
+    let mut history = History::default();
     for (story, messages) in written {
-        let arrived = drained.get(story).map_or(&[][..], Vec::as_slice);
-        assert_eq!(ids(messages), ids(arrived), "story {story}");
-        for ((id, sent), (_, got)) in messages.iter().zip(arrived) {
-            assert_eq!(sent, got, "the bytes of {id}");
+        for (id, body) in messages {
+            let (id, story) = (id.parse().expect("a UUID"), story.parse().expect("a UUID"));
+            let mut record = PublishRecord::new(id, story, body, Duration::ZERO);
+            record.answers.push((PublishAnswer::Accepted, Duration::ZERO));
+            history.published.push(record);
         }
     }
-    let unknown: Vec<_> = drained
-        .keys()
-        .filter(|story| !written.contains_key(*story))
-        .collect();
-    assert!(unknown.is_empty(), "stories that nobody wrote: {unknown:?}");
+    let secret = Secret::new(bus.text("/consumer/client_secret"));
+    let config = BusConfig::new(
+        format!("http://{}/v1/", bus.address),
+        bus.text("/consumer/client_id"),
+        secret,
+    );
+    let consumer = Consumer::new(config).expect("a client").wait(Duration::ZERO);
+    loop {
+        let messages = consumer.receive().await.expect("messages");
+        if messages.is_empty() {
+            break;
+        }
+        let batch: Vec<_> = messages.iter().map(delivery_record).collect();
+        history
+            .read
+            .push(ReaderEvent::Received(batch.clone(), Duration::ZERO));
+        history.read.extend(
+            batch
+                .iter()
+                .map(|it| ReaderEvent::Acknowledging(it.message_id, it.path)),
+        );
+        assert_eq!(consumer.ack(&messages).await.expect("an answer"), []);
+    }
+    history.drained.push(DeliveryPath::Live);
+    assert_eq!(judge(&history), Judgement::default());
+}
+
+fn delivery_record(message: &Message) -> DeliveryRecord {
+    // Nothing was received before: so nothing is here because an acknowledgement was lost.
+    assert_eq!(message.receive_count, 1);
+    let id = message_id_of(message.bytes())
+        .and_then(|id| id.parse().ok())
+        .expect("an id");
+    DeliveryRecord::new(id, DeliveryPath::Live, message.envelope(), message.enqueued_at)
 }

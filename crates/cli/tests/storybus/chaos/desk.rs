@@ -13,6 +13,7 @@ use storybus_sender::envelope;
 use storybus_sender::keys::Namespace;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{Conn, Enqueued, Outbox, enqueue};
+use storybus_verify::TestEnvelope;
 
 use crate::chaos::dice::Dice;
 use crate::chaos::{SOON, pause};
@@ -167,7 +168,7 @@ impl Desk {
         let body = if snapshot {
             snapshot_of(story, &message_id, snapshots, dice)
         } else {
-            event_of(story, &message_id)
+            test_envelope(story, &message_id).event()
         };
         self.note(story, number, &message_id, &body).await;
         let target = Target::new("bus").expect("a target");
@@ -220,25 +221,12 @@ pub(crate) fn correlation(story: i64) -> String {
     namespace().correlation_id(&[&story.to_string()]).to_string()
 }
 
-/// A snapshot, with unusual spacing and escapes: serialising it again would change its bytes.
-pub(crate) fn snapshot_of(story: i64, message_id: &str, sequence: i64, dice: &mut Dice) -> String {
-    let correlation = correlation(story);
-    let filler = "Fähre \\u00fc \\/ 1.50e1 ".repeat(1 + usize::try_from(dice.below(60)).unwrap_or(0));
-    let (minute, second, millisecond) = (sequence / 60_000, sequence / 1000 % 60, sequence % 1000);
-    format!(
-        "{{ \"som_version\":\"1.0.0\", \"message_id\" : \"{message_id}\",\n\t\"correlation_id\":\"{correlation}\",\"message_type\":\"story.context\",
-\"timestamp\":\"2026-10-05T06:30:00.120000Z\",\"originating_system\":{{\"system_id\":\"demo-ncs\",\"system_type\":\"ncs\"}},\"topic\":\"som.story.context\",
-\"payload\":{{\"story_id\":\"chaos-{story}\",\"slug\":\"FERRY\",\"headline\":\"{filler}\",\"story_type\":\"PLANNED\",
-\"sequence_number\":{sequence},\"updated_at\":\"2026-10-05T06:{minute:02}:{second:02}.{millisecond:03}Z\"}}}}"
-    )
+fn test_envelope(story: i64, message_id: &str) -> TestEnvelope<'static> {
+    let story = correlation(story).parse().expect("a UUID");
+    TestEnvelope::new("demo-ncs", message_id.parse().expect("a UUID"), story)
 }
 
-fn event_of(story: i64, message_id: &str) -> String {
-    let correlation = correlation(story);
-    format!(
-        "{{\"payload\":{{\"message_type\":\"telling.started\",\"telling_id\":\"{message_id}\",\"link_id\":\"{correlation}\",
-\"exposure_start\":\"2026-10-05T07:05:00Z\"}},  \"som_version\":\"1.0.0\",\"message_id\":\"{message_id}\",\"correlation_id\":\"{correlation}\",
-\"message_type\":\"telling.started\",\"timestamp\":\"2026-10-05T07:05:00.010000Z\",\"originating_system\":{{\"system_id\":\"demo-ncs\",\"system_type\":\"ncs\"}},
-\"topic\":\"som.telling.started\"}}"
-    )
+/// A snapshot of random size.
+pub(crate) fn snapshot_of(story: i64, message_id: &str, sequence: i64, dice: &mut Dice) -> String {
+    test_envelope(story, message_id).snapshot(sequence, 1 + usize::try_from(dice.below(60)).unwrap_or(0))
 }

@@ -1,15 +1,11 @@
-//! HTTP/1.1 messages as bytes: what a proxy passes on, and a consumer's few calls.
+//! HTTP/1.1 messages as bytes: what a proxy passes on, and a producer's few calls.
 
 use std::io;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-/// So long a call of a test's own may take.
-const SOON: Duration = Duration::from_secs(120);
 
 /// A request or an answer, as it came.
 #[derive(Debug, Clone)]
@@ -82,47 +78,4 @@ pub(crate) fn log_in_request(id: &str, secret: &str) -> Vec<u8> {
 pub(crate) fn access_token(answer: &[u8]) -> String {
     let answer: serde_json::Value = serde_json::from_slice(answer).expect("JSON");
     answer["access_token"].as_str().expect("a token").to_owned()
-}
-
-/// A client of the bus itself, on a connection of its own.
-pub(crate) struct Client {
-    stream: TcpStream,
-    token: String,
-}
-
-impl Client {
-    /// One that has a token.
-    pub(crate) async fn log_in(address: &str, id: &str, secret: &str) -> Self {
-        let stream = TcpStream::connect(address).await.expect("the bus listens");
-        let mut client = Self {
-            stream,
-            token: String::new(),
-        };
-        client.token = access_token(&client.ask(&log_in_request(id, secret)).await);
-        client
-    }
-
-    pub(crate) async fn get(&mut self, path: &str) -> Vec<u8> {
-        let head = format!("authorization: Bearer {}\r\n", self.token);
-        self.ask(&request("GET", path, &head, b"")).await
-    }
-
-    pub(crate) async fn post(&mut self, path: &str, body: &serde_json::Value) -> Vec<u8> {
-        let head = format!("authorization: Bearer {}\r\n", self.token);
-        self.ask(&request("POST", path, &head, body.to_string().as_bytes()))
-            .await
-    }
-
-    /// The body of an answer, which must be 200.
-    async fn ask(&mut self, request: &[u8]) -> Vec<u8> {
-        let answer = tokio::time::timeout(SOON, exchange(&mut self.stream, request))
-            .await
-            .expect("an answer in time")
-            .expect("an answer")
-            .expect("an answer, whole");
-        let body = String::from_utf8_lossy(answer.body());
-        let asked = String::from_utf8_lossy(request);
-        assert_eq!(answer.status(), 200, "{:?}: {body}", asked.lines().next());
-        answer.body().to_vec()
-    }
 }

@@ -17,6 +17,7 @@ mod processes;
 mod proxy;
 mod stalled;
 mod storm;
+mod verify;
 
 use std::time::Duration;
 

@@ -58,5 +58,5 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
     assert_eq!(taken_over, STORIES as usize, "it found that its leases were over");
     assert!(other.stop().await.success());
     assert_eq!(desk.rows().await, rows);
-    consumer::compare(&desk.written().await, &consumer::drain(&bus).await);
+    consumer::assert_delivered_once(&bus, &desk.written().await).await;
 }

@@ -192,7 +192,7 @@ impl Storm {
         assert!(longest < REMEMBERED, "a message was tried for {longest} ms");
         let published = direct.len();
         written.insert(desk::correlation(direct::STORY), direct);
-        consumer::compare(&written, &consumer::drain(bus).await);
+        consumer::assert_delivered_once(bus, &written).await;
         // There was a storm.
         let attempts = desk
             .number("SELECT CAST(sum(attempts) AS BIGINT) FROM sender_log")
