@@ -99,7 +99,7 @@ Parameters:
     Default: 0
     MinValue: 0
     Description: >-
-      The reserved concurrency of the push function, which is also its maximum. Each busy push consumer uses up to 5 instances.
+      The reserved concurrency of the push function, which is also its maximum. Each busy push consumer uses up to 5 instances, so give at least 5.
       0 reserves none; then at most 100 instances wait for endpoints that are known to be slow.
   LogRetentionDays:
     Type: Number
@@ -187,12 +187,13 @@ Mappings:
 
 Conditions:
   IsGradual: !Not [!Equals [!Ref Release, AllAtOnce]]
-  ReservesPublish: !Not [!Equals [!Ref PublishConcurrency, 0]]
-  ReservesPull: !Not [!Equals [!Ref PullConcurrency, 0]]
-  ReservesPush: !Not [!Equals [!Ref PushConcurrency, 0]]
+  # AWS::LanguageExtensions compares types too, and a wrong result would reserve 0 instances.
+  ReservesPublish: !Not [!Or [!Equals [!Ref PublishConcurrency, 0], !Equals [!Ref PublishConcurrency, "0"]]]
+  ReservesPull: !Not [!Or [!Equals [!Ref PullConcurrency, 0], !Equals [!Ref PullConcurrency, "0"]]]
+  ReservesPush: !Not [!Or [!Equals [!Ref PushConcurrency, 0], !Equals [!Ref PushConcurrency, "0"]]]
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopicArn, ""]]
   MakesAlarmTopic: !And [!Not [!Condition HasAlarmTopic], !Not [!Equals [!Ref AlarmEmail, ""]]]
-  TellsOfAlarms: !Or [!Condition HasAlarmTopic, !Condition MakesAlarmTopic]
+  Notifies: !Or [!Condition HasAlarmTopic, !Condition MakesAlarmTopic]
   HasBaseUrl: !Not [!Equals [!Ref BaseUrl, ""]]
   HasDomain: !Not [!Equals [!Ref DomainName, ""]]
   HasTruststore: !Not [!Equals [!Ref TruststoreUri, ""]]
@@ -256,22 +257,16 @@ Resources:
         SSEEnabled: true
         SSEType: !If [HasKey, KMS, !Ref AWS::NoValue]
         KMSMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
-      TimeToLiveSpecification:
-        AttributeName: expires_at
-        Enabled: true
+      TimeToLiveSpecification: {AttributeName: expires_at, Enabled: true}
       AttributeDefinitions:
         - {AttributeName: pk, AttributeType: S}
         - {AttributeName: sk, AttributeType: S}
         - {AttributeName: list_pk, AttributeType: S}
         - {AttributeName: list_sk, AttributeType: S}
-      KeySchema:
-        - {AttributeName: pk, KeyType: HASH}
-        - {AttributeName: sk, KeyType: RANGE}
+      KeySchema: [{AttributeName: pk, KeyType: HASH}, {AttributeName: sk, KeyType: RANGE}]
       GlobalSecondaryIndexes:
         - IndexName: by_list
-          KeySchema:
-            - {AttributeName: list_pk, KeyType: HASH}
-            - {AttributeName: list_sk, KeyType: RANGE}
+          KeySchema: [{AttributeName: list_pk, KeyType: HASH}, {AttributeName: list_sk, KeyType: RANGE}]
           Projection: {ProjectionType: KEYS_ONLY}
 
   # Every message that was published.
@@ -291,9 +286,7 @@ Resources:
         SSEEnabled: true
         SSEType: !If [HasKey, KMS, !Ref AWS::NoValue]
         KMSMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
-      TimeToLiveSpecification:
-        AttributeName: expires_at
-        Enabled: true
+      TimeToLiveSpecification: {AttributeName: expires_at, Enabled: true}
       AttributeDefinitions:
         - {AttributeName: pk, AttributeType: S}
         - {AttributeName: sk, AttributeType: S}
@@ -301,29 +294,19 @@ Resources:
         - {AttributeName: s, AttributeType: S}
         - {AttributeName: c, AttributeType: S}
         - {AttributeName: p, AttributeType: S}
-      KeySchema:
-        - {AttributeName: pk, KeyType: HASH}
-        - {AttributeName: sk, KeyType: RANGE}
+      KeySchema: [{AttributeName: pk, KeyType: HASH}, {AttributeName: sk, KeyType: RANGE}]
       GlobalSecondaryIndexes:
         - IndexName: by_message
-          KeySchema:
-            - {AttributeName: m, KeyType: HASH}
-            - {AttributeName: sk, KeyType: RANGE}
+          KeySchema: [{AttributeName: m, KeyType: HASH}, {AttributeName: sk, KeyType: RANGE}]
           Projection: {ProjectionType: KEYS_ONLY}
         - IndexName: by_story
-          KeySchema:
-            - {AttributeName: s, KeyType: HASH}
-            - {AttributeName: sk, KeyType: RANGE}
+          KeySchema: [{AttributeName: s, KeyType: HASH}, {AttributeName: sk, KeyType: RANGE}]
           Projection: {ProjectionType: KEYS_ONLY}
         - IndexName: by_change
-          KeySchema:
-            - {AttributeName: pk, KeyType: HASH}
-            - {AttributeName: p, KeyType: RANGE}
+          KeySchema: [{AttributeName: pk, KeyType: HASH}, {AttributeName: p, KeyType: RANGE}]
           Projection: {ProjectionType: KEYS_ONLY}
         - IndexName: by_correlation
-          KeySchema:
-            - {AttributeName: c, KeyType: HASH}
-            - {AttributeName: sk, KeyType: RANGE}
+          KeySchema: [{AttributeName: c, KeyType: HASH}, {AttributeName: sk, KeyType: RANGE}]
           Projection: {ProjectionType: KEYS_ONLY}
 
   # The keys that sign tokens. Made empty; the first key comes from the setup below and is never in a template.
@@ -350,9 +333,7 @@ Resources:
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       # Also what the archive's watermark moves on by when the queue is never empty: three minutes at least.
       VisibilityTimeout: 180
-      RedrivePolicy:
-        deadLetterTargetArn: !GetAtt ArchiveFailed.Arn
-        maxReceiveCount: 1000
+      RedrivePolicy: {deadLetterTargetArn: !GetAtt ArchiveFailed.Arn, maxReceiveCount: 1000}
 
   ArchiveFailed:
     Type: AWS::SQS::Queue
@@ -389,9 +370,7 @@ Resources:
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
-      RedrivePolicy:
-        deadLetterTargetArn: !GetAtt DeadLettersFailed.Arn
-        maxReceiveCount: 1000
+      RedrivePolicy: {deadLetterTargetArn: !GetAtt DeadLettersFailed.Arn, maxReceiveCount: 1000}
 
   DeadLettersFailed:
     Type: AWS::SQS::Queue
@@ -416,9 +395,7 @@ Resources:
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
-      RedrivePolicy:
-        deadLetterTargetArn: !GetAtt ReplayFailed.Arn
-        maxReceiveCount: 20
+      RedrivePolicy: {deadLetterTargetArn: !GetAtt ReplayFailed.Arn, maxReceiveCount: 20}
 
   ReplayFailed:
     Type: AWS::SQS::Queue
@@ -442,9 +419,7 @@ Resources:
       SqsManagedSseEnabled: !If [HasKey, false, true]
       KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
       VisibilityTimeout: 90
-      RedrivePolicy:
-        deadLetterTargetArn: !GetAtt RedriveFailed.Arn
-        maxReceiveCount: 20
+      RedrivePolicy: {deadLetterTargetArn: !GetAtt RedriveFailed.Arn, maxReceiveCount: 20}
 
   RedriveFailed:
     Type: AWS::SQS::Queue
@@ -489,6 +464,16 @@ Resources:
               ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
               StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
 
+  # Each sweep sends a probe this way to the function archive. The alarm Stopped rings when none arrives.
+  WatchdogTopic:
+    Type: AWS::SNS::Topic
+    Properties:
+      TopicName: !Sub ${AWS::StackName}-watchdog.fifo
+      FifoTopic: true
+      KmsMasterKeyId: !If [HasKey, !Ref KmsKeyArn, !Ref AWS::NoValue]
+      Subscription:
+        - {Protocol: sqs, Endpoint: !GetAtt ArchiveQueue.Arn}
+
   # --- Functions: each its log group, its role with what its ports call, and itself ---
   # Their Metadata runs make in the checkout, with any configuration. By default SAM copies the checkout for each function.
 
@@ -506,16 +491,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: publish
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt PublishLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PublishLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -531,7 +513,6 @@ Resources:
       FunctionName: !Sub ${AWS::StackName}-publish
       Role: !GetAtt PublishRole.Arn
       MemorySize: 512
-      Timeout: 15
       LoggingConfig: {LogGroup: !Ref PublishLogs}
       ReservedConcurrentExecutions: !If [ReservesPublish, !Ref PublishConcurrency, !Ref AWS::NoValue]
       Environment:
@@ -545,7 +526,7 @@ Resources:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: !If [IsGradual, [!Ref ReleasePublish, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
+        Alarms: !If [IsGradual, [!Ref ReleasePublish, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], [!Ref AWS::NoValue]]
 
   # A receive waits up to 20 s.
   PullLogs:
@@ -562,18 +543,15 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: pull
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PullLogs.Arn}
               - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt PullLogs.Arn
-              - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - Effect: Allow
                 Action: [dynamodb:GetItem]
@@ -592,7 +570,6 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-pull
       Role: !GetAtt PullRole.Arn
-      MemorySize: 256
       Timeout: 27
       LoggingConfig: {LogGroup: !Ref PullLogs}
       ReservedConcurrentExecutions: !If [ReservesPull, !Ref PullConcurrency, !Ref AWS::NoValue]
@@ -607,7 +584,7 @@ Resources:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: !If [IsGradual, [!Ref ReleasePull, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
+        Alarms: !If [IsGradual, [!Ref ReleasePull, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], [!Ref AWS::NoValue]]
 
   # Posts webhooks. The bus creates an event source mapping for the queue of each push consumer (crates/aws/src/push_sources.rs).
   PushLogs:
@@ -624,18 +601,15 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: push
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PushLogs.Arn}
               - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt PushLogs.Arn
-              - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - Effect: Allow
                 Action: [dynamodb:GetItem]
@@ -654,7 +628,6 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-push
       Role: !GetAtt PushRole.Arn
-      MemorySize: 256
       Timeout: 60
       LoggingConfig: {LogGroup: !Ref PushLogs}
       ReservedConcurrentExecutions: !If [ReservesPush, !Ref PushConcurrency, !Ref AWS::NoValue]
@@ -678,22 +651,17 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: token
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt TokenLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt TokenLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              - Effect: Allow
-                Action: [secretsmanager:GetSecretValue]
-                Resource: !GetAtt SigningKeys.Id
+              - {Effect: Allow, Action: [secretsmanager:GetSecretValue], Resource: !Ref SigningKeys}
               # Secrets Manager adds six characters to the name.
               - Effect: Allow
                 Action: [secretsmanager:GetSecretValue]
@@ -707,7 +675,6 @@ Resources:
       FunctionName: !Sub ${AWS::StackName}-token
       Role: !GetAtt TokenRole.Arn
       MemorySize: 512
-      Timeout: 15
       LoggingConfig: {LogGroup: !Ref TokenLogs}
       Environment:
         Variables:
@@ -721,7 +688,7 @@ Resources:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: !If [IsGradual, [!Ref ReleaseToken, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
+        Alarms: !If [IsGradual, [!Ref ReleaseToken, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], [!Ref AWS::NoValue]]
 
   # The operator API: it makes the topics of workspaces and the queues of consumers.
   AdminLogs:
@@ -738,16 +705,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: admin
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt AdminLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt AdminLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -766,9 +730,7 @@ Resources:
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:PurgeQueue, sqs:TagQueue]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
               # The tags of the stack, for what the bus creates. This call returns no key.
-              - Effect: Allow
-                Action: [secretsmanager:DescribeSecret]
-                Resource: !GetAtt SigningKeys.Id
+              - {Effect: Allow, Action: [secretsmanager:DescribeSecret], Resource: !Ref SigningKeys}
               # The console judges each request of a user of single sign-on by the present settings.
               - Effect: Allow
                 Action: [secretsmanager:GetSecretValue]
@@ -791,9 +753,7 @@ Resources:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - Effect: Allow
-                Action: [lambda:ListEventSourceMappings]
-                Resource: "*"
+              - {Effect: Allow, Action: [lambda:ListEventSourceMappings], Resource: "*"}
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"
@@ -827,7 +787,7 @@ Resources:
         Enabled: !FindInMap [Releases, !Ref Release, Gradual]
         Type: !Ref Release
         Role: !If [IsGradual, !GetAtt ReleaseRole.Arn, !Ref AWS::NoValue]
-        Alarms: !If [IsGradual, [!Ref ReleaseAdmin, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], []]
+        Alarms: !If [IsGradual, [!Ref ReleaseAdmin, !Ref ErrorsArchive, !Ref PanicsArchive, !Ref ErrorsPush, !Ref PanicsPush], [!Ref AWS::NoValue]]
 
   # A job steps until its time is nearly over, then asks itself to go on.
   ReplayLogs:
@@ -844,22 +804,19 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: replay
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ReplayLogs.Arn}
+              # It also erases stories, gives those of earlier releases their last snapshots, and keeps how far the archive surely is.
               - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt ReplayLogs.Arn
-              # It also erases stories, and gives those of earlier releases their last snapshots.
-              - Effect: Allow
-                Action: [dynamodb:Query, dynamodb:BatchGetItem, dynamodb:UpdateItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - Effect: Allow
-                Action: [dynamodb:BatchGetItem, dynamodb:DeleteItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
               - Effect: Allow
                 Action: [dynamodb:Query]
@@ -868,28 +825,15 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
-              - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:PutItem, dynamodb:DeleteItem]
-                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              # It also keeps how far the archive surely is, for other instances.
-              - Effect: Allow
-                Action: [dynamodb:Query, dynamodb:GetItem, dynamodb:PutItem]
-                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
-              - Effect: Allow
-                Action: [sqs:GetQueueAttributes]
-                Resource: !GetAtt ArchiveQueue.Arn
+              - {Effect: Allow, Action: [sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
               # CloudWatch has no metric among its resources that a policy could name.
-              - Effect: Allow
-                Action: [cloudwatch:GetMetricStatistics]
-                Resource: "*"
+              - {Effect: Allow, Action: [cloudwatch:GetMetricStatistics], Resource: "*"}
               - Effect: Allow
                 Action: [sqs:SendMessage]
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt ReplayQueue.Arn
-              - Effect: Allow
-                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
-                Resource: !GetAtt ReplayQueue.Arn
+              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt ReplayQueue.Arn}
 
   ReplayFunction:
     Type: AWS::Serverless::Function
@@ -925,16 +869,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: redrive
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt RedriveLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt RedriveLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -943,9 +884,7 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt RedriveQueue.Arn
-              - Effect: Allow
-                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
-                Resource: !GetAtt RedriveQueue.Arn
+              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt RedriveQueue.Arn}
 
   RedriveFunction:
     Type: AWS::Serverless::Function
@@ -981,16 +920,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: archive
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt ArchiveLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ArchiveLogs.Arn}
               # How long a workspace keeps a story's last snapshot.
               - Effect: Allow
                 Action: [dynamodb:GetItem]
@@ -998,9 +934,7 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
-              - Effect: Allow
-                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
-                Resource: !GetAtt ArchiveQueue.Arn
+              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
 
   ArchiveFunction:
     Type: AWS::Serverless::Function
@@ -1010,7 +944,6 @@ Resources:
       FunctionName: !Sub ${AWS::StackName}-archive
       Role: !GetAtt ArchiveRole.Arn
       MemorySize: 512
-      Timeout: 15
       LoggingConfig: {LogGroup: !Ref ArchiveLogs}
       Events:
         Queue:
@@ -1035,22 +968,17 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: dead-letters
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt DeadLettersLogs.Arn}
               - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt DeadLettersLogs.Arn
-              - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              - Effect: Allow
-                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
-                Resource: !GetAtt DeadLetters.Arn
+              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt DeadLetters.Arn}
 
   DeadLettersFunction:
     Type: AWS::Serverless::Function
@@ -1059,8 +987,6 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-dead-letters
       Role: !GetAtt DeadLettersRole.Arn
-      MemorySize: 256
-      Timeout: 15
       LoggingConfig: {LogGroup: !Ref DeadLettersLogs}
       Events:
         Queue:
@@ -1086,16 +1012,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: activity
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt ActivityLogs.Arn
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ActivityLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:BatchWriteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -1107,8 +1030,6 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-activity
       Role: !GetAtt ActivityRole.Arn
-      MemorySize: 256
-      Timeout: 15
       LoggingConfig: {LogGroup: !Ref ActivityLogs}
 
   RefusedLines:
@@ -1162,19 +1083,16 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement:
-          - {Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
       Policies:
         - PolicyName: setup
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt SetupLogs.Arn}
+              # Last snapshots, deleted workspaces, and how far the archive surely is.
               - Effect: Allow
-                Action: [logs:CreateLogStream, logs:PutLogEvents]
-                Resource: !GetAtt SetupLogs.Arn
-              # The upkeep of the last snapshots.
-              - Effect: Allow
-                Action: [dynamodb:Query, dynamodb:BatchGetItem, dynamodb:UpdateItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
               - Effect: Allow
                 Action: [dynamodb:Query]
@@ -1185,16 +1103,9 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              # How far the archive surely is, written down for replays.
-              - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:PutItem]
-                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
-              - Effect: Allow
-                Action: [sqs:GetQueueAttributes]
-                Resource: !GetAtt ArchiveQueue.Arn
-              - Effect: Allow
-                Action: [secretsmanager:GetSecretValue, secretsmanager:PutSecretValue, secretsmanager:DescribeSecret]
-                Resource: !GetAtt SigningKeys.Id
+              - {Effect: Allow, Action: [sns:Publish], Resource: !Ref WatchdogTopic}
+              - {Effect: Allow, Action: [sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
+              - {Effect: Allow, Action: [secretsmanager:GetSecretValue, secretsmanager:PutSecretValue, secretsmanager:DescribeSecret], Resource: !Ref SigningKeys}
               - Effect: Allow
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:TagQueue, sqs:UntagQueue, sqs:ListQueueTags]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
@@ -1208,9 +1119,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
                   - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo:*"
               # None of them can be narrowed: CloudWatch has no metric, and a list no topic, queue or alarm for a policy to name.
-              - Effect: Allow
-                Action: [sns:ListTopics, sqs:ListQueues, cloudwatch:GetMetricStatistics, cloudwatch:DescribeAlarms]
-                Resource: "*"
+              - {Effect: Allow, Action: [sns:ListTopics, sqs:ListQueues, cloudwatch:GetMetricStatistics, cloudwatch:DescribeAlarms], Resource: "*"}
               - Effect: Allow
                 Action: [cloudwatch:PutMetricAlarm, cloudwatch:DeleteAlarms, cloudwatch:TagResource, cloudwatch:UntagResource]
                 Resource: !Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:alarm:${AWS::StackName}-c*"
@@ -1220,9 +1129,7 @@ Resources:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - Effect: Allow
-                Action: [lambda:ListEventSourceMappings]
-                Resource: "*"
+              - {Effect: Allow, Action: [lambda:ListEventSourceMappings], Resource: "*"}
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"
@@ -1238,7 +1145,6 @@ Resources:
     Properties:
       FunctionName: !Sub ${AWS::StackName}-setup
       Role: !GetAtt SetupRole.Arn
-      MemorySize: 256
       Timeout: 300
       LoggingConfig: {LogGroup: !Ref SetupLogs}
       Environment:
@@ -1248,6 +1154,37 @@ Resources:
             ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl}
       AutoPublishAlias: live
       AutoPublishAliasAllProperties: true
+
+  # Only setup writes keys, and only admin writes workspaces and clients (crates/aws/src/keys.rs).
+  ProtectKeys:
+    Type: AWS::IAM::Policy
+    Properties:
+      PolicyName: protect-keys
+      Roles: [!Ref PublishRole, !Ref PullRole, !Ref PushRole, !Ref TokenRole, !Ref ReplayRole, !Ref RedriveRole, !Ref DeadLettersRole,
+        !Ref ActivityRole, !Ref AdminRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Deny
+            Action: [dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:BatchWriteItem]
+            Resource: "*"
+            Condition:
+              ForAnyValue:StringLike: {dynamodb:LeadingKeys: [KEYS, SEAL]}
+
+  ProtectClients:
+    Type: AWS::IAM::Policy
+    Properties:
+      PolicyName: protect-clients
+      Roles: [!Ref PublishRole, !Ref PullRole, !Ref PushRole, !Ref TokenRole, !Ref ReplayRole, !Ref RedriveRole, !Ref DeadLettersRole,
+        !Ref ActivityRole, !Ref SetupRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Deny
+            Action: [dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:BatchWriteItem]
+            Resource: "*"
+            Condition:
+              ForAnyValue:StringLike: {dynamodb:LeadingKeys: ["CONN*", "ROLE#*", "SYSTEM#*", OPERATORS, "WORKSPACES*"]}
 
   # The services use the operator's key in the name of their callers.
   KeyUse:
@@ -1267,6 +1204,7 @@ Resources:
               StringEquals:
                 kms:ViaService:
                   - !Sub dynamodb.${AWS::Region}.amazonaws.com
+                  - !Sub logs.${AWS::Region}.amazonaws.com
                   - !Sub secretsmanager.${AWS::Region}.amazonaws.com
                   - !Sub sns.${AWS::Region}.amazonaws.com
                   - !Sub sqs.${AWS::Region}.amazonaws.com
@@ -1281,7 +1219,7 @@ Resources:
       ServiceToken: !Ref SetupFunction.Alias
       ServiceTimeout: 60
       Version: !GetAtt SetupFunction.Version.Version
-      After: !If [HasKey, [!Ref KeyUse], []]
+      After: !If [HasKey, [!Ref KeyUse], !Ref AWS::NoValue]
 
   # The tables wait for this resource, which waits for everything that may fail. It is never asked to delete anything:
   # after a return to release 0.1, the older function would take that for the end of the stack, and remove every queue.
@@ -1291,13 +1229,12 @@ Resources:
     UpdateReplacePolicy: Retain
     DependsOn: [SigningKeys, SetupRole, PushFunction, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
       ArchiveUndeliveredPolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
-      TokenRoute, KeysRoute, PullRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
-      ProducerActivityRoute, OwnQueueRoute, OwnDeadLettersRoute, OwnRedrivesRoute, OwnRedrivePreviewsRoute, OwnReplaysRoute,
-      OwnJobsRoute, OwnPushAttemptsRoute, OwnPushTestsRoute, OwnPushesRoute, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]
+      TokenRoute, KeysRoute, ConsumerRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
+      ProducerActivityRoute, ProtectKeys, ProtectClients, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard]
     Properties:
       ServiceToken: !GetAtt SetupFunction.Arn
       ServiceTimeout: 60
-      After: !If [HasDomain, [!Ref DomainMapping], []] # DependsOn cannot name what may not exist
+      After: !If [HasDomain, [!Ref DomainMapping], !Ref AWS::NoValue] # DependsOn cannot name what may not exist
 
   # Created last and removed first: while it works, everything that it needs exists.
   Setup:
@@ -1306,7 +1243,7 @@ Resources:
     Properties:
       ServiceToken: !GetAtt SetupFunction.Arn
       ServiceTimeout: 330
-      After: !If [CreatesTables, [!Ref BusTable, !Ref ArchiveTable], []]
+      After: !If [CreatesTables, [!Ref BusTable, !Ref ArchiveTable], !Ref AWS::NoValue]
       Prefix: !Ref AWS::StackName
       BaseUrl: !If [HasBaseUrl, !Ref BaseUrl, !If [HasDomain, !Sub "https://${DomainName}/v1/", !Sub "https://${Api}.execute-api.${AWS::Region}.${AWS::URLSuffix}/v1/"]]
 
@@ -1337,9 +1274,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-token:*"
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-admin"
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-admin:*"
-              - Effect: Allow
-                Action: [cloudwatch:DescribeAlarms]
-                Resource: "*"
+              - {Effect: Allow, Action: [cloudwatch:DescribeAlarms], Resource: "*"}
 
   # Each judges the new version alone. A 503 is no error here: the contract uses it to ask for a retry.
   ReleasePublish:
@@ -1352,40 +1287,19 @@ Resources:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Invocations
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Invocations, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}, {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"},
+            {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}]}}
         - Id: crashes
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Errors, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}, {Name: Resource, Value: !Sub "${AWS::StackName}-publish:live"},
+            {Name: ExecutedVersion, Value: !GetAtt PublishFunction.Version.Version}]}}
         - Id: errors
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: StoryBus
-              MetricName: InternalErrors
-              Dimensions:
-                - {Name: Deployment, Value: !Ref AWS::StackName}
-                - {Name: Function, Value: publish}
-                - {Name: Version, Value: !GetAtt PublishFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
+            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish},
+            {Name: Version, Value: !GetAtt PublishFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
       ComparisonOperator: GreaterThanThreshold
@@ -1401,40 +1315,19 @@ Resources:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Invocations
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Invocations, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}, {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"},
+            {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}]}}
         - Id: crashes
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Errors, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}, {Name: Resource, Value: !Sub "${AWS::StackName}-pull:live"},
+            {Name: ExecutedVersion, Value: !GetAtt PullFunction.Version.Version}]}}
         - Id: errors
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: StoryBus
-              MetricName: InternalErrors
-              Dimensions:
-                - {Name: Deployment, Value: !Ref AWS::StackName}
-                - {Name: Function, Value: pull}
-                - {Name: Version, Value: !GetAtt PullFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
+            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: pull},
+            {Name: Version, Value: !GetAtt PullFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
       ComparisonOperator: GreaterThanThreshold
@@ -1450,40 +1343,19 @@ Resources:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Invocations
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Invocations, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}, {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"},
+            {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}]}}
         - Id: crashes
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Errors, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}, {Name: Resource, Value: !Sub "${AWS::StackName}-token:live"},
+            {Name: ExecutedVersion, Value: !GetAtt TokenFunction.Version.Version}]}}
         - Id: errors
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: StoryBus
-              MetricName: InternalErrors
-              Dimensions:
-                - {Name: Deployment, Value: !Ref AWS::StackName}
-                - {Name: Function, Value: token}
-                - {Name: Version, Value: !GetAtt TokenFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
+            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: token},
+            {Name: Version, Value: !GetAtt TokenFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
       ComparisonOperator: GreaterThanThreshold
@@ -1499,40 +1371,19 @@ Resources:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Invocations
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Invocations, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}, {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"},
+            {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}]}}
         - Id: crashes
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: AWS/Lambda
-              MetricName: Errors
-              Dimensions:
-                - {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}
-                - {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"}
-                - {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: AWS/Lambda, MetricName: Errors, Dimensions: [
+            {Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}, {Name: Resource, Value: !Sub "${AWS::StackName}-admin:live"},
+            {Name: ExecutedVersion, Value: !GetAtt AdminFunction.Version.Version}]}}
         - Id: errors
           ReturnData: false
-          MetricStat:
-            Stat: Sum
-            Period: 300
-            Metric:
-              Namespace: StoryBus
-              MetricName: InternalErrors
-              Dimensions:
-                - {Name: Deployment, Value: !Ref AWS::StackName}
-                - {Name: Function, Value: admin}
-                - {Name: Version, Value: !GetAtt AdminFunction.Version.Version}
+          MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
+            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: admin},
+            {Name: Version, Value: !GetAtt AdminFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
       ComparisonOperator: GreaterThanThreshold
@@ -1713,12 +1564,42 @@ Resources:
       RouteKey: GET /v1/.well-known/jwks.json
       Target: !Sub integrations/${TokenIntegration}
 
-  PullRoute:
+  ReceiveRoute:
     Type: AWS::ApiGatewayV2::Route
     Properties:
       ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{proxy+}
+      RouteKey: GET /v1/tenants/{t}/consumers/{c}/messages
       Target: !Sub integrations/${PullIntegration}
+
+  AckRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: POST /v1/tenants/{t}/consumers/{c}/ack
+      Target: !Sub integrations/${PullIntegration}
+
+  NackRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: POST /v1/tenants/{t}/consumers/{c}/nack
+      Target: !Sub integrations/${PullIntegration}
+
+  RejectRoute:
+    Type: AWS::ApiGatewayV2::Route
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: POST /v1/tenants/{t}/consumers/{c}/reject
+      Target: !Sub integrations/${PullIntegration}
+
+  # A consumer's own queue and jobs. The gateway prefers the four routes above, which must exist first.
+  ConsumerRoute:
+    Type: AWS::ApiGatewayV2::Route
+    DependsOn: [ReceiveRoute, AckRoute, NackRoute, RejectRoute]
+    Properties:
+      ApiId: !Ref Api
+      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/{proxy+}
+      Target: !Sub integrations/${AdminIntegration}
 
   AdminRoute:
     Type: AWS::ApiGatewayV2::Route
@@ -1733,70 +1614,6 @@ Resources:
     Properties:
       ApiId: !Ref Api
       RouteKey: GET /v1/tenants/{t}/activity
-      Target: !Sub integrations/${AdminIntegration}
-
-  # A consumer's own queue and jobs need what the function admin may do. The gateway prefers these to PullRoute.
-  OwnQueueRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/queue
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnDeadLettersRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/dead-letters
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnRedrivesRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/redrives
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnPushAttemptsRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/push-attempts
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnPushTestsRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/push-tests
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnPushesRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/pushes/{proxy+}
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnRedrivePreviewsRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/redrive-previews
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnReplaysRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/replays
-      Target: !Sub integrations/${AdminIntegration}
-
-  OwnJobsRoute:
-    Type: AWS::ApiGatewayV2::Route
-    Properties:
-      ApiId: !Ref Api
-      RouteKey: ANY /v1/tenants/{t}/consumers/{c}/jobs/{job}
       Target: !Sub integrations/${AdminIntegration}
 
   # Greedy, because the gateway decodes a slash in a story id before it routes.
@@ -1888,7 +1705,7 @@ Resources:
         Arn: !GetAtt SetupFunction.Arn
         RoleArn: !GetAtt SweepRole.Arn
         Input: '{"sweep":true}'
-        RetryPolicy: {MaximumRetryAttempts: 0}
+        RetryPolicy: {MaximumRetryAttempts: 0, MaximumEventAgeInSeconds: 300}
 
   # --- Alarms; those of a consumer are made with it ---
   AlarmTopic:
@@ -1900,11 +1717,44 @@ Resources:
       Subscription:
         - {Protocol: email, Endpoint: !Ref AlarmEmail}
 
+  Stopped:
+    Type: AWS::CloudWatch::Alarm
+    DependsOn: Sweep
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-stopped
+      AlarmDescription: No probe has reached the archive for 15 minutes. Look for an unfinished restore, at the KMS key, and at the log of setup.
+      Namespace: StoryBus
+      MetricName: Probes
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 3
+      Threshold: 1
+      ComparisonOperator: LessThanThreshold
+      TreatMissingData: breaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  TopicsDropping:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-topic-drops
+      AlarmDescription: SNS accepted messages and did not deliver them. The log of setup names the workspace.
+      Namespace: StoryBus
+      MetricName: TopicsDropping
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
   ErrorsPublish:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-publish
-      AlarmDescription: The function publish failed or ran out of time. Its log says why.
+      AlarmDescription: publish failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -1914,13 +1764,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsPull:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-pull
-      AlarmDescription: The function pull failed or ran out of time. Its log says why.
+      AlarmDescription: pull failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}]
@@ -1930,13 +1780,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsToken:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-token
-      AlarmDescription: The function token failed or ran out of time. Its log says why.
+      AlarmDescription: token failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}]
@@ -1946,13 +1796,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsAdmin:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-admin
-      AlarmDescription: The function admin failed or ran out of time. Its log says why.
+      AlarmDescription: admin failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}]
@@ -1962,13 +1812,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsReplay:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-replay
-      AlarmDescription: The function replay failed or ran out of time. Its log says why.
+      AlarmDescription: replay failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-replay"}]
@@ -1978,13 +1828,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsRedrive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-redrive
-      AlarmDescription: The function redrive failed or ran out of time. Its log says why.
+      AlarmDescription: redrive failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-redrive"}]
@@ -1994,13 +1844,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsPush:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-push
-      AlarmDescription: The function push failed or ran out of time. Its log says why.
+      AlarmDescription: push failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
@@ -2010,13 +1860,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsArchive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-archive
-      AlarmDescription: The function archive failed or ran out of time. Its log says why.
+      AlarmDescription: archive failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-archive"}]
@@ -2026,13 +1876,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsDeadLetters:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-dead-letters
-      AlarmDescription: The function dead-letters failed or ran out of time. Its log says why.
+      AlarmDescription: dead-letters failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-dead-letters"}]
@@ -2042,13 +1892,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsActivity:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-activity
-      AlarmDescription: The function activity failed or ran out of time. Its log says why.
+      AlarmDescription: activity failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-activity"}]
@@ -2058,13 +1908,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ErrorsSetup:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-setup
-      AlarmDescription: The function setup failed or ran out of time. Its log says why.
+      AlarmDescription: setup failed or ran out of time. Its log says why.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-setup"}]
@@ -2074,13 +1924,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ThrottlesPublish:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-publish
-      AlarmDescription: Calls of publish found no free instance; clients were answered 503. Raise its reserved concurrency or the account's.
+      AlarmDescription: Calls of publish found no free instance, and got 503. Raise its or the account's concurrency.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -2090,13 +1940,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ThrottlesPull:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-pull
-      AlarmDescription: Calls of pull found no free instance; clients were answered 503. Raise its reserved concurrency or the account's.
+      AlarmDescription: Calls of pull found no free instance, and got 503. Raise its or the account's concurrency.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}]
@@ -2106,7 +1956,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ThrottlesPush:
     Type: AWS::CloudWatch::Alarm
@@ -2122,13 +1972,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ThrottlesToken:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-token
-      AlarmDescription: Calls of token found no free instance; clients were answered 503. Raise its reserved concurrency or the account's.
+      AlarmDescription: Calls of token found no free instance, and got 503. Raise its or the account's concurrency.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}]
@@ -2138,13 +1988,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ThrottlesAdmin:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-admin
-      AlarmDescription: Calls of admin found no free instance; clients were answered 503. Raise its reserved concurrency or the account's.
+      AlarmDescription: Calls of admin found no free instance, and got 503. Raise its or the account's concurrency.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}]
@@ -2154,13 +2004,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   WaitingArchive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-archive
-      AlarmDescription: The oldest message of the archive queue has waited for ten minutes. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in the archive queue. Its function fails or is stuck.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive.fifo"}]
@@ -2170,13 +2020,13 @@ Resources:
       Threshold: 600
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   WaitingDeadLetters:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-dead-letters
-      AlarmDescription: The oldest message of the dead-letters queue has waited for ten minutes. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in the dead-letters queue. Its function fails or is stuck.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters.fifo"}]
@@ -2186,13 +2036,13 @@ Resources:
       Threshold: 600
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   WaitingReplay:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-replay
-      AlarmDescription: The oldest message of the replay queue has waited for ten minutes. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in the replay queue. Its function fails or is stuck.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay.fifo"}]
@@ -2202,13 +2052,13 @@ Resources:
       Threshold: 600
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   WaitingRedrive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-redrive
-      AlarmDescription: The oldest message of the redrive queue has waited for ten minutes. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in the redrive queue. Its function fails or is stuck.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive.fifo"}]
@@ -2218,13 +2068,13 @@ Resources:
       Threshold: 600
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   SetAsideArchiveFailed:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: Messages lie in the queue archive-failed, where nothing takes them from. docs/troubleshooting.md says what to do.
+      AlarmDescription: The queue archive-failed has messages. docs/troubleshooting.md says what to do.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2234,13 +2084,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   SetAsideArchiveUndelivered:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-undelivered
-      AlarmDescription: Messages lie in the queue archive-undelivered, where nothing takes them from. docs/troubleshooting.md says what to do.
+      AlarmDescription: The queue archive-undelivered has messages. docs/troubleshooting.md says what to do.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-undelivered.fifo"}]
@@ -2250,13 +2100,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   SetAsideDeadLettersFailed:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-dead-letters-failed
-      AlarmDescription: Messages lie in the queue dead-letters-failed, where nothing takes them from. docs/troubleshooting.md says what to do.
+      AlarmDescription: The queue dead-letters-failed has messages. docs/troubleshooting.md says what to do.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters-failed.fifo"}]
@@ -2266,13 +2116,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   SetAsideReplayFailed:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-replay-failed
-      AlarmDescription: Messages lie in the queue replay-failed, where nothing takes them from. docs/troubleshooting.md says what to do.
+      AlarmDescription: The queue replay-failed has messages. docs/troubleshooting.md says what to do.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay-failed.fifo"}]
@@ -2282,13 +2132,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   SetAsideRedriveFailed:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-redrive-failed
-      AlarmDescription: Messages lie in the queue redrive-failed, where nothing takes them from. docs/troubleshooting.md says what to do.
+      AlarmDescription: The queue redrive-failed has messages. docs/troubleshooting.md says what to do.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive-failed.fifo"}]
@@ -2298,7 +2148,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   ServerErrors:
     Type: AWS::CloudWatch::Alarm
@@ -2314,14 +2164,14 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   # A function of a queue that panics reports its messages as failed, so it is no error of Lambda's; those of the API are 5xx answers.
   PanicsArchive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-archive
-      AlarmDescription: The function archive panicked. Its log says where; the messages come again.
+      AlarmDescription: archive panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
@@ -2331,13 +2181,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   PanicsDeadLetters:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-dead-letters
-      AlarmDescription: The function dead-letters panicked. Its log says where; the messages come again.
+      AlarmDescription: dead-letters panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: dead-letters}]
@@ -2347,13 +2197,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   PanicsReplay:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-replay
-      AlarmDescription: The function replay panicked. Its log says where; the messages come again.
+      AlarmDescription: replay panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: replay}]
@@ -2363,13 +2213,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   PanicsRedrive:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-redrive
-      AlarmDescription: The function redrive panicked. Its log says where; the messages come again.
+      AlarmDescription: redrive panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: redrive}]
@@ -2379,13 +2229,13 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   PanicsPush:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-push
-      AlarmDescription: The function push panicked. Its log says where; the messages come again.
+      AlarmDescription: push panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: push}]
@@ -2395,7 +2245,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   PublicationsRefused:
     Type: AWS::CloudWatch::Alarm
@@ -2411,7 +2261,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   RecordsLeft:
     Type: AWS::CloudWatch::Alarm
@@ -2427,7 +2277,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   MessagesDamaged:
     Type: AWS::CloudWatch::Alarm
@@ -2443,7 +2293,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   Orphans:
     Type: AWS::CloudWatch::Alarm
@@ -2459,7 +2309,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   JobsStuck:
     Type: AWS::CloudWatch::Alarm
@@ -2475,7 +2325,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   LeftHalfDone:
     Type: AWS::CloudWatch::Alarm
@@ -2491,7 +2341,7 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   MadeAnew:
     Type: AWS::CloudWatch::Alarm
@@ -2507,31 +2357,31 @@ Resources:
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching
-      AlarmActions: !If [TellsOfAlarms, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], []]
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
   Dashboard:
     Type: AWS::CloudWatch::Dashboard
     Properties:
-      DashboardName: !Ref AWS::StackName
+      DashboardName: !Sub ${AWS::StackName}-${AWS::Region} # all regions share these names
       DashboardBody: !Sub |
         {"widgets": [
-          {"type": "metric", "x": 0, "y": 0, "width": 12, "height": 6, "properties": {"title": "Requests and refusals", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Requests and refusals", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
             ["AWS/ApiGateway", "Count", "ApiId", "${Api}"], [".", "4xx", ".", "."], [".", "5xx", ".", "."]]}},
-          {"type": "metric", "x": 12, "y": 0, "width": 12, "height": 6, "properties": {"title": "Latency (p50, p99)", "region": "${AWS::Region}", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Latency (p50, p99)", "region": "${AWS::Region}", "period": 300, "metrics": [
             ["AWS/Lambda", "Duration", "FunctionName", "${AWS::StackName}-publish", {"stat": "p50", "label": "publish p50"}], ["...", {"stat": "p99", "label": "publish p99"}],
             [".", ".", ".", "${AWS::StackName}-token", {"stat": "p50", "label": "token p50"}], ["...", {"stat": "p99", "label": "token p99"}]]}},
-          {"type": "metric", "x": 0, "y": 6, "width": 12, "height": 6, "properties": {"title": "Refusals by rule", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Refusals by rule", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
             [{"expression": "SEARCH('{StoryBus,Deployment,Rule} MetricName=\"Requests\" Deployment=\"${AWS::StackName}\"', 'Sum', 300)", "id": "rules"}]]}},
-          {"type": "metric", "x": 12, "y": 6, "width": 12, "height": 6, "properties": {"title": "Instances", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Instances", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "metrics": [
             ["AWS/Lambda", "ConcurrentExecutions", "FunctionName", "${AWS::StackName}-publish"], ["...", "${AWS::StackName}-pull"], ["...", "${AWS::StackName}-push"], ["...", "${AWS::StackName}-archive"], ["...", "${AWS::StackName}-replay"], ["...", "${AWS::StackName}-redrive"]]}},
-          {"type": "metric", "x": 0, "y": 12, "width": 12, "height": 6, "properties": {"title": "Oldest message, seconds", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Oldest message, seconds", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "metrics": [
             ["AWS/SQS", "ApproximateAgeOfOldestMessage", "QueueName", "${AWS::StackName}-archive.fifo"], ["...", "${AWS::StackName}-dead-letters.fifo"], ["...", "${AWS::StackName}-replay.fifo"], ["...", "${AWS::StackName}-redrive.fifo"],
             [{"expression": "SEARCH('{AWS/SQS,QueueName} MetricName=\"ApproximateAgeOfOldestMessage\" ${AWS::StackName} NOT undelivered NOT failed NOT ${AWS::StackName}-sandbox NOT ${AWS::StackName}-preview NOT ${AWS::StackName}-staging NOT \"${AWS::StackName}-archive.fifo\" NOT \"${AWS::StackName}-dead-letters.fifo\" NOT \"${AWS::StackName}-replay.fifo\" NOT \"${AWS::StackName}-redrive.fifo\"', 'Maximum', 300)", "id": "consumers"}]]}},
-          {"type": "metric", "x": 12, "y": 12, "width": 12, "height": 6, "properties": {"title": "Set aside", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Set aside", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "metrics": [
             ["AWS/SQS", "ApproximateNumberOfMessagesVisible", "QueueName", "${AWS::StackName}-archive-failed.fifo"], ["...", "${AWS::StackName}-archive-undelivered.fifo"], ["...", "${AWS::StackName}-dead-letters-failed.fifo"], ["...", "${AWS::StackName}-replay-failed.fifo"], ["...", "${AWS::StackName}-redrive-failed.fifo"]]}},
-          {"type": "metric", "x": 0, "y": 18, "width": 12, "height": 6, "properties": {"title": "Tables: throttled", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Tables: throttled", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
             ["AWS/DynamoDB", "ReadThrottleEvents", "TableName", "${AWS::StackName}-bus"], [".", "WriteThrottleEvents", ".", "."], [".", "ReadThrottleEvents", ".", "${AWS::StackName}-archive"], [".", "WriteThrottleEvents", ".", "."]]}},
-          {"type": "metric", "x": 12, "y": 18, "width": 12, "height": 6, "properties": {"title": "Tables: units used", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "view": "timeSeries", "metrics": [
+          {"type": "metric", "width": 12, "properties": {"title": "Tables: units used", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
             ["AWS/DynamoDB", "ConsumedReadCapacityUnits", "TableName", "${AWS::StackName}-bus"], [".", "ConsumedWriteCapacityUnits", ".", "."], [".", "ConsumedReadCapacityUnits", ".", "${AWS::StackName}-archive"], [".", "ConsumedWriteCapacityUnits", ".", "."]]}}
         ]}
 

@@ -22,13 +22,13 @@ pub const ABSENT_FOR: Duration = Duration::from_secs(5);
 const MOST_ENTRIES: usize = 1_000;
 
 /// What was found, each until its time.
-struct Cache<K, V> {
+pub(crate) struct Cache<K, V> {
     entries: Mutex<HashMap<K, (Millis, Option<V>)>>,
     fresh_for: Duration,
 }
 
 impl<K: Eq + Hash + Clone, V: Clone> Cache<K, V> {
-    fn new(fresh_for: Duration) -> Self {
+    pub(crate) fn new(fresh_for: Duration) -> Self {
         Self {
             entries: Mutex::default(),
             fresh_for: fresh_for.min(FRESH_FOR),
@@ -64,14 +64,12 @@ impl<K: Eq + Hash + Clone, V: Clone> Cache<K, V> {
     }
 
     /// From memory, or else by asking.
-    async fn or<E>(
+    pub(crate) async fn or<E>(
         &self,
         key: K,
-        clock: &dyn Clock,
+        now: Millis,
         ask: impl Future<Output = Result<Option<V>, E>> + Send,
     ) -> Result<Option<V>, E> {
-        // the time before the question: an answer may be that old
-        let now = clock.now();
         if let Some(known) = self.get(&key, now) {
             return Ok(known);
         }
@@ -109,7 +107,9 @@ impl Workspaces for CachedWorkspaces {
     }
 
     async fn get(&self, id: &WorkspaceId) -> Result<Option<Workspace>, StoreError> {
-        self.by_id.or(id.clone(), &*self.clock, self.inner.get(id)).await
+        self.by_id
+            .or(id.clone(), self.clock.now(), self.inner.get(id))
+            .await
     }
 
     async fn list(&self, after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError> {
@@ -168,7 +168,9 @@ impl Connections for CachedConnections {
     }
 
     async fn get(&self, id: &ConnectionId) -> Result<Option<Connection>, StoreError> {
-        self.by_id.or(id.clone(), &*self.clock, self.inner.get(id)).await
+        self.by_id
+            .or(id.clone(), self.clock.now(), self.inner.get(id))
+            .await
     }
 
     async fn list(
@@ -201,7 +203,7 @@ impl Connections for CachedConnections {
     ) -> Result<Option<Connection>, StoreError> {
         let key = (workspace.clone(), account.to_owned(), role_name.to_owned());
         let ask = self.inner.producer_of_role(workspace, account, role_name);
-        self.by_role.or(key, &*self.clock, ask).await
+        self.by_role.or(key, self.clock.now(), ask).await
     }
 
     fn filter_settles_in(&self) -> Duration {

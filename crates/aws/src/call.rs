@@ -45,6 +45,14 @@ pub(crate) fn time_limits() -> TimeoutConfig {
         .build()
 }
 
+/// The limits of a command's try. They include a renewal of its credentials.
+pub(crate) fn command_time_limits() -> TimeoutConfig {
+    TimeoutConfig::builder()
+        .connect_timeout(Duration::from_secs(10))
+        .operation_timeout(Duration::from_secs(30))
+        .build()
+}
+
 /// The same for a try that may take this long.
 pub(crate) fn within(time: Duration) -> TimeoutConfig {
     TimeoutConfig::builder()

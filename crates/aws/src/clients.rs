@@ -1,10 +1,12 @@
 //! The clients of one deployment.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_config::SdkConfig;
+use aws_smithy_types::timeout::TimeoutConfig;
 
-use crate::call::{Caller, retries_off, time_limits};
+use crate::call::{Caller, command_time_limits, retries_off, time_limits};
 use crate::config::Config;
 
 /// A deployment and the clients that reach it. Cheap to clone; a client connects when it is first used.
@@ -18,6 +20,8 @@ pub struct Aws {
     pub(crate) shared: SdkConfig,
     /// The ARN of the operator's KMS key.
     pub(crate) kms_key: Option<Arc<str>>,
+    /// How long erasures and the retention of snapshots are cached.
+    pub(crate) cache_time: Duration,
 }
 
 impl Aws {
@@ -25,10 +29,20 @@ impl Aws {
     /// limited, whatever the settings say.
     #[must_use]
     pub fn new(shared: &SdkConfig, config: Config) -> Self {
+        Self::with_time_limits(shared, config, time_limits())
+    }
+
+    /// The clients of a command, which may run far from the region and have slow credentials.
+    #[must_use]
+    pub fn for_command(shared: &SdkConfig, config: Config) -> Self {
+        Self::with_time_limits(shared, config, command_time_limits()).in_background()
+    }
+
+    fn with_time_limits(shared: &SdkConfig, config: Config, limits: TimeoutConfig) -> Self {
         let shared = shared
             .to_builder()
             .retry_config(retries_off())
-            .timeout_config(time_limits())
+            .timeout_config(limits)
             .build();
         Self {
             config: Arc::new(config),
@@ -38,6 +52,7 @@ impl Aws {
             caller: Caller::REQUEST,
             shared,
             kms_key: None,
+            cache_time: Duration::ZERO,
         }
     }
 
@@ -48,6 +63,12 @@ impl Aws {
             kms_key: key.map(Arc::from),
             ..self
         }
+    }
+
+    /// The same, with erasures and the retention of snapshots cached for so long.
+    #[must_use]
+    pub fn with_cache_time(self, cache_time: Duration) -> Self {
+        Self { cache_time, ..self }
     }
 
     /// The same for work that no client waits for: throttled calls are repeated for up to a minute.

@@ -48,6 +48,11 @@ impl Config {
         format!("{}-{workspace}.fifo", self.prefix)
     }
 
+    /// The stack's topic for probes. The policies for workspaces' topics match its name.
+    pub(crate) fn watchdog_topic_arn(&self) -> String {
+        self.arn("sns", &format!("{}-watchdog.fifo", self.prefix))
+    }
+
     /// The name of a consumer's queue.
     #[must_use]
     pub fn queue_name(&self, consumer: &ConnectionId) -> String {

@@ -43,6 +43,8 @@ pub enum On {
     Topics,
     /// Their subscriptions, whose ARNs begin with that of the topic.
     Subscriptions,
+    /// The topic for probes.
+    WatchdogTopic,
     /// The alarms of all consumers.
     ConsumerAlarms,
     /// The event source mappings of the function that pushes.
@@ -118,7 +120,10 @@ pub const QUEUES: Grants = &[
             "sqs:ChangeMessageVisibility",
         ],
     ),
-    (On::BusTable, &["dynamodb:GetItem", "dynamodb:PutItem"]),
+    (
+        On::BusTable,
+        &["dynamodb:GetItem", "dynamodb:Query", "dynamodb:PutItem"],
+    ),
 ];
 /// How full a queue is.
 pub const QUEUES_COUNT: Grants = &[
@@ -155,7 +160,10 @@ pub const DEAD_LETTERS_TAKE: Grants = &[(
     ],
 )];
 /// Moving dead letters from their queue into the table.
-pub const DEAD_LETTERS_MOVE: Grants = &[(On::BusTable, &["dynamodb:GetItem", "dynamodb:PutItem"])];
+pub const DEAD_LETTERS_MOVE: Grants = &[(
+    On::BusTable,
+    &["dynamodb:GetItem", "dynamodb:Query", "dynamodb:PutItem"],
+)];
 
 /// The newest publication of a message, whole.
 pub const ARCHIVE_ONE: Grants = &[
@@ -232,7 +240,12 @@ pub const SNAPSHOTS_RETENTION: Grants = &[(
 pub const ERASER: Grants = &[
     (
         On::BusTable,
-        &["dynamodb:Query", "dynamodb:UpdateItem", "dynamodb:DeleteItem"],
+        &[
+            "dynamodb:Query",
+            "dynamodb:PutItem",
+            "dynamodb:UpdateItem",
+            "dynamodb:DeleteItem",
+        ],
     ),
     (
         On::ArchiveTable,
@@ -321,7 +334,12 @@ pub const REGISTRY: Grants = &[
     (On::Subscriptions, SUBSCRIPTION_CHANGES),
     (
         On::ConsumerQueues,
-        &["sqs:CreateQueue", "sqs:DeleteQueue", "sqs:SetQueueAttributes"],
+        &[
+            "sqs:CreateQueue",
+            "sqs:DeleteQueue",
+            "sqs:GetQueueAttributes",
+            "sqs:SetQueueAttributes",
+        ],
     ),
     (
         On::ConsumerAlarms,
@@ -358,13 +376,40 @@ pub const SWEEPER: Grants = &[
     (On::Everything, &["sqs:ListQueues", "cloudwatch:DescribeAlarms"]),
     (
         On::ConsumerQueues,
-        &["sqs:CreateQueue", "sqs:DeleteQueue", "sqs:SetQueueAttributes"],
+        &[
+            "sqs:CreateQueue",
+            "sqs:DeleteQueue",
+            "sqs:GetQueueAttributes",
+            "sqs:SetQueueAttributes",
+        ],
     ),
     (
         On::ConsumerAlarms,
         &["cloudwatch:PutMetricAlarm", "cloudwatch:DeleteAlarms"],
     ),
 ];
+/// Removing the content of deleted workspaces.
+pub const WORKSPACE_PURGE: Grants = &[
+    (
+        On::BusTable,
+        &[
+            "dynamodb:GetItem",
+            "dynamodb:Query",
+            "dynamodb:PutItem",
+            "dynamodb:DeleteItem",
+        ],
+    ),
+    (On::BusList, &["dynamodb:Query"]),
+    (On::ArchiveTable, &["dynamodb:Query", "dynamodb:DeleteItem"]),
+];
+
+/// Sending probes, and reading what topics have dropped.
+pub const WATCHDOG: Grants = &[
+    (On::WatchdogTopic, &["sns:Publish"]),
+    (On::BusTable, &["dynamodb:Query"]),
+    (On::Everything, &["cloudwatch:GetMetricStatistics"]),
+];
+
 /// The event source mappings of push consumers.
 pub const PUSH_SOURCES: Grants = &[
     (

@@ -6,7 +6,7 @@
 //! | item | pk | sk | by_list | who writes it |
 //! |---|---|---|---|---|
 //! | record of a message | `REC#<workspace>#<message id>` | `-` | | `ledger` |
-//! | story | `STORY#<workspace>#<digest, hex>` | `-` | `STORIES#<workspace>`, when begun | `ledger` |
+//! | story | `STORY#<workspace>#<digest, hex>` | `-` | `STORIES#<workspace>`, when begun; `TOMBSTONES#<workspace>` if erased | `ledger` |
 //! | workspace | `WORKSPACES` | its id | | `workspaces`, counters by `connections` |
 //! | number of workspaces | `WORKSPACES#` | `-` | | `workspaces` |
 //! | connection | `CONN#<id>` | `-` | | `connections` |
@@ -21,6 +21,9 @@
 //! | its place among the unfinished | `UNFINISHED` | time and id | | `jobs` |
 //! | dead letter | `DEAD#<consumer>` | position | `DIED#<workspace>#<message id>`, consumer and position | `dead_letters` |
 //! | that a message has become one | `DIED#<consumer>` | SQS's message id | | `dead_letters` |
+//! | a rejection that waits for its message | `REJECTED#<consumer>` | SQS's message id | | `dead_letters` |
+//! | a recent erasure | `ERASURES#<workspace>` | time and story | | `erasures` |
+//! | how far the audit was searched for deleted workspaces | `DELETIONS` | `-` | | `deleted_workspaces` |
 //! | when a queue was last purged | `PURGED#<workspace>` | consumer | | `queue_control` |
 //! | refusal | `REFUSED#<workspace>#<day>` | time and log event | | `activity` |
 //! | token bucket | `RATE#<digest, hex>` | `-` | | `rates` |
@@ -39,9 +42,10 @@
 //! | publication | `<workspace>#<hour since 1970, 7 digits>#<shard>` | its place: `<time, ms>-<shard>-<sequence>-<message id>` | `b` body, `h` head without keys, `t` trace context, `x` checksums, `m`, `s`, `c` |
 //! | that a partition exists | `<workspace>#buckets` | `<hour>#<shard>` | |
 //! | up to when all is archived | `#watermark` | `-` | `until` |
+//! | the retentions that it has had | `#retention` | `-` | `periods` |
 //! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`, `x`; `p` its place, `k` its `c` |
 //! | how far older stories got theirs | `<workspace>#snapshots` | `fill` | `after`, `done` |
-//! | how far they have the workspace's retention | `<workspace>#snapshots` | `retention` | `seconds`, `after`, `done` |
+//! | how far they have the workspace's retention | `<workspace>#snapshots` | `retention` | `seconds`, `start_at`, `after`, `done` |
 //!
 //! | index | key | value |
 //! |---|---|---|
@@ -82,6 +86,16 @@ pub(crate) fn story(of: &StoryKey) -> Item {
 /// The list of a workspace's stories.
 pub(crate) fn stories(of: &WorkspaceId) -> String {
     format!("STORIES#{of}")
+}
+
+/// The list of a workspace's erased stories.
+pub(crate) fn tombstones(workspace: &WorkspaceId) -> String {
+    format!("TOMBSTONES#{workspace}")
+}
+
+/// The partition of a workspace's recent erasures.
+pub(crate) fn erasures(workspace: &WorkspaceId) -> String {
+    format!("ERASURES#{workspace}")
 }
 
 /// The last place among the stories of one millisecond.
@@ -200,6 +214,21 @@ pub(crate) fn archive_index(workspace: &str, sixteen: &str) -> String {
 /// Up to when everything is in the archive.
 pub(crate) fn watermark() -> Item {
     key("#watermark", ONLY)
+}
+
+/// The retentions that the archive has had.
+pub(crate) fn retention_history() -> Item {
+    key("#retention", ONLY)
+}
+
+/// How far the audit was searched for deleted workspaces.
+pub(crate) fn deletions_cursor() -> Item {
+    key("DELETIONS", ONLY)
+}
+
+/// The partition of a consumer's deferred rejections.
+pub(crate) fn deferred_rejections(consumer: &ConnectionId) -> String {
+    format!("REJECTED#{consumer}")
 }
 
 /// Where a consumer's dead letters are.

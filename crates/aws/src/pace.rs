@@ -4,10 +4,17 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::{Stream, StreamExt as _, stream};
+use storybus_core::domain::time::Millis;
 
 /// The time for a signature.
 pub(crate) fn now() -> SystemTime {
     SystemTime::now()
+}
+
+/// The same in milliseconds.
+pub(crate) fn now_millis() -> Millis {
+    let since_epoch = now().duration_since(SystemTime::UNIX_EPOCH);
+    Millis(0).plus(since_epoch.unwrap_or_default())
 }
 
 /// Waits.

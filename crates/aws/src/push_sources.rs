@@ -257,10 +257,7 @@ impl PushSources {
         let (shared, config) = (&self.aws.shared, &self.aws.config);
         let url = match shared.endpoint_url() {
             Some(endpoint) => format!("{}{path}", endpoint.trim_end_matches('/')),
-            None if config.partition == "aws-cn" => {
-                format!("https://lambda.{}.amazonaws.com.cn{path}", config.region)
-            }
-            None => format!("https://lambda.{}.amazonaws.com{path}", config.region),
+            None => format!("{}{path}", crate::service_endpoint("lambda", &config.region)),
         };
         let provider = shared
             .credentials_provider()

@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 
 use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes, WriteRequest};
+use futures::future::try_join_all;
 use storybus_core::ports::StoreError;
 
 use crate::Aws;
 use crate::call::{Failed, Outcome};
-use crate::item::{Attributes as _, Item, s, unreadable};
+use crate::item::{Attributes as _, Item, key, s, unreadable};
+use crate::writes::Action;
 
 /// The most keys of one `BatchGetItem`. <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchGetItem.html>
 const MOST_KEYS: usize = 100;
@@ -173,6 +175,28 @@ impl Aws {
             items.unwrap_or_default(),
             left.map(|left| left.keys).unwrap_or_default(),
         ))
+    }
+
+    /// Deletes these items of a table. Only their keys count.
+    pub(crate) async fn delete_items(&self, table: &str, items: &[Item]) -> Result<(), StoreError> {
+        for chunk in items.chunks(MOST_WRITES) {
+            let mut deletions = Vec::new();
+            for item in chunk {
+                let key = key(item.need_text("pk")?, item.need_text("sk")?);
+                deletions.push(self.write_one(table, Action::delete(key)));
+            }
+            try_join_all(deletions).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the first page of a partition. Returns `false` if the partition was empty.
+    pub(crate) async fn delete_page(&self, table: &str, pk: &str) -> Result<bool, StoreError> {
+        let items = self
+            .range_of(table, Range::of(pk).limit(MOST_KEYS).one_page())
+            .await?;
+        self.delete_items(table, &items).await?;
+        Ok(!items.is_empty())
     }
 
     /// Puts or deletes many items of the bus's table, each by itself, whatever is there. May be called again with the same ones.

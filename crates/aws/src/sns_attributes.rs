@@ -4,10 +4,13 @@
 //! message for every subscription with a filter, whichever attribute the filter names.
 //! <https://github.com/aws/aws-sdk-java-v2/issues/5828>
 //!
-//! So each such character becomes [`ESCAPE`] and two hexadecimal digits, in attributes and filters
-//! alike. That keeps equal values equal and prefixes prefixes. Other values do not change. A reader
-//! does not decode: it takes an escaped value from the envelope, which is also right for messages of
-//! releases that did not escape.
+//! It refuses a publish whose attribute has a character above U+FFFF, such as an emoji.
+//! <https://github.com/radkawar/stackd>, `testdata/aws/sns/attribute_unicode.json`
+//!
+//! So each byte of such a character becomes [`ESCAPE`] and two hexadecimal digits, in attributes and
+//! filters alike. That keeps equal values equal and prefixes prefixes. Other values do not change. A
+//! reader does not decode: it takes an escaped value from the envelope, which is also right for
+//! messages of releases that did not escape.
 
 use std::borrow::Cow;
 
@@ -15,27 +18,32 @@ use storybus_core::domain::message::{Attributes, MAX_WITH_ATTRIBUTES};
 use storybus_core::domain::trace_context::TRACESTATE;
 use storybus_json::Document;
 
-/// `␛`. A common character such as `%` would change values that work as they are.
-const ESCAPE: char = '\u{241B}';
+/// A common character such as `%` would change values that work as they are.
+const ESCAPE: char = '`';
 /// If escaping makes a message too large, longer values are cut to so many bytes. That is more than
 /// any topic prefix or source of a filter, and four such values fit next to the largest body.
 const TRUNCATED_LEN: usize = 4096;
 
-fn breaks_filters(c: char) -> bool {
-    matches!(c, '"' | '\\') || c.is_control()
+fn is_unsafe(c: char) -> bool {
+    matches!(c, '"' | '\\' | '\u{FFFE}'..) || c.is_control()
 }
 
 /// Escapes the value of an attribute or of a filter.
 pub(crate) fn escape(value: &str) -> Cow<'_, str> {
-    if !value.contains(|c| c == ESCAPE || breaks_filters(c)) {
+    let is_escaped = |c| c == ESCAPE || is_unsafe(c);
+    if !value.contains(is_escaped) {
         return Cow::Borrowed(value);
     }
     let mut escaped = String::with_capacity(value.len());
     for c in value.chars() {
-        match c {
-            ESCAPE => escaped.extend([ESCAPE, ESCAPE]),
-            c if breaks_filters(c) => escaped.push_str(&format!("{ESCAPE}{:02X}", u32::from(c))),
-            c => escaped.push(c),
+        if is_escaped(c) {
+            escaped.extend(
+                c.encode_utf8(&mut [0; 4])
+                    .bytes()
+                    .map(|byte| format!("{ESCAPE}{byte:02X}")),
+            );
+        } else {
+            escaped.push(c);
         }
     }
     Cow::Owned(escaped)
@@ -48,7 +56,7 @@ pub(crate) fn encode(attributes: &Attributes, body_len: usize) -> Vec<(&'static 
         TRACESTATE => {
             let entries: Vec<_> = value
                 .split(',')
-                .filter(|entry| !entry.contains(breaks_filters))
+                .filter(|entry| !entry.contains(is_unsafe))
                 .collect();
             (name, Cow::Owned(entries.join(",")))
         }
@@ -107,15 +115,11 @@ mod tests {
         let mut codes: Vec<String> = (char::MIN..=char::MAX)
             .map(|c| escape(&c.to_string()).into_owned())
             .collect();
-        assert_eq!(
-            codes.iter().filter(|code| code.chars().count() > 1).count(),
-            65 + 3
-        );
-        assert!(
-            codes
-                .iter()
-                .all(|code| code.bytes().all(|b| b >= b' ' && b != b'"' && b != b'\\'))
-        );
+        assert_eq!(escape("som.Zürich 100%/雪"), "som.Zürich 100%/雪");
+        assert!(codes.iter().all(|code| {
+            code.bytes()
+                .all(|b| b >= b' ' && b < 0xF0 && b != b'"' && b != b'\\')
+        }));
         codes.sort();
         assert!(codes.windows(2).all(|pair| !pair[1].starts_with(&pair[0])));
     }

@@ -53,11 +53,11 @@ impl Stories for DynamoStories {
             return Ok(Vec::new());
         }
         let mut after = after.map(|position| position.0.clone());
-        let mut stories = Vec::new();
+        let (list, mut stories) = (keys::stories(workspace), Vec::new());
         // A story that went meanwhile is missing in its page: only an empty page is the end.
         while stories.len() < limit {
             let count = (limit - stories.len()).min(BATCH);
-            let page = self.page(workspace, after.as_deref(), count).await?;
+            let page = self.page(&list, after.as_deref(), count).await?;
             let Some(last) = page.last() else {
                 break;
             };
@@ -68,7 +68,7 @@ impl Stories for DynamoStories {
                 if let Some(item) = found.remove(listed.need_text("pk")?)
                     // begun again meanwhile: it has another place
                     && item.text("list_sk") == Some(place)
-&& item.contains_key("list_pk")
+                    && item.text("list_pk") == Some(list.as_str())
                 {
                     stories.push(named(&item, Position(place.to_owned()))?);
                 }
@@ -127,9 +127,9 @@ impl Stories for DynamoStories {
 
 impl DynamoStories {
     /// Up to `count` entries of the list behind this place.
-    async fn page(
+    pub(crate) async fn page(
         &self,
-        workspace: &WorkspaceId,
+        list: &str,
         after: Option<&str>,
         count: usize,
     ) -> Result<Vec<Item>, StoreError> {
@@ -145,7 +145,7 @@ impl DynamoStories {
                     .index_name("by_list")
                     .scan_index_forward(false)
                     .limit(limit)
-                    .expression_attribute_values(":list", s(keys::stories(workspace)));
+                    .expression_attribute_values(":list", s(list));
                 request = match after {
                     None => request.key_condition_expression("list_pk = :list"),
                     Some(place) => request

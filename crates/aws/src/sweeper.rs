@@ -10,6 +10,7 @@ use storybus_protocol::id::{ConnectionId, JobId, WorkspaceId};
 
 use crate::Aws;
 use crate::connections::DynamoConnections;
+use crate::deleted_workspaces::WorkspacePurge;
 use crate::jobs::DynamoJobs;
 use crate::mender::Mender;
 use crate::pending::{ABANDONED_AFTER, Doing, Pending, Whose};
@@ -24,6 +25,8 @@ const STUCK_FOR: Duration = Duration::from_secs(20 * 60);
 const LEFT_FOR: Duration = Duration::from_secs(15 * 60);
 /// How long one sweep works at the upkeep of snapshots.
 const SNAPSHOT_UPKEEP: Duration = Duration::from_secs(40);
+/// The same for the content of deleted workspaces.
+const WORKSPACE_PURGE: Duration = Duration::from_secs(40);
 
 /// Looks after what nobody works at any more. Two at once do no harm.
 #[derive(Clone)]
@@ -131,6 +134,15 @@ impl Sweeper {
         }
         if let Err(error) = self.keep_up_snapshots().await {
             tracing::error!(%error, "the upkeep of snapshots failed; the next sweep continues it");
+        }
+        let purge = WorkspacePurge {
+            aws: &self.aws,
+            clock: &*self.clock,
+            deadline: self.clock.now().plus(WORKSPACE_PURGE),
+        };
+        if let Err(error) = Box::pin(purge.run()).await {
+            swept.unsettled += 1;
+            tracing::error!(%error, "cannot remove the content of a deleted workspace; the next sweep continues");
         }
         Ok(swept)
     }

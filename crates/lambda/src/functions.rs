@@ -269,6 +269,9 @@ impl<W: Worker + Sync> Handler for QueueHandler<W> {
         })?;
         let mut batch = Batch::from(event);
         let messages = std::mem::take(&mut batch.messages);
+        if messages.iter().any(Arrived::is_probe) {
+            self.meter.count("Probes", 1);
+        }
         let failed = match caught(self.worker.work(messages, invocation.deadline)).await {
             Ok(failed) => failed,
             Err(_) => {

@@ -151,7 +151,9 @@ async fn serve(
     let shared = shared.build();
     let version = variable("AWS_LAMBDA_FUNCTION_VERSION").unwrap_or_default();
     let deployment = Deployment {
-        aws: Aws::new(&shared, settings.config.clone()).with_kms_key(variable("STORYBUS_KMS_KEY")),
+        aws: Aws::new(&shared, settings.config.clone())
+            .with_kms_key(variable("STORYBUS_KMS_KEY"))
+            .with_cache_time(settings.grants_cached),
         clock: Arc::new(WallClock::default()),
         random: Arc::new(OsRandom),
         meter: Meter::of_version(settings.config.prefix.clone(), function, version, lines),

@@ -127,11 +127,9 @@ impl Settings {
             3,
             60,
         )?;
-        let partition = partition.unwrap_or_else(|| partition_of(&region).to_owned());
-        let queue_endpoint = endpoint.unwrap_or_else(|| {
-            let suffix = if partition == "aws-cn" { ".cn" } else { "" };
-            format!("https://sqs.{region}.amazonaws.com{suffix}")
-        });
+        let partition =
+            partition.unwrap_or_else(|| storybus_aws::AwsPartition::from_region(&region).name.to_owned());
+        let queue_endpoint = endpoint.unwrap_or_else(|| storybus_aws::service_endpoint("sqs", &region));
         let issuer = env.needed("STORYBUS_ISSUER", "the URL of the bus", |_| true)?;
         let audience = env.optional("STORYBUS_AUDIENCE", "a name", |_| true)?;
         Ok(Self {
@@ -252,14 +250,6 @@ fn token(value: &str, longest: usize, others: &[u8]) -> bool {
         && value
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || others.contains(&b))
-}
-
-fn partition_of(region: &str) -> &'static str {
-    match region.split('-').take(2).collect::<Vec<_>>()[..] {
-        ["cn", ..] => "aws-cn",
-        ["us", "gov"] => "aws-us-gov",
-        _ => "aws",
-    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,11 @@ const START: &str = "Custom::Start";
 /// How long a sweep may sample the depth of queues.
 const SAMPLING: Duration = Duration::from_secs(30);
 /// How much of the function's time is left for the answer.
-const MARGIN: Duration = Duration::from_secs(15);
+const MARGIN: Duration = Duration::from_secs(30);
+/// Without its answer the stack rolls back. All tries fit into [`MARGIN`].
+const ANSWER_TRIES: u32 = 5;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_PAUSE: Duration = Duration::from_secs(1);
 
 /// What CloudFormation asks.
 #[derive(Debug, Deserialize)]
@@ -95,6 +99,7 @@ impl Setup {
     }
 
     async fn sweep(&self) -> Result<(), StoreError> {
+        let watched = self.watch_topics().await;
         // The samples are only for charts and hints, and the core has logged a failure.
         let _ = self.bus.sample_queues(SAMPLING).await;
         // A table that was restored by hand may lack the key that signs.
@@ -125,9 +130,23 @@ impl Setup {
         // a stack that is brought up to date is asked nothing when nothing of its own resource has changed
         self.aws.make_seal(&*self.random).await?;
         // so that a replay has something to go on from when the archive's queue is never seen empty
-        self.aws.archive(Arc::clone(&self.clock)).advance().await?;
+        let archive = self.aws.archive(Arc::clone(&self.clock));
+        archive.advance().await?;
+        archive.record_retention().await?;
         sweeper.follow_stack().await?;
-        self.report_orphans().await.and(keys)
+        self.report_orphans().await.and(keys).and(watched)
+    }
+
+    async fn watch_topics(&self) -> Result<(), StoreError> {
+        let probed = self.aws.send_probe(self.clock.now()).await;
+        let dropping = self.aws.dropping_topics(self.clock.now()).await?;
+        for (workspace, metric) in &dropping {
+            tracing::error!(%workspace, metric, "a topic has dropped messages; correct the cause, then replay");
+        }
+        if !dropping.is_empty() {
+            self.meter.count("TopicsDropping", dropping.len());
+        }
+        probed
     }
 
     async fn report_orphans(&self) -> Result<(), StoreError> {
@@ -150,6 +169,12 @@ impl Setup {
             RequestType::Create | RequestType::Update => {
                 self.aws.reopen().await?;
                 self.aws.secret_keys().make_first(self.clock.now()).await?;
+                self.aws
+                    .archive(Arc::clone(&self.clock))
+                    .record_retention()
+                    .await?;
+                // The alarm of a new stack should find a probe. It also reports a failure.
+                let _ = self.aws.send_probe(self.clock.now()).await;
                 self.aws.make_seal(&*self.random).await
             }
             RequestType::Delete => {
@@ -187,7 +212,15 @@ impl Setup {
             request_id: &asked.request_id,
             logical_resource_id: &asked.logical_resource_id,
         };
-        put(&asked.response_url, serde_json::to_string(&answer)?).await
+        let body = serde_json::to_string(&answer)?;
+        for _ in 1..ANSWER_TRIES {
+            match put(&asked.response_url, body.clone()).await {
+                Ok(()) => return Ok(()),
+                Err(error) => tracing::warn!(%error, "the answer to CloudFormation is sent again"),
+            }
+            self.clock.sleep(ANSWER_PAUSE).await;
+        }
+        put(&asked.response_url, body).await
     }
 }
 
@@ -199,9 +232,9 @@ async fn put(url: &str, body: String) -> Result<(), Error> {
         .set_uri(url)
         .map_err(|_| "the URL of the answer cannot be read")?;
     request.headers_mut().insert("content-type", "");
-    let answer = connector()
-        .call(request)
+    let answer = timeout(ANSWER_TIMEOUT, connector().call(request))
         .await
+        .map_err(|_| "CloudFormation did not take the answer in time")?
         .map_err(|_| "CloudFormation cannot be answered")?;
     if answer.status().is_success() {
         return Ok(());

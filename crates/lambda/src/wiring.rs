@@ -211,6 +211,8 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("the first keys", grants::SECRET_KEYS_MAKE),
             ("sweeper and teardown", grants::SWEEPER),
             ("orphans", grants::ORPHANS),
+            ("deleted workspaces", grants::WORKSPACE_PURGE),
+            ("watchdog", grants::WATCHDOG),
             ("queues", grants::QUEUES_DEPTH),
             ("memos", grants::MEMOS),
             ("queues of push consumers", grants::PUSH_SOURCES),

@@ -17,6 +17,7 @@ use super::{
     pack, sixteen_of, snapshot_item,
 };
 use crate::arrived::Arrived;
+use crate::cached::Cache;
 use crate::clients::Aws;
 use crate::item::{Item, b, key, n, s, unreadable};
 use crate::keys;
@@ -33,6 +34,8 @@ pub struct Archiver {
     aws: Aws,
     /// Partitions that this process has listed.
     listed: Mutex<HashSet<String>>,
+    /// All workspaces share one partition, which a read for each snapshot would exhaust.
+    snapshot_retention: Cache<WorkspaceId, Duration>,
 }
 
 /// A message that can be stored.
@@ -47,6 +50,7 @@ struct Ready {
 impl Archiver {
     pub(super) fn new(aws: Aws) -> Self {
         Self {
+            snapshot_retention: Cache::new(aws.cache_time),
             aws,
             listed: Mutex::default(),
         }
@@ -57,7 +61,7 @@ impl Archiver {
     pub async fn archive(&self, batch: &[Arrived]) -> Vec<String> {
         let mut groups: Vec<Vec<&Arrived>> = Vec::new();
         let mut known: HashMap<&str, usize> = HashMap::new();
-        for message in batch {
+        for message in batch.iter().filter(|message| !message.is_probe()) {
             let next = groups.len();
             let at = *known.entry(&message.group).or_insert(next);
             match groups.get_mut(at) {
@@ -198,7 +202,15 @@ impl Archiver {
                 workspace: ready.workspace.clone(),
                 digest,
             };
-            let retention = snapshot_item::retention(&self.aws, &story.workspace).await?;
+            let read = async {
+                snapshot_item::retention(&self.aws, &story.workspace)
+                    .await
+                    .map(Some)
+            };
+            let cached = self
+                .snapshot_retention
+                .or(story.workspace.clone(), crate::pace::now_millis(), read);
+            let retention = cached.await?.unwrap_or(self.aws.config.archive_retention);
             snapshot_item::store(&self.aws, &story, ready.item.clone(), retention).await
         };
         let (archived, copied) = futures::join!(self.put(&ready.item), snapshot);

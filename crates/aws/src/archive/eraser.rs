@@ -1,5 +1,5 @@
 //! Erasure of a story from both tables: its messages by story, then by each correlation id, then the dead
-//! letters of each consumer. SQS cannot delete a chosen message, so the queues keep theirs.
+//! letters of each consumer. For the queues, see [`erasures`](crate::erasures).
 
 use async_trait::async_trait;
 use futures::future::try_join_all;
@@ -37,6 +37,9 @@ enum Stage {
 #[async_trait]
 impl Eraser for DynamoArchive {
     async fn erase(&self, scope: &ErasureScope, after: Option<&Position>) -> Result<ErasedPart, StoreError> {
+        if after.is_none() {
+            self.aws.record_erasure(scope, self.clock.now()).await?;
+        }
         let stage = match after {
             Some(position) => serde_json::from_str(&position.0).map_err(unreadable)?,
             None => Stage::Archive {

@@ -15,6 +15,7 @@ mod merge;
 mod pack;
 mod place;
 mod read;
+mod retention_history;
 mod snapshot_changes;
 mod snapshot_item;
 mod snapshot_upkeep;
@@ -34,6 +35,7 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 pub use self::archiver::Archiver;
 use self::place::Place;
+pub(crate) use self::snapshot_item::SHARDS as SNAPSHOT_SHARDS;
 use self::watermark::Watermark;
 use crate::clients::Aws;
 use crate::damage::{self, Checksum};
@@ -196,6 +198,10 @@ pub(crate) fn is_sound(item: Item) -> Option<bool> {
 impl Archive for DynamoArchive {
     fn retention(&self) -> Duration {
         self.aws.config.archive_retention
+    }
+
+    async fn expired_before(&self) -> Result<Option<Millis>, StoreError> {
+        self.expired_under_earlier_retention().await
     }
 
     async fn read(

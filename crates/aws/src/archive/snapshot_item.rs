@@ -16,7 +16,7 @@ use crate::writes::Action;
 use crate::{keys, workspaces};
 
 /// Partitions of a workspace's snapshots: each takes about 1,000 write units a second.
-pub(super) const SHARDS: u8 = 8;
+pub(crate) const SHARDS: u8 = 8;
 /// The attribute of the snapshot's place in the archive.
 pub(super) const PLACE: &str = "p";
 /// What the archive's item has as the key of `by_correlation`.

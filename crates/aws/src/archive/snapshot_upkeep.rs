@@ -133,6 +133,15 @@ impl DynamoArchive {
         }
         let mut marker = keys::snapshot_upkeep(&workspace.id, "retention");
         marker.insert("seconds".to_owned(), n(retention.as_secs()));
+        // Archivers store the old retention until their caches have expired and their batches ended.
+        let now = self.clock.now();
+        let start_at = progress
+            .number("start_at")
+            .map_or(now.plus(2 * self.aws.cache_time), Millis);
+        marker.insert("start_at".to_owned(), n(start_at.0));
+        if now < start_at {
+            return self.aws.write_one(table, Action::put(marker)).await.map(drop);
+        }
         let after = progress.text("after").and_then(slot_of);
         let (mut shard, mut behind) = after.map_or((0, None), |(shard, sort)| (shard, Some(sort)));
         let renew = async |item: &Item| {

@@ -10,6 +10,7 @@
 //!
 //! What a job holds has no `expires_at`: the job has still to deliver it.
 
+mod deferred;
 mod item;
 mod mover;
 mod take;
@@ -69,9 +70,14 @@ impl DynamoDeadLetters {
         &self.aws.config().table
     }
 
-    /// Adds a letter, unless its message has become one already.
+    /// Adds a letter, unless its message has become one already, or is erased.
     pub(crate) async fn put(&self, queue: &QueueKey, letter: &Letter) -> Result<(), StoreError> {
         let now = self.clock.now();
+        // Never from a cache: no erasure would come back for this letter.
+        let erasures = self.aws.recent_erasures(&queue.workspace).await?;
+        if erasures.cover(&self.aws, letter.into(), now).await? {
+            return Ok(());
+        }
         let mut mark = keys::died(&queue.consumer, &letter.sqs_message_id);
         mark.insert("expires_at".to_owned(), n(item::kept_until(now)));
         // another reason is another transaction
@@ -348,36 +354,10 @@ pub(crate) async fn erase(
 
 /// Removes what a consumer that is no more has left.
 pub(crate) async fn remove_all(aws: &Aws, consumer: &ConnectionId) -> Result<(), StoreError> {
-    let table = &aws.config.table;
-    let pk = keys::dead_letters(consumer);
-    loop {
-        let page = aws
-            .caller
-            .read(|| async {
-                let query = aws.dynamodb.query().table_name(table).consistent_read(true);
-                query
-                    .key_condition_expression("pk = :pk")
-                    .expression_attribute_values(":pk", s(&pk))
-                    .projection_expression("pk, sk")
-                    .send()
-                    .await
-                    .map_err(Failed::from)
-            })
-            .await?;
-        let (items, more) = (page.items.unwrap_or_default(), page.last_evaluated_key.is_some());
-        for item in items {
-            aws.caller
-                .write(|| async {
-                    let delete = aws.dynamodb.delete_item().table_name(table);
-                    let delete = delete.set_key(Some(item.clone())).send().await;
-                    delete.map(|_| ()).map_err(Failed::from)
-                })
-                .await?;
-        }
-        if !more {
-            return Ok(());
-        }
+    for pk in [keys::dead_letters(consumer), keys::deferred_rejections(consumer)] {
+        while aws.delete_page(&aws.config.table, &pk).await? {}
     }
+    Ok(())
 }
 
 /// The time as items have it.

@@ -82,6 +82,13 @@ impl Mover {
         if let Some(limit) = self.limit(&queue.consumer).await? {
             letter.receive_count = limit;
         }
+        if let Some(reason) = self
+            .dead_letters
+            .deferred_rejection(&queue.consumer, &letter.sqs_message_id)
+            .await?
+        {
+            letter.cause = Cause::Rejected(reason);
+        }
         self.dead_letters.put(queue, &letter).await
     }
 

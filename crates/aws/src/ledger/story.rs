@@ -84,17 +84,18 @@ pub(super) fn put_back(back: &PutBack) -> Result<Action, StoreError> {
     replace(&back.key, back.version, back.story.as_ref())
 }
 
-/// Replaces or deletes a story that has the version `read`. An erased one leaves the list.
+/// Replaces or deletes a story that has the version `read`. An erased one moves to the list of tombstones.
 pub(crate) fn replace(key: &StoryKey, read: Token, story: Option<&Story>) -> Result<Action, StoreError> {
     let action = match story {
         Some(story) => {
-            let unlist = if story.state.is_erased() {
-                " REMOVE list_pk"
+            let set = "SET head = :head, #version = :version, #state = :state";
+            let update = if story.state.is_erased() {
+                Action::update(keys::story(key), format!("{set}, list_pk = :list"))
+                    .value(":list", s(keys::tombstones(&key.workspace)))
             } else {
-                ""
+                Action::update(keys::story(key), set)
             };
-            let set = format!("SET head = :head, #version = :version, #state = :state{unlist}");
-            Action::update(keys::story(key), set)
+            update
                 .value(":head", s(story.head.to_string()))
                 .value(":version", b(story.version.0))
                 .value(":state", json(&story.state)?)

@@ -6,10 +6,12 @@
 mod handle;
 mod receive;
 mod reject;
+mod screen;
 mod seal;
 mod settle;
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -19,10 +21,13 @@ use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::queues::{MAX_VISIBILITY, Receive};
 use storybus_core::ports::{Clock, Connections, Queues, Random, StoreError};
+use storybus_protocol::id::WorkspaceId;
 use tokio::sync::OnceCell;
 
+use crate::cached::Cache;
 use crate::call::Failed;
 use crate::dead_letters::DynamoDeadLetters;
+use crate::erasures::RecentErasures;
 use crate::{Aws, DynamoArchive};
 use handle::Handle;
 use seal::Seal;
@@ -40,6 +45,9 @@ pub struct SqsQueues {
     dead_letters: DynamoDeadLetters,
     /// Read once: what came of it.
     seal: Arc<OnceCell<Option<Seal>>>,
+    erasures: Arc<Cache<WorkspaceId, Arc<RecentErasures>>>,
+    /// The last deliveries of this instance, for their rejection.
+    delivered: Arc<Mutex<VecDeque<(Handle, Delivery)>>>,
 }
 
 impl Aws {
@@ -61,6 +69,8 @@ impl Aws {
             clock,
             random,
             seal: Arc::default(),
+            erasures: Arc::new(Cache::new(self.cache_time)),
+            delivered: Arc::default(),
         }
     }
 }

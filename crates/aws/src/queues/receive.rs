@@ -25,6 +25,8 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// What a receive may take beyond its wait of up to 20 s. The function has 27 s.
 const BEYOND_WAIT: Duration = Duration::from_secs(4);
 
+/// How long a receive with a shorter wait may skip erased messages.
+const SKIPPING: Duration = Duration::from_secs(5);
 /// How many attempt ids a receive derives from its `attempt` while SQS refuses them. After that it uses a unique id:
 /// a client that reuses one `attempt` for every receive can use up many within SQS's five minutes.
 const MOST_REFUSED: u32 = 10;
@@ -73,24 +75,35 @@ impl SqsQueues {
             hidden_since = hidden_since.minus(RECEIVE_ATTEMPT_LIFETIME);
         }
         let seal = self.seal().await?;
-        let messages = self.receive_message(queue, receive, left).await?;
-        let deliveries: Vec<Delivery> = sound(messages)
-            .filter_map(|message| ours(queue, message, hidden_since, seal))
-            .collect();
+        let (mut kept, mut spent) = (Vec::new(), Duration::ZERO);
+        // A batch of erased messages does not mean that the queue is empty.
+        while kept.is_empty() && spent < left.max(SKIPPING) {
+            let wait = left.saturating_sub(spent);
+            let (batch, took) = crate::pace::timed(async {
+                let messages = self.receive_message(queue, receive, wait).await?;
+                let received: Vec<_> = sound(messages)
+                    .filter_map(|message| ours(queue, message, hidden_since, seal))
+                    .collect();
+                if received.is_empty() {
+                    return Ok(None);
+                }
+                Box::pin(self.screen(queue, received)).await.map(Some)
+            })
+            .await;
+            let Some(batch) = batch? else { break };
+            (kept, spent) = (batch, spent + took);
+        }
+        let (handles, deliveries): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open) {
             return Ok(deliveries);
         }
         // it was paused or disabled while this waited: what came goes back at once
-        let handles: Vec<_> = deliveries
-            .iter()
-            .filter_map(|delivery| Handle::decode(&delivery.receipt_handle, queue, seal))
-            .collect();
         self.hide(queue, &handles, Duration::ZERO).await?;
         Ok(Vec::new())
     }
 
     /// Messages that Lambda has received from one consumer's queue, as if a receive had returned them,
-    /// each with SQS's id. Messages that another program sent are skipped.
+    /// each with SQS's id. Messages that another program sent are skipped, and erased ones.
     ///
     /// # Errors
     ///
@@ -117,7 +130,7 @@ impl SqsQueues {
         let handed = messages.into_iter().filter_map(|message| {
             let sqs_message_id = message.sqs_message_id.clone();
             match delivery(&queue, message, now, seal) {
-                Ok(delivery) => Some((sqs_message_id, delivery)),
+                Ok(delivery) => Some(delivery),
                 Err(error) => {
                     tracing::warn!(consumer = %queue.consumer, sqs_message_id, %error, "a message in the queue is none of the bus: it is dropped");
                     None
@@ -125,6 +138,10 @@ impl SqsQueues {
             }
         });
         let handed = handed.collect();
+        let handed = Box::pin(self.screen(&queue, handed)).await?.into_iter();
+        let handed = handed
+            .map(|(handle, delivery)| (handle.sqs_message_id, delivery))
+            .collect();
         Ok((queue, handed))
     }
 
@@ -218,7 +235,12 @@ fn sound(messages: Vec<Message>) -> impl Iterator<Item = Message> {
 
 /// The delivery of a message of the bus. Whoever may send to the queue can put in what is none: it is left out, so that it does not keep
 /// the others from the consumer, and goes the way of what is never acknowledged.
-fn ours(queue: &QueueKey, message: Message, hidden_since: Millis, seal: Option<&Seal>) -> Option<Delivery> {
+fn ours(
+    queue: &QueueKey,
+    message: Message,
+    hidden_since: Millis,
+    seal: Option<&Seal>,
+) -> Option<(Handle, Delivery)> {
     let sqs_message_id = message.message_id.clone().unwrap_or_default();
     let read = Arrived::try_from(message).and_then(|arrived| delivery(queue, arrived, hidden_since, seal));
     match read {
@@ -235,7 +257,7 @@ fn delivery(
     arrived: Arrived,
     hidden_since: Millis,
     seal: Option<&Seal>,
-) -> Result<Delivery, StoreError> {
+) -> Result<(Handle, Delivery), StoreError> {
     let message_id = arrived.message_id()?;
     let attributes = arrived.message_attributes()?;
     let redelivery = arrived.redelivery().map(str::to_owned);
@@ -250,7 +272,7 @@ fn delivery(
         redelivery: redelivery.clone(),
         sealed: seal.is_some(),
     };
-    Ok(Delivery {
+    let delivery = Delivery {
         receipt_handle: handle.encode(queue, seal),
         message_id,
         body: Bytes::from(arrived.body),
@@ -258,5 +280,6 @@ fn delivery(
         receive_count: arrived.receive_count,
         enqueued_at: arrived.sent_at,
         redelivery,
-    })
+    };
+    Ok((handle, delivery))
 }

@@ -4,6 +4,9 @@ use serde_json::{Value, json};
 
 use crate::Config;
 
+/// The statements that the bus replaces. All others are the operator's.
+const MANAGED_SIDS: [&str; 2] = ["Topic", "Reader"];
+
 /// A topic may send, nobody else.
 /// <https://docs.aws.amazon.com/sns/latest/dg/subscribe-sqs-queue-to-sns-topic.html>
 fn from_topic(config: &Config, queue_arn: &str, topic_arn: &str) -> Value {
@@ -40,4 +43,43 @@ pub(super) fn of_queue(config: &Config, queue_arn: &str, topic_arn: &str, reader
         })
     }));
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+}
+
+/// The policy of a new queue: `managed`, and a denial of requests without TLS. An emulator has no TLS.
+pub(super) fn for_new_queue(config: &Config, queue_arn: &str, managed: &str) -> String {
+    let tls_only = json!({
+        "Sid": "TlsOnly",
+        "Effect": "Deny",
+        "Principal": {"AWS": "*"},
+        "Action": "sqs:*",
+        "Resource": queue_arn,
+        "Condition": {"Bool": {"aws:SecureTransport": "false"}},
+    });
+    extended(
+        managed,
+        config.queue_endpoint.starts_with("https:").then_some(tls_only),
+    )
+}
+
+/// The policy `managed`, with the operator's statements from the policy `present`.
+pub(super) fn merged(managed: &str, present: &str) -> String {
+    let mut others = statements(present);
+    others.retain(|statement| !MANAGED_SIDS.iter().any(|sid| statement["Sid"] == *sid));
+    extended(managed, others)
+}
+
+fn extended(policy: &str, more: impl IntoIterator<Item = Value>) -> String {
+    let mut statements = statements(policy);
+    statements.extend(more);
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+}
+
+fn statements(policy: &str) -> Vec<Value> {
+    match serde_json::from_str::<Value>(policy)
+        .unwrap_or_default()
+        .get("Statement")
+    {
+        Some(Value::Array(all)) => all.clone(),
+        single => single.into_iter().cloned().collect(),
+    }
 }

@@ -1,6 +1,7 @@
 //! A consumer's queues.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use aws_sdk_sqs::types::QueueAttributeName as Name;
 use serde_json::json;
@@ -22,6 +23,8 @@ const MOST_LISTED: i32 = 1_000;
 
 /// The visibility timeout of a push consumer's queue, in seconds. Lambda wants at least the function's 60.
 const PUSH_VISIBILITY: u32 = 90;
+/// How long a request waits for a new role. The function `admin` has 27 seconds.
+const NEW_ROLE_SECONDS: u32 = 8;
 
 /// What is set on a queue when it is made, and stays.
 fn fixed() -> HashMap<Name, String> {
@@ -91,7 +94,7 @@ pub(super) async fn make(
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
-    make_with(aws, &name, variable(aws, workspace, id, consumer), tags).await
+    waiting_for_role(|| make_with(aws, &name, variable(aws, workspace, id, consumer), tags)).await
 }
 
 /// Makes a consumer's queue, and leaves one that is there as it is.
@@ -147,7 +150,7 @@ pub(super) async fn change(
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
-    match set(aws, &name, variable(aws, workspace, id, consumer)).await? {
+    match waiting_for_role(|| set(aws, &name, variable(aws, workspace, id, consumer))).await? {
         Changed::Done => Ok(()),
         Changed::NoQueue => make(aws, workspace, id, consumer, tags).await,
     }
@@ -178,6 +181,9 @@ async fn create(
     let mut attributes = fixed();
     attributes.extend(variable.into_iter().chain(encryption(aws)));
     attributes.retain(|_, value| !value.is_empty());
+    if let Some(managed) = attributes.get_mut(&Name::Policy) {
+        *managed = policy::for_new_queue(&aws.config, &aws.config.queue_arn(name), managed);
+    }
     aws.caller
         .write(|| async {
             let create = aws.sqs.create_queue().queue_name(name).set_tags(tags.for_sqs());
@@ -213,8 +219,11 @@ fn gone_again(name: &str) -> ResourceError {
     })
 }
 
-async fn set(aws: &Aws, name: &str, attributes: HashMap<Name, String>) -> Result<Changed, ResourceError> {
+async fn set(aws: &Aws, name: &str, mut attributes: HashMap<Name, String>) -> Result<Changed, ResourceError> {
     let url = aws.config.queue_url(name);
+    if let Some(managed) = attributes.get_mut(&Name::Policy) {
+        *managed = policy::merged(managed, &present_policy(aws, &url).await?);
+    }
     let made = aws
         .caller
         .write(|| async {
@@ -232,12 +241,50 @@ async fn set(aws: &Aws, name: &str, attributes: HashMap<Name, String>) -> Result
     }
 }
 
+/// Empty if the queue has no policy, or does not exist.
+async fn present_policy(aws: &Aws, url: &str) -> Result<String, StoreError> {
+    let get = aws
+        .sqs
+        .get_queue_attributes()
+        .queue_url(url)
+        .attribute_names(Name::Policy);
+    let read = || async {
+        match get.clone().send().await {
+            Ok(answer) => Ok(answer.attributes.and_then(|mut all| all.remove(&Name::Policy))),
+            Err(error) => gone_is_done(error.into()).map(|()| None),
+        }
+    };
+    Ok(aws.caller.read(read).await?.unwrap_or_default())
+}
+
+/// SQS refuses a role for some seconds after its creation.
+async fn waiting_for_role<T, F>(call: impl Fn() -> F) -> Result<T, ResourceError>
+where
+    F: Future<Output = Result<T, ResourceError>>,
+{
+    for _ in 0..NEW_ROLE_SECONDS {
+        match call().await {
+            Err(ResourceError::NoSuchRole) => crate::pace::rest(Duration::from_secs(1)).await,
+            result => return result,
+        }
+    }
+    call().await
+}
+
+/// Whether the error is about the attribute `Policy`, and not about `RedrivePolicy`.
+fn names_policy(failed: &Failed) -> bool {
+    failed
+        .to_string()
+        .split(|c: char| !c.is_alphanumeric())
+        .any(|word| word == "Policy")
+}
+
 /// <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_CreateQueue.html>
 fn exists(failed: Failed) -> Result<Made, Failed> {
     match failed.code.as_deref() {
         Some("QueueAlreadyExists" | "QueueNameExists") => Ok(Made::Exists),
-        // a principal that does not exist makes a policy invalid; everything else in it is ours
-        Some("InvalidAttributeValue" | "InvalidParameterValue") if failed.to_string().contains("Policy") => {
+        // a principal that does not exist makes a policy invalid
+        Some("InvalidAttributeValue" | "InvalidParameterValue") if names_policy(&failed) => {
             Ok(Made::NoSuchRole)
         }
         // a name is free 60 s after its queue was deleted, which is too long to wait for here

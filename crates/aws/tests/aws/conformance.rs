@@ -37,12 +37,12 @@ fn the_skipped_behaviours_are_counted() {
     let known = [
         ("Arrivals", 1),
         ("Claims", 8),
-        ("Compaction", 67),
+        ("Compaction", 70),
         ("Forward", 1),
         ("Purges", 1),
         ("Reopen", 20),
         ("Time", 77),
-        ("Traces", 8),
+        ("Traces", 7),
         ("Turns", 1),
     ];
     assert_eq!(

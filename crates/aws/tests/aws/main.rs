@@ -6,5 +6,7 @@ mod conformance;
 mod engine;
 mod lossy;
 mod registry;
+mod rejection;
+mod retention;
 mod snapshot_upkeep;
 mod wire;

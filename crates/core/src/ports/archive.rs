@@ -7,6 +7,7 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::StoreError;
 use crate::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
+use crate::domain::time::Millis;
 
 /// The limits of one read. It ends at the first limit that is met, but returns at least one message
 /// if one is selected.
@@ -31,6 +32,12 @@ pub struct PartLimits {
 pub trait Archive: Send + Sync {
     /// How long a message is kept.
     fn retention(&self) -> Duration;
+
+    /// Messages before this time have expired under an earlier, shorter retention. `None` if the
+    /// engine knows of none.
+    async fn expired_before(&self) -> Result<Option<Millis>, StoreError> {
+        Ok(None)
+    }
 
     /// Reads the next part of a range, after `after`. If the part says `end`, the range is
     /// complete: it includes every message whose publish was answered before the call.

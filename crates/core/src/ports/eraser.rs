@@ -42,9 +42,8 @@ pub struct ErasedPart {
 #[async_trait]
 pub trait Eraser: Send + Sync {
     /// Erases the next part. When a series of calls has ended, the messages that were stored at its
-    /// start are gone from the archive, the snapshots and the dead letters, and from the queues if the
-    /// engine [sees into them](super::QueueControl::sees_waiting). An engine with its own files has
-    /// overwritten their bytes.
+    /// start are gone from the archive, the snapshots and the dead letters, and no receive returns
+    /// them. An engine with its own files has overwritten their bytes.
     ///
     /// The records of the messages stay, as published, so a retry is a duplicate. A call can be repeated.
     async fn erase(&self, scope: &ErasureScope, after: Option<&Position>) -> Result<ErasedPart, StoreError>;

@@ -1,11 +1,10 @@
 //! The consumers' queues: first in, first out for each correlation id, delivered at least once.
 //!
 //! The rules are those of SQS FIFO queues. Messages with the same correlation id are a group. A
-//! receive takes messages of groups that have nothing in flight, the oldest group first, and may
-//! take several of one group in order. They are hidden for the visibility timeout. Until all of
-//! them are acknowledged or visible again, no other message of their groups is delivered. A message
-//! that was received `max_receives` times becomes a dead letter at the next receive. Messages are
-//! kept for 14 days.
+//! receive may take several of one group, in order. They are hidden for the visibility timeout, and
+//! a hidden message holds back the later ones of its group. On one machine it also holds back
+//! earlier ones that were returned; SQS hands those out at once. A message that was received
+//! `max_receives` times becomes a dead letter at the next receive. Messages are kept for 14 days.
 //! <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/FIFO-queues-understanding-logic.html>
 
 use std::time::Duration;

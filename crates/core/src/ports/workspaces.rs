@@ -66,6 +66,6 @@ pub trait Workspaces: Send + Sync {
     /// `workspace.version - 1`.
     async fn update(&self, workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError>;
 
-    /// Deletes a workspace that has no connections.
+    /// Deletes a workspace that has no connections. The next sweeps remove its stories and snapshots.
     async fn delete(&self, id: &WorkspaceId, audit: &AuditEntry) -> Result<(), RegistryError>;
 }

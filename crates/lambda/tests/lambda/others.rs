@@ -78,6 +78,9 @@ async fn the_first_request_of_a_stack_is_answered_without_aws() {
     let text = include_str!("../../../../events/others/start-create.json");
     let text = text.replace("http://127.0.0.1:1", &address);
     let answered = std::thread::spawn(move || {
+        // The first try loses its connection, and the second gets no answer.
+        drop(listener.accept().unwrap());
+        let _silent = listener.accept().unwrap();
         let (stream, _) = listener.accept().unwrap();
         let mut reader = BufReader::new(&stream);
         let (mut head, mut length) = (String::new(), 0);

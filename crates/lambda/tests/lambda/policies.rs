@@ -33,7 +33,8 @@ fn written(on: On) -> &'static str {
         On::ArchiveByStory => table!("-archive/index/by_story"),
         On::ArchiveByChange => table!("-archive/index/by_change"),
         On::ArchiveByCorrelation => table!("-archive/index/by_correlation"),
-        On::SigningKeys => "!GetAtt SigningKeys.Id",
+        On::SigningKeys => "!Ref SigningKeys",
+        On::WatchdogTopic => "!Ref WatchdogTopic",
         On::SsoSettings => {
             r#"!Sub "arn:${AWS::Partition}:secretsmanager:${AWS::Region}:${AWS::AccountId}:secret:${AWS::StackName}-sso-??????""#
         }
@@ -87,6 +88,21 @@ fn block(name: &str) -> Vec<&'static str> {
         .collect()
 }
 
+/// The action and the resource of a statement on one line. Any other line is one member.
+fn members(line: &str) -> Vec<&str> {
+    match line
+        .trim()
+        .strip_prefix("- {Effect: Allow, ")
+        .and_then(|rest| rest.strip_suffix('}'))
+    {
+        Some(rest) => rest
+            .split_inclusive("], ")
+            .map(|member| member.trim_end_matches(", "))
+            .collect(),
+        None => vec![line],
+    }
+}
+
 /// What a role of the template allows. It is written in one way only, and anything else is a mistake.
 fn allowed(role: &str) -> Allowed {
     let lines = block(role);
@@ -95,7 +111,7 @@ fn allowed(role: &str) -> Allowed {
     let mut statements = lines.into_iter().skip_while(|line| !line.contains("PolicyName:"));
     let mut all = Allowed::new();
     let mut actions: Vec<&str> = Vec::new();
-    for line in statements.by_ref().skip(4) {
+    for line in statements.by_ref().skip(4).flat_map(members) {
         let text = line.trim();
         if let Some(list) = text.strip_prefix("Action: [").and_then(|t| t.strip_suffix(']')) {
             actions = list.split(", ").collect();

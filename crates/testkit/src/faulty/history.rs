@@ -39,6 +39,10 @@ impl<P: Archive + ?Sized + 'static> Archive for Faulty<P> {
         self.inner.retention()
     }
 
+    async fn expired_before(&self) -> Result<Option<Millis>, StoreError> {
+        self.inner.expired_before().await
+    }
+
     async fn read(
         &self,
         workspace: &WorkspaceId,

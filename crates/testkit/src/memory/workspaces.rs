@@ -69,6 +69,9 @@ impl Workspaces for Memory {
             return Err(RegistryError::NotEmpty);
         }
         state.workspaces.remove(id);
+        state.stories.retain(|key, _| key.workspace != *id);
+        state.names.retain(|key, _| key.workspace != *id);
+        state.snapshots.retain(|key, _| key.workspace != *id);
         state.audit.push(audit.clone());
         Ok(())
     }

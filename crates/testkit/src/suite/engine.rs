@@ -133,6 +133,9 @@ pub trait Engine: Send + Sync {
     /// Does at once, and to its end, what it does in the background with what it has stored: comes back when everything
     /// that it would store in another form some day is in that form.
     async fn compact(&self) {}
+
+    /// Removes at once what it would remove in the background.
+    async fn sweep(&self) {}
 }
 
 /// More than the 2,048 messages that the archive on SQLite leaves uncompacted.

@@ -1,5 +1,7 @@
 //! Erasure of a story: [`Eraser`](storybus_core::ports::Eraser).
 
+use std::time::Duration;
+
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::record::RecordState;
 use storybus_core::ports::eraser::ErasureScope;
@@ -20,7 +22,9 @@ super::behaviours_both_ways![
     its_dead_letters_go,
     a_record_that_was_never_marked_counts_as_published,
     its_messages_leave_the_queues needs Traces,
-    what_a_job_has_read_of_it_is_not_delivered needs Traces,
+    what_a_job_has_read_of_it_is_not_delivered,
+    no_receive_returns_its_earlier_messages,
+    one_in_flight_does_not_become_a_dead_letter,
 ];
 
 /// Erases the story `s` of order group 1, and returns how many messages that were.
@@ -157,4 +161,39 @@ async fn what_a_job_has_read_of_it_is_not_delivered(world: &mut World) {
     let mut left: Vec<_> = drained(world, &queue).await.into_iter().map(|(n, _)| n).collect();
     left.sort_unstable();
     assert_eq!(left, [2, 5, 6]);
+}
+
+async fn no_receive_returns_its_earlier_messages(world: &mut World) {
+    let queue = world.queue().await;
+    for n in 0..12 {
+        world.send(&queue.workspace, &Letter::new(n, 1).about("s")).await;
+    }
+    world.send(&queue.workspace, &Letter::new(12, 1).about("t")).await;
+    erase(world, &queue.workspace).await;
+    world.send(&queue.workspace, &Letter::new(13, 1).about("s")).await;
+    assert_eq!(numbers(&world.drain(&queue).await), [12, 13]);
+}
+
+/// Neither by a rejection, nor by its last receive.
+async fn one_in_flight_does_not_become_a_dead_letter(world: &mut World) {
+    let queue = world.queue().await;
+    let once = world.limited(&queue, 1).await;
+    let mut held = Vec::new();
+    for n in [1, 2] {
+        world.send_to(&queue, n, n).await;
+    }
+    world.send(&queue.workspace, &Letter::new(3, 3).about("s")).await;
+    for _ in 0..3 {
+        held.extend(world.receive_as(&queue, &once).await);
+    }
+    assert_eq!(numbers(&held), [1, 2, 3]);
+    erase(world, &queue.workspace).await;
+    world.reject(&queue, &held[2..], "no").await;
+    world.release(&queue, &held[..2], Duration::ZERO).await;
+    assert!(world.receive_as(&queue, &once).await.is_empty());
+    let letters = world.dead_letters(&queue).await;
+    assert_eq!(
+        letters.iter().map(|it| number(it.message_id)).collect::<Vec<_>>(),
+        [2]
+    );
 }

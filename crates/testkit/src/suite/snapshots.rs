@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use storybus_core::domain::archived::Archived;
+use storybus_core::domain::delivery::Settled;
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::queue_control::Redelivered;
@@ -22,6 +23,7 @@ super::behaviours_both_ways![
     a_walk_can_choose_stories,
     they_are_listed_by_their_last_change,
     a_job_delivers_one_once,
+    one_that_has_left_the_archive_can_be_rejected,
     a_replaced_one_is_not_delivered needs Claims,
     one_outlives_the_archive_if_the_workspace_says_so needs Time,
     they_survive_a_reopening needs Reopen,
@@ -249,4 +251,37 @@ async fn they_survive_a_reopening(world: &mut World) {
     let before = last(world, &workspace, "s").await;
     world.reopen().await;
     assert_eq!(last(world, &workspace, "s").await, Some(before.unwrap()));
+}
+
+async fn one_that_has_left_the_archive_can_be_rejected(world: &mut World) {
+    let queue = world.queue().await;
+    let mut workspace = world.workspaces().get(&queue.workspace).await.unwrap().unwrap();
+    (workspace.snapshot_days, workspace.version) = (Some(365), workspace.version + 1);
+    let audit = sample::audit("tenant.update", &["w1"], world.now());
+    world.workspaces().update(&workspace, &audit).await.unwrap();
+    let letter = publish(world, &workspace.id, "s", 1).await;
+    world.drain(&queue).await;
+    world.file().await;
+    world.clock.advance(world.archive().retention() + DAY);
+    assert!(
+        world
+            .archive()
+            .find(&workspace.id, letter.message_id)
+            .await
+            .unwrap()
+            .is_empty()
+    );
+
+    let snapshot = last(world, &workspace.id, "s").await.unwrap();
+    redeliver(
+        world,
+        &queue,
+        &world.job(&queue, "j1").await,
+        &[redelivery(snapshot)],
+    )
+    .await;
+    let held = world.receive(&queue, 1).await;
+    assert_eq!(world.reject(&queue, &held, "no").await, [Settled::Done]);
+    assert!(world.drain(&queue).await.is_empty());
+    assert_eq!(world.dead_letters(&queue).await[0].body, letter.body);
 }

@@ -38,7 +38,7 @@ pub(super) fn key(workspace: &WorkspaceId, story_id: &str) -> StoryKey {
 }
 
 /// Records message `n` as a snapshot of a story that was read like this.
-async fn snapshot(
+pub(super) async fn snapshot(
     world: &World,
     workspace: &WorkspaceId,
     story_id: &str,

@@ -4,8 +4,9 @@ use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::filter::Filter;
 use storybus_core::ports::workspaces::RegistryError;
 
-use super::sample;
+use super::sample::{self, Letter};
 use super::world::World;
+use super::{snapshots, stories};
 
 super::behaviours![
     workspaces:
@@ -18,6 +19,7 @@ super::behaviours![
     an_unknown_workspace_cannot_be_updated_or_deleted,
     a_workspace_with_connections_is_not_deleted,
     a_deleted_workspace_is_gone,
+    a_deleted_workspace_leaves_no_story_and_no_snapshot,
     workspaces_survive_a_reopening needs Reopen,
 ];
 
@@ -203,4 +205,37 @@ async fn workspaces_survive_a_reopening(world: &mut World) {
     let before = world.workspaces().get(&id).await.unwrap();
     world.reopen().await;
     assert_eq!(world.workspaces().get(&id).await.unwrap(), before);
+}
+
+async fn a_deleted_workspace_leaves_no_story_and_no_snapshot(world: &mut World) {
+    let (deleted, kept) = (world.workspace("w1").await, world.workspace("w2").await);
+    for workspace in [&deleted, &kept] {
+        stories::snapshot(world, workspace, "s", 1, None).await;
+        world.send(workspace, &Letter::new(2, 1).snapshot("s", 2)).await;
+        stories::snapshot(world, workspace, "erased", 3, None).await;
+        let key = stories::key(workspace, "erased");
+        let mut story = world.stories().get(&key).await.unwrap().unwrap().story;
+        let read = std::mem::replace(&mut story.version, world.token());
+        story.state = story.state.erased();
+        world
+            .stories()
+            .replace(&key, read, Some(&story), None)
+            .await
+            .unwrap();
+    }
+    world.file().await;
+    let audit = sample::audit("tenant.delete", &["w1"], world.now());
+    world.workspaces().delete(&deleted, &audit).await.unwrap();
+    world.sweep().await;
+    for (workspace, is_kept) in [(&deleted, false), (&kept, true)] {
+        for story_id in ["s", "erased"] {
+            let story = world
+                .stories()
+                .get(&stories::key(workspace, story_id))
+                .await
+                .unwrap();
+            assert_eq!(story.is_some(), is_kept, "{story_id} of {workspace}");
+        }
+        assert_eq!(snapshots::last(world, workspace, "s").await.is_some(), is_kept);
+    }
 }

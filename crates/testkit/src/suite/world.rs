@@ -159,6 +159,11 @@ impl World {
         self.engine.compact().await;
     }
 
+    /// Lets the engine remove what it no longer keeps.
+    pub async fn sweep(&self) {
+        self.engine.sweep().await;
+    }
+
     pub(super) fn set_compacting(&mut self) {
         self.compacting = true;
     }

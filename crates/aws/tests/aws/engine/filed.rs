@@ -10,6 +10,7 @@ use aws_sdk_sqs::types::MessageSystemAttributeName as System;
 use futures::future::join_all;
 use storybus_aws::{Archiver, Arrived, Config, DynamoArchive};
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::PartLimits;
 use storybus_core::ports::{Archive, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
@@ -78,6 +79,10 @@ impl Filed {
 impl Archive for Filed {
     fn retention(&self) -> Duration {
         self.archive.retention()
+    }
+
+    async fn expired_before(&self) -> Result<Option<Millis>, StoreError> {
+        self.archive.expired_before().await
     }
 
     async fn read(

@@ -180,6 +180,13 @@ impl Engine for AwsEngine {
         unreachable!("there is nothing that could be closed")
     }
 
+    async fn sweep(&self) {
+        let sweeper = self
+            .aws
+            .sweeper(Arc::new(self.clock.clone()), self.random.clone());
+        assert_eq!(sweeper.sweep().await.unwrap().unsettled, 0);
+    }
+
     async fn settle(&self) {
         self.activity.settle().await;
         self.filing.all().await;

@@ -5,6 +5,7 @@ mod gate;
 mod limits;
 mod mended;
 mod orphans;
+mod policies;
 mod tags;
 
 use crate::engine;

@@ -70,7 +70,9 @@ async fn every_character_that_the_bus_accepts_passes_a_filter() {
 
 #[tokio::test]
 async fn random_filters_take_what_the_core_says() {
-    const PARTS: [&str; 11] = ["\"", "\\", "\t", "\n", "\r", "\u{85}", "␛", "␛22", "22", "%", "é"];
+    const PARTS: [&str; 11] = [
+        "\"", "\\", "\t", "\n", "\r", "\u{85}", "`", "`22", "22", "🙂", "é",
+    ];
     let random = SeededRandom::new(1);
     let text = || {
         let mut picks = [0; 2];

@@ -3,30 +3,36 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use aws_config::BehaviorVersion;
+use aws_config::{BehaviorVersion, SdkConfig};
 use storybus_client::Signer;
 use storybus_server::bus::ports::SystemClock;
+use tokio::sync::OnceCell;
 
+use super::credentials::with_cached_credentials;
 use super::requests::Caller;
 use crate::exit::Failure;
 
 /// Signs with the credentials that every AWS tool would use.
 pub(crate) fn signer() -> Result<Arc<dyn Signer>, Failure> {
-    Ok(Arc::new(AwsIdentity))
+    Ok(Arc::new(AwsIdentity::default()))
 }
 
-struct AwsIdentity;
+#[derive(Default)]
+struct AwsIdentity(OnceCell<SdkConfig>);
 
 #[async_trait]
 impl Signer for AwsIdentity {
     async fn sign(&self, request: &mut http::Request<String>) -> Result<(), String> {
-        let shared = aws_config::defaults(BehaviorVersion::latest()).load().await;
+        let load = || async {
+            with_cached_credentials(aws_config::defaults(BehaviorVersion::latest()).load().await)
+        };
+        let shared = self.0.get_or_init(load).await;
         let of_url = request.uri().host().and_then(region_of).map(str::to_owned);
         let region = of_url
             .or_else(|| shared.region().map(ToString::to_string))
             .ok_or("in which region is the bus? Set AWS_REGION, or use an AWS profile that has one")?;
         let caller = Caller {
-            shared: &shared,
+            shared,
             region: &region,
             clock: &SystemClock::new(),
         };
@@ -37,12 +43,8 @@ impl Signer for AwsIdentity {
 
 /// The region in the API's own host name. A custom domain names none.
 fn region_of(host: &str) -> Option<&str> {
-    Some(
-        host.split_once(".execute-api.")?
-            .1
-            .split_once(".amazonaws.com")?
-            .0,
-    )
+    let (region, suffix) = host.split_once(".execute-api.")?.1.split_once('.')?;
+    (suffix == storybus_aws::AwsPartition::from_region(region).dns_suffix).then_some(region)
 }
 
 #[cfg(test)]
@@ -56,6 +58,10 @@ mod tests {
             Some("eu-west-2")
         );
         assert_eq!(region_of("a1.execute-api.localhost"), None);
+        assert_eq!(
+            region_of("a1.execute-api.eusc-de-east-1.amazonaws.eu"),
+            Some("eusc-de-east-1")
+        );
         assert_eq!(region_of("bus.example.org"), None);
     }
 }

@@ -6,8 +6,10 @@
 //! - `preflight`: what an account would refuse, and `parameters` what the template would.
 //!   `restore`: restores tables, while `traffic` is stopped.
 
+mod credentials;
 mod first_operator;
 pub(super) mod identity;
+mod key_policy;
 mod keys;
 mod parameters;
 mod preflight;

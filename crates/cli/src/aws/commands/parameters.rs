@@ -70,6 +70,10 @@ pub(super) fn conflicts<'a>(value: impl Fn(&str) -> Option<&'a str>) -> impl Ite
             "ExistingTables=true needs DataOnDeletion=Retain. Delete such tables yourself, after the stack.",
         ),
         (
+            matches!(value("PushConcurrency"), Some("1" | "2" | "3" | "4")),
+            "PushConcurrency must be 0, or at least 5: Lambda refuses a push consumer that may use more than is reserved",
+        ),
+        (
             value("AlarmEmail").is_some_and(|address| !address.contains('@')),
             "AlarmEmail must be an email address",
         ),

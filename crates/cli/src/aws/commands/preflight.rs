@@ -3,6 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
+use super::key_policy::{KeyAccess, key_access};
 use super::requests::{self, CODE_DEPLOY, DYNAMODB, KMS, LAMBDA, is_code};
 use super::stack::{self, Account, Stack};
 use super::{parameters, say, traffic};
@@ -114,7 +115,7 @@ impl Finding {
 async fn limits(account: &Account) -> anyhow::Result<Value> {
     let caller = account.caller();
     caller
-        .rest(LAMBDA, Method::GET, "/2016-08-19/account-settings/", Value::Null)
+        .rest(LAMBDA, Method::GET, "/2016-08-19/account-settings", Value::Null)
         .await
 }
 
@@ -300,33 +301,37 @@ impl Plan<'_> {
             ),
         ];
         let findings = needs.map(|(service, actions, otherwise)| {
-            match actions.iter().find(|action| !allows(&policy, service, action)) {
-                Some(action) => Finding::Fails(format!(
+            let access = actions.iter().map(|action| (key_access(&policy, service, action), action));
+            match access.min_by_key(|(access, _)| *access) {
+                Some((KeyAccess::Denied, action)) => Finding::Fails(format!(
                     "the key's policy must allow {service} {action}: {otherwise}. docs/aws.md has the statements, under Encryption."
                 )),
-                None => Finding::Ok(format!("the key's policy allows {service}")),
+                Some((KeyAccess::Conditional, action)) => Finding::Warning(format!(
+                    "the key's policy has a condition on {service} {action}, which cannot be judged here. If it does not hold, {otherwise}."
+                )),
+                _ => Finding::Ok(format!("the key's policy allows {service}")),
             }
         });
-        Ok(findings.into())
+        let state = match caller
+            .rpc(KMS, "TrentService.DescribeKey", json!({"KeyId": key}))
+            .await
+        {
+            Ok(described) => key_state(&described["KeyMetadata"]),
+            Err(error) => Finding::Warning(format!("cannot check the key's state: {error:#}")),
+        };
+        Ok(findings.into_iter().chain([state]).collect())
     }
 }
 
-/// Whether a statement allows a service an action. Conditions and denials are not evaluated.
-fn allows(policy: &Value, service: &str, action: &str) -> bool {
-    fn each(value: &Value) -> &[Value] {
-        value
-            .as_array()
-            .map_or(std::slice::from_ref(value), Vec::as_slice)
+fn key_state(key: &Value) -> Finding {
+    match (key["KeyState"].as_str(), key["KeySpec"].as_str()) {
+        (Some("Enabled"), Some("SYMMETRIC_DEFAULT") | None) => Finding::Ok("the key is enabled".to_owned()),
+        (Some("Enabled"), Some(spec)) => Finding::Fails(format!(
+            "the key is of the kind {spec}. Use a symmetric key for encryption."
+        )),
+        (state, _) => Finding::Fails(format!(
+            "the key's state is {}. Enable it, or use another key.",
+            state.unwrap_or("unknown")
+        )),
     }
-    let covers = |pattern: &Value| match pattern.as_str().and_then(|text| text.strip_suffix('*')) {
-        Some(start) => action.starts_with(start),
-        None => pattern == action,
-    };
-    each(&policy["Statement"]).iter().any(|statement| {
-        statement["Effect"] == "Allow"
-            && each(&statement["Principal"]["Service"])
-                .iter()
-                .any(|name| name == service)
-            && each(&statement["Action"]).iter().any(covers)
-    })
 }

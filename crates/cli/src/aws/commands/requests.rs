@@ -277,11 +277,7 @@ impl Caller<'_> {
         } else {
             ""
         };
-        let suffix = if self.region.starts_with("cn-") { ".cn" } else { "" };
-        format!(
-            "https://{}{fips}.{}.amazonaws.com{suffix}",
-            service.name, self.region
-        )
+        storybus_aws::service_endpoint(&format!("{}{fips}", service.name), self.region)
     }
 }
 

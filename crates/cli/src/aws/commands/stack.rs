@@ -5,6 +5,7 @@ use std::time::Duration;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use storybus_aws::{ARCHIVE_SETTLE, Aws, Config};
 
+use super::credentials::with_cached_credentials;
 use super::requests::{self, Caller, Description};
 use crate::aws::StackArgs;
 use crate::exit::Failure;
@@ -43,7 +44,7 @@ impl Account {
         if let Some(region) = &args.region {
             loader = loader.region(Region::new(region.clone()));
         }
-        let shared = loader.load().await;
+        let shared = with_cached_credentials(loader.load().await);
         let Some(region) = shared.region().map(ToString::to_string) else {
             return Err(Failure::unusable(
                 "which region? Give --region, AWS_REGION or an AWS profile that has one",
@@ -102,7 +103,8 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
     };
     Ok(Stack {
         base_url: output("BaseUrl")?,
-        aws: Aws::new(&account.shared, config).with_kms_key(stack.parameters.get("KmsKeyArn").cloned()),
+        aws: Aws::for_command(&account.shared, config)
+            .with_kms_key(stack.parameters.get("KmsKeyArn").cloned()),
         account,
         description: stack,
     })
@@ -111,10 +113,7 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
 fn queue_endpoint(shared: &SdkConfig, place: &Place) -> String {
     match shared.endpoint_url() {
         Some(endpoint) => endpoint.trim_end_matches('/').to_owned(),
-        None => {
-            let suffix = if place.partition == "aws-cn" { ".cn" } else { "" };
-            format!("https://sqs.{}.amazonaws.com{suffix}", place.region)
-        }
+        None => storybus_aws::service_endpoint("sqs", &place.region),
     }
 }
 

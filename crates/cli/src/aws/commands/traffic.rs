@@ -112,7 +112,9 @@ async fn schedule(stack: &Stack, state: &str) -> anyhow::Result<()> {
     let (caller, path) = (stack.account.caller(), schedule_path(stack));
     let schedule = read_schedule(stack).await?;
     // An update replaces the whole schedule. These are the members that the template sets.
-    let mut changed = json!({"State": state});
+    // The token is optional only because the SDKs fill it in.
+    let token = format!("storybus-{state}-{}", caller.clock.now().0);
+    let mut changed = json!({"State": state, "ClientToken": token});
     for name in ["ScheduleExpression", "FlexibleTimeWindow", "Target"] {
         changed[name] = schedule[name].clone();
     }

@@ -221,7 +221,10 @@ fn refused_connection(operation: &'static str, connection: &Connection, error: &
         RegistryError::Changed => overtaken(),
         RegistryError::SystemIdTaken(taken) => producers::system_id_taken(connection, taken),
         RegistryError::RoleTaken => producers::role_taken(),
-        RegistryError::NoSuchReader => Refusal::request_invalid("/reader_role_arn", "AWS knows no such role"),
+        RegistryError::NoSuchReader => Refusal::request_invalid(
+            "/reader_role_arn",
+            "AWS knows no such role; if it is new, try again in a minute",
+        ),
         RegistryError::ConsumerLimit => Refusal::policy(
             RefusalKind::Conflict,
             rule::CONSUMER_LIMIT,

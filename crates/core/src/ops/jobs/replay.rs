@@ -14,6 +14,7 @@ use crate::domain::message::MAX_STORY_ID;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
 use crate::ops::admin::{Actor, details, limits, refuse_faults};
+use crate::ops::refused_by_store;
 
 /// The most entries of each list of a replay.
 pub const MAX_SELECTED: usize = 100;
@@ -159,6 +160,16 @@ impl Bus {
                     now.minus(retention).to_rfc3339()
                 ),
             ));
+        }
+        let expired = self.ports.archive.expired_before().await;
+        if let Some(begin) = expired.map_err(|e| refused_by_store("archive.expired_before", &e))?
+            && from.until(begin) > GRACE
+        {
+            let why = format!(
+                "the archive reaches back to {}: older messages were stored with a shorter retention",
+                begin.to_rfc3339()
+            );
+            return Err(Refusal::request_invalid("/from", why));
         }
         let work = Work::Replay {
             from,

@@ -183,4 +183,8 @@ impl Engine for SqliteEngine {
     async fn compact(&self) {
         self.store.compact().await.unwrap();
     }
+
+    async fn sweep(&self) {
+        self.store.sweep().await.unwrap();
+    }
 }

@@ -19,6 +19,7 @@ behaviours![
     oldest_groups_come_first,
     a_group_waits_until_all_is_acknowledged,
     a_group_waits_for_what_is_hidden_though_a_part_is_visible needs Time,
+    a_hidden_message_holds_back_the_later_ones_of_its_group,
     other_groups_go_on,
     no_message_goes_to_two_receivers,
 ];
@@ -121,7 +122,21 @@ async fn a_group_waits_until_all_is_acknowledged(world: &mut World) {
     assert_eq!(next(world, &queue).await, [3]);
 }
 
-/// What came back of a group waits too, as long as another message of the group is hidden.
+/// All that SQS promises: it hands out the first message again.
+async fn a_hidden_message_holds_back_the_later_ones_of_its_group(world: &mut World) {
+    let queue = filled(world, &[(1, 1), (2, 1), (3, 1), (4, 1)]).await;
+    let held = world.receive(&queue, 3).await;
+    world
+        .release(&queue, &[held[0].clone(), held[2].clone()], Duration::ZERO)
+        .await;
+    let mut received = numbers(&world.drain(&queue).await);
+    assert!(received.is_empty() || received == [1], "{received:?}");
+    world.release(&queue, &held[1..2], Duration::ZERO).await;
+    received.extend(next(world, &queue).await);
+    assert_eq!(received, [1, 2, 3, 4]);
+}
+
+/// On one machine, what came back of a group waits too, as long as another of its messages is hidden.
 async fn a_group_waits_for_what_is_hidden_though_a_part_is_visible(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 1), (3, 1)]).await;
     let held = world.receive(&queue, 2).await;

@@ -1,0 +1,80 @@
+//! Takes erased and rejected messages out of what SQS has handed out.
+
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use storybus_core::domain::delivery::{Delivery, QueueKey};
+use storybus_core::ports::StoreError;
+
+use super::reject::rejected_letter;
+use super::{Handle, SqsQueues};
+use crate::erasures::RecentErasures;
+
+impl SqsQueues {
+    /// Returns the messages that the consumer gets, and deletes the others from the queue.
+    pub(super) async fn screen(
+        &self,
+        queue: &QueueKey,
+        received: Vec<(Handle, Delivery)>,
+    ) -> Result<Vec<(Handle, Delivery)>, StoreError> {
+        let erasures = self.cached_erasures(queue).await?;
+        let mut checks = Vec::new();
+        for (handle, delivery) in &received {
+            checks.push(self.is_withdrawn(queue, &erasures, handle, delivery));
+        }
+        let verdicts = try_join_all(checks).await?;
+        let (mut kept, mut withdrawn) = (Vec::new(), Vec::new());
+        for ((handle, delivery), is_withdrawn) in received.into_iter().zip(verdicts) {
+            if is_withdrawn {
+                withdrawn.push(handle);
+            } else {
+                kept.push((handle, delivery));
+            }
+        }
+        self.delete(queue, &withdrawn).await?;
+        self.remember(&kept);
+        Ok(kept)
+    }
+
+    async fn cached_erasures(&self, queue: &QueueKey) -> Result<Arc<RecentErasures>, StoreError> {
+        let read =
+            async { Ok::<_, StoreError>(Some(Arc::new(self.aws.recent_erasures(&queue.workspace).await?))) };
+        let cached = self.erasures.or(queue.workspace.clone(), self.clock.now(), read);
+        Ok(cached.await?.unwrap_or_default())
+    }
+
+    /// Whether the message is erased, or was rejected. The latter is a dead letter afterwards.
+    async fn is_withdrawn(
+        &self,
+        queue: &QueueKey,
+        erasures: &RecentErasures,
+        handle: &Handle,
+        delivery: &Delivery,
+    ) -> Result<bool, StoreError> {
+        if erasures
+            .cover(&self.aws, delivery.into(), self.clock.now())
+            .await?
+        {
+            return Ok(true);
+        }
+        if handle.receive_count <= 1 {
+            return Ok(false);
+        }
+        let Some(reason) = self
+            .dead_letters
+            .deferred_rejection(&queue.consumer, &handle.sqs_message_id)
+            .await?
+        else {
+            return Ok(false);
+        };
+        let mut letter = rejected_letter(
+            handle,
+            delivery.body.clone(),
+            delivery.attributes.clone(),
+            &reason,
+        );
+        letter.receive_count -= 1;
+        self.dead_letters.put(queue, &letter).await?;
+        Ok(true)
+    }
+}

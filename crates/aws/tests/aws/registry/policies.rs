@@ -1,0 +1,79 @@
+//! The policies of consumers' queues.
+
+use aws_sdk_sqs::types::QueueAttributeName::Policy;
+use serde_json::{Value, json};
+use storybus_aws::{Aws, Config};
+use storybus_core::domain::connection::Role;
+use storybus_core::ports::Connections as _;
+use storybus_core::ports::workspaces::RegistryError;
+use storybus_testkit::suite::sample;
+
+use super::World;
+use crate::engine;
+
+#[tokio::test]
+async fn a_new_queue_needs_tls_and_a_change_keeps_the_statements_of_the_operator() {
+    let world = World::new().await;
+    // The SDK sends a queue's URL as a parameter, to its own endpoint.
+    let config = Config {
+        queue_endpoint: engine::address().replace("http:", "https:"),
+        ..world.aws.config().clone()
+    };
+    let (aws, sqs) = (
+        Aws::new(&engine::shared(), config.clone()),
+        aws_sdk_sqs::Client::new(&engine::shared()),
+    );
+    world.make_workspace(&aws, "1").await.unwrap();
+    world.make_consumer(&aws, "1").await.unwrap();
+    let id = world.consumer("1").id;
+    let urls = [config.queue_name(&id), config.undelivered_name(&id)].map(|name| config.queue_url(&name));
+    let statements = async |url: &str| {
+        let got = sqs
+            .get_queue_attributes()
+            .queue_url(url)
+            .attribute_names(Policy)
+            .send()
+            .await
+            .unwrap();
+        let policy: Value = serde_json::from_str(&got.attributes.unwrap()[&Policy]).unwrap();
+        policy["Statement"].as_array().unwrap().clone()
+    };
+    for url in &urls {
+        let mut all = statements(url).await;
+        all.push(json!({"Sid": "Own", "Effect": "Deny", "Principal": "*", "Action": "sqs:PurgeQueue"}));
+        let policy = json!({"Statement": all}).to_string();
+        sqs.set_queue_attributes()
+            .queue_url(url)
+            .attributes(Policy, policy)
+            .send()
+            .await
+            .unwrap();
+    }
+    world.change_consumer(&aws, "1").await.unwrap();
+    for url in &urls {
+        let sids: Vec<_> = statements(url).await.iter().map(|it| it["Sid"].clone()).collect();
+        assert_eq!(sids, ["Topic", "TlsOnly", "Own"]);
+    }
+}
+
+#[tokio::test]
+async fn a_new_role_is_waited_for_and_a_missing_one_is_refused() {
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    let read_by = |role: &str, version| {
+        let mut connection = world.consumer("1");
+        if let Role::Consumer(consumer) = &mut connection.role {
+            consumer.reader_role_arn = Some(format!("arn:aws:iam::000000000000:role/{role}"));
+        }
+        connection.version = version;
+        connection
+    };
+    let (registry, audit) = (
+        world.connections(&world.aws),
+        sample::audit("consumer.update", &[], world.clock.now()),
+    );
+    registry.create(&read_by("new-one", 1), &audit).await.unwrap();
+    registry.update(&read_by("new-two", 2), &audit).await.unwrap();
+    let refused = registry.update(&read_by("missing-one", 3), &audit).await;
+    assert!(matches!(refused, Err(RegistryError::NoSuchReader)), "{refused:?}");
+}

@@ -1,0 +1,41 @@
+//! Rejections in another instance than the one that delivered the message.
+
+use std::time::Duration;
+
+use storybus_core::domain::dead_letter::Cause;
+use storybus_core::domain::delivery::Settled;
+use storybus_testkit::suite::sample::{Letter, message_id};
+
+use crate::engine::Deployed;
+
+const PAST_THE_ARCHIVE: Duration = Duration::from_secs(31 * 86_400);
+
+/// With one receive, SQS moves the returned message. With five, the next receive meets it.
+#[tokio::test]
+async fn a_rejection_frees_the_story_whether_or_not_the_archive_has_the_message() {
+    for (age, max_receives) in [(Duration::ZERO, 5), (PAST_THE_ARCHIVE, 5), (PAST_THE_ARCHIVE, 1)] {
+        let deployed = Deployed::new().await;
+        let (one, other) = (deployed.instance().await, deployed.instance().await);
+        let queue = one.queue().await;
+        let receive = one.limited(&queue, max_receives).await;
+        for n in [1, 2] {
+            one.send_to(&queue, n, 1).await;
+        }
+        deployed.clock.advance(age);
+        let held = one.receive_as(&queue, &receive).await;
+        for _ in 0..2 {
+            assert_eq!(other.reject(&queue, &held, "no").await, [Settled::Done]);
+        }
+        assert_eq!(other.dead_letters(&queue).await.len(), usize::from(age.is_zero()));
+        assert_eq!(
+            other.receive_as(&queue, &receive).await[0].message_id,
+            message_id(2)
+        );
+        let letters = one.dead_letters(&queue).await.into_iter();
+        let letters: Vec<_> = letters.map(|it| (it.body, it.cause, it.receive_count)).collect();
+        assert_eq!(
+            letters,
+            [(Letter::new(1, 1).body, Cause::Rejected("no".to_owned()), 1)]
+        );
+    }
+}

@@ -1,0 +1,110 @@
+"""Rules of AWS that cfn-lint does not know, and the template next to the tables of the code."""
+
+import fnmatch
+import pathlib
+import re
+from collections.abc import Iterator
+from typing import Any
+
+CRATES = pathlib.Path(__file__).resolve().parents[2] / "crates"
+# The function with the permissions for a handler or its module. The others and /admin need Admin.
+FUNCTIONS = {
+    "batch": "Publish",
+    "documents": "Publish",
+    "publish": "Publish",
+    "token::metadata": "Publish",
+    "token": "Token",
+    "pull": "Pull",
+    "pull::skills": "Admin",
+    "snapshots": "Pull",
+}
+# The modules whose items only one role may write.
+SOLE_WRITERS = {
+    "workspaces": "AdminRole",
+    "connections": "AdminRole",
+    "signing_keys": "SetupRole",
+    "queues": "SetupRole",
+}
+Json = dict[str, Any]
+
+
+def of_type(template: Json, kind: str) -> Json:
+    resources = template["Resources"].items()
+    return {name: found["Properties"] for name, found in resources if found["Type"] == kind}
+
+
+def chosen_route(keys: list[str], method: str, path: str) -> str:
+    """API Gateway prefers a full match to a greedy one, and that to $default."""
+    for key in sorted(keys, key=lambda key: ("+}" in key, -len(key))):
+        pattern = re.sub(r"\{\w+\}", "[^/]+", key.replace("{proxy+}", ".+"))
+        if re.fullmatch(pattern.replace("ANY ", r"\w+ "), f"{method} {path}"):
+            return key
+    return "$default"
+
+
+def route_faults(template: Json) -> Iterator[str]:
+    routes = {p["RouteKey"]: p for p in of_type(template, "AWS::ApiGatewayV2::Route").values()}
+    table = (CRATES / "api/src/lib.rs").read_text()
+    unused = {key for key in routes if " /console/" not in key}
+    for method, path, handler in re.findall(r'^ +([A-Z]+) "(/.*)" => ([\w:]+)', table, re.M):
+        function = FUNCTIONS.get(handler) or FUNCTIONS.get(handler.split("::")[0], "Admin")
+        function = "Admin" if path.startswith("/admin/") else function
+        key = chosen_route(list(routes), method, f"/v1{path}")
+        unused.discard(key)
+        if f"{{{function}Integration}}" not in str(routes[key]["Target"]):
+            yield f"{method} {path}: goes to {key}, and needs the function {function}"
+        if ("/iam/" in path) != (routes[key].get("AuthorizationType") == "AWS_IAM"):
+            yield f"{method} {path}: has the wrong AuthorizationType"
+    yield from (f"{key}: is no route of the API's table" for key in sorted(unused))
+    # https://github.com/plutomi/plutomi/issues/271
+    variables: dict[str, str] = {}
+    for path in (key.partition(" ")[2] for key in routes):
+        for variable in re.finditer(r"\{.*?\}", path):
+            if variables.setdefault(path[: variable.start()], variable[0]) != variable[0]:
+                yield f"{path}: API Gateway may refuse two variables on one level"
+
+
+def denied_keys(template: Json, role: str) -> list[str]:
+    return [
+        pattern
+        for policy in of_type(template, "AWS::IAM::Policy").values()
+        for statement in policy["PolicyDocument"]["Statement"]
+        if statement["Effect"] == "Deny" and {"Ref": role} in policy["Roles"]
+        for pattern in statement["Condition"]["ForAnyValue:StringLike"]["dynamodb:LeadingKeys"]
+    ]
+
+
+def write_faults(template: Json) -> Iterator[str]:
+    """Compares the denials with the table of items in keys.rs."""
+    table = (CRATES / "aws/src/keys.rs").read_text().partition("The table of the archive")[0]
+    items = re.findall(r"^//! \|[^|]+\| `([^`]+)` \|[^|]+\|[^|]+\| `?(\w+)", table, re.M)
+    if missing := SOLE_WRITERS.keys() - {module for _, module in items}:
+        yield f"keys.rs: names no item of {sorted(missing)}"
+    for role, properties in of_type(template, "AWS::IAM::Role").items():
+        allowed = map(str, properties["Policies"][0]["PolicyDocument"]["Statement"])
+        if not any(re.search(r"(Put|Update|Delete|Write)Item.*-bus'", text) for text in allowed):
+            continue
+        patterns = denied_keys(template, role)
+        for key, module in items:
+            is_denied = any(fnmatch.fnmatchcase(key, pattern) for pattern in patterns)
+            if is_denied != (SOLE_WRITERS.get(module, role) != role):
+                yield f"{role}: may {'not ' if is_denied else ''}write {key}"
+
+
+def faults(template: Json) -> Iterator[str]:
+    yield from route_faults(template)
+    yield from write_faults(template)
+    # https://github.com/aws-solutions-library-samples/qnabot-on-aws/issues/81
+    for name, dashboard in of_type(template, "AWS::CloudWatch::Dashboard").items():
+        if "AWS::Region" not in str(dashboard["DashboardName"]):
+            yield f"{name}: collides with a standby in another region"
+    # https://github.com/aws-cloudformation/cfn-language-discussion/issues/153
+    for name, condition in template["Conditions"].items():
+        if (", 0]" in str(condition)) != (", '0']" in str(condition)):
+            yield f"{name}: AWS::LanguageExtensions may tell 0 from '0'; compare with both"
+    for service in ("dynamodb", "logs", "secretsmanager", "sns", "sqs"):
+        if f"{service}.${{AWS::Region}}" not in str(template["Resources"]["KeyUse"]):
+            yield f"KeyUse: {service} may not use the key"
+    alarms = of_type(template, "AWS::CloudWatch::Alarm").values()
+    if not any(alarm["TreatMissingData"] == "breaching" for alarm in alarms):
+        yield "alarms: none rings when the bus has stopped"
