@@ -176,6 +176,12 @@ def run(stack: Stack, away_seconds: int, stories: int) -> str:
 
     workspace.operator.patch(f"admin/tenants/{workspace.id}/{path}", {"push_url": None})
     check(set(mappings()) == before, "a consumer that pulls again still has its mapping")
-    later = workspace.publish(2)
-    check(workspace.drain(consumer)[-2:] == later, "the consumer cannot pull again")
+    later, pulled = workspace.publish(2), list[Json]()
+
+    def has_all() -> bool:
+        pulled.extend(workspace.drain(consumer))
+        return len(pulled) >= len(endpoint.always_fails) - 1 + len(later)
+
+    wait_for("the messages that push has left", has_all, 120)
+    check([e for e in pulled if e in later] == later, "the consumer cannot pull again")
     return f"{total} messages once and in order, after {unanswered} requests in {away_seconds} s"

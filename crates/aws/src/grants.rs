@@ -95,8 +95,6 @@ pub const SECRET_KEYS_MAKE: Grants = &[
 pub const SSO: Grants = &[(On::SsoSettings, &["secretsmanager:GetSecretValue"])];
 /// Reading and writing memos.
 pub const MEMOS: Grants = &[(On::BusTable, &["dynamodb:BatchGetItem", "dynamodb:PutItem"])];
-/// Only writing them.
-pub const MEMOS_PUT: Grants = &[(On::BusTable, &["dynamodb:PutItem"])];
 /// Taking one.
 pub const MEMOS_TAKE: Grants = &[(On::BusTable, &["dynamodb:GetItem", "dynamodb:UpdateItem"])];
 /// The depth of a queue.

@@ -46,6 +46,8 @@ impl Push {
     /// Pushes the messages. Returns SQS's ids of those that stay in the queue.
     pub(crate) async fn push(&self, messages: Vec<Arrived>, deadline: Millis) -> Vec<String> {
         let all: Vec<String> = messages.iter().map(|m| m.sqs_message_id.clone()).collect();
+        let is_foreign = |m: &&Arrived| m.message_id().is_err() || m.message_attributes().is_err();
+        let foreign = messages.iter().filter(is_foreign).count();
         let (queue, handed) = match self.queues.handed(messages).await {
             Ok(handed) => handed,
             Err(error) => {
@@ -54,8 +56,8 @@ impl Push {
             }
         };
         // The queue has no limit of receives that would ever take these away.
-        if handed.len() < all.len() {
-            self.meter.count("MessagesForeign", all.len() - handed.len());
+        if foreign > 0 {
+            self.meter.count("MessagesForeign", foreign);
         }
         let (ids, deliveries): (Vec<_>, Vec<_>) = handed.into_iter().unzip();
         let pusher = Pusher::new(self.bus.clone(), Arc::clone(&self.endpoints), queue);

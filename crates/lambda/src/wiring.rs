@@ -97,7 +97,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         "pull",
         &[
             ("queues", grants::QUEUES),
-            ("memos", grants::MEMOS_PUT),
+            ("memos", grants::MEMOS),
             ("snapshots", grants::SNAPSHOT_ONE),
             ("archive, for what is rejected", grants::ARCHIVE_ONE),
             ("workspaces", grants::REGISTRY_LOOK),

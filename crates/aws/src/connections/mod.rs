@@ -82,6 +82,7 @@ fn resources_differ(one: &Connection, other: &Connection) -> bool {
                 &one.reader_role_arn,
                 one.reader_renewals,
                 one.push.is_some(),
+                one.push_ended_at.is_some(),
             ) != (
                 &other.filter,
                 other.max_receives,
@@ -89,6 +90,7 @@ fn resources_differ(one: &Connection, other: &Connection) -> bool {
                 &other.reader_role_arn,
                 other.reader_renewals,
                 other.push.is_some(),
+                other.push_ended_at.is_some(),
             )
         }
         _ => false,

@@ -73,6 +73,7 @@ fn variable(
     // An empty policy removes the one that the queue has.
     let (visibility, redrive) = match consumer.push {
         Some(_) => (PUSH_VISIBILITY, String::new()),
+        None if consumer.push_ended_at.is_some() => (consumer.visibility_seconds, String::new()),
         None => (consumer.visibility_seconds, redrive.to_string()),
     };
     HashMap::from([
