@@ -258,6 +258,9 @@ def publish(topic_arn, message, subject="", **rest):
     for name, attribute in (rest.get("message_attributes") or {}).items():
         if not (attribute.get("StringValue") or attribute.get("BinaryValue")):
             raise fault(f"The message attribute '{name}' must contain non-empty message attribute value")
+        # https://github.com/radkawar/stackd, testdata/aws/sns/attribute_unicode.json
+        if max(attribute.get("StringValue") or " ") > "\uffff":
+            raise fault(f"Invalid attribute value was passed in for message attribute {name}")
     return publish_any(topic_arn, message, subject, **rest)
 
 

@@ -113,12 +113,19 @@ def running():
 
 
 def storybus():
-    """The command line: STORYBUS_BINARY, or built as the tests build it."""
+    """The command line: STORYBUS_BINARY, or the one that local-aws/up builds with the functions."""
     if binary := os.environ.get("STORYBUS_BINARY"):
         return binary
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "-p", "storybus-cli"], cwd=ROOT, check=True)
-    return target / "debug" / "storybus"
+    return pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug" / "storybus-with-aws"
+
+
+def cargo_build() -> str:
+    """Builds the functions and the command line together, so that the SDK compiles once. Returns Cargo's selection."""
+    functions = [f"-p storybus-fn-{manifest.parent.name}" for manifest in ROOT.glob("functions/*/Cargo.toml")]
+    # With the features of the README's tests for AWS.
+    selection = " ".join(["-p storybus-aws -p storybus-lambda -p storybus-tests", *functions, "--bins --test functions"])
+    subprocess.run(["cargo", "build", "--locked", *selection.split()], cwd=ROOT, check=True)
+    return selection
 
 
 def first_operator(env, base_url, file):

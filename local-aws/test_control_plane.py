@@ -87,6 +87,27 @@ class Limits(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "already exists"):
             provisioners._provision_resource(kind, "Table", table, "stack")
 
+    def test_a_statement_of_a_queue_policy_has_one_resource(self) -> None:
+        policy = {"Queues": [], "PolicyDocument": {"Statement": [{"Resource": ["one", "two"]}]}}
+        provision = service("cloudformation.provisioners")._provision_resource
+        with self.assertRaisesRegex(Exception, "exactly one resource"):
+            provision("AWS::SQS::QueuePolicy", "Policy", policy, "stack")
+
+    def test_a_returned_message_comes_while_a_later_one_is_hidden(self) -> None:
+        messages = [
+            {"id": str(n), "body": "{}", "group_id": "story", "receive_count": 1, "visible_at": at}
+            for n, at in enumerate([0, 60, 0])
+        ]
+        received = service("sqs")._collect_fifo({"messages": messages}, 10, 30, 1)
+        self.assertEqual(received, messages[:1])
+
+    def test_a_quote_in_any_attribute_fails_a_filter(self) -> None:
+        subscription = {"topic_arn": "t", "attributes": {"FilterPolicy": '{"a": ["1"]}'}}
+        for other, passes in (("x", True), ('"', False)):
+            values = {"a": "1", "b": other}.items()
+            attributes = {k: {"DataType": "String", "StringValue": v} for k, v in values}
+            self.assertIs(service("sns")._matches_filter_policy(subscription, attributes), passes)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -34,7 +34,7 @@ PUSH_MS = 130  # an endpoint that answers in 100 ms
 
 # --- A month of a stack, whatever it does.
 MONTH = 30 * 86_400
-ALARMS, ALARM = 38, 0.10  # and two for each consumer
+ALARMS, ALARM = 40, 0.10  # and two for each consumer
 SECRET, METRICS, POLLING, DASHBOARD, KMS = 0.40, 10 * 0.30, 4 * 0.32, 3.00, 0.10
 # Messages a day, consumers that wait over HTTP, consumers that read their SQS queue, messages in one receive.
 NEWSROOMS = {"local station": (2_000, 3, 0, 1), "newspaper": (50_000, 8, 2, 1), "broadcaster": (1_000_000, 10, 20, 5)}

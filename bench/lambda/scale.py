@@ -26,6 +26,7 @@ MIX = {"event": 0.75, "snapshot": 0.25}
 WAIT_SECONDS, WORK_SECONDS, BATCH = 20, 0.1, 10
 ARCHIVE_SECONDS = 0.1  # for a batch, including Lambda's receive and delete
 CACHE_SECONDS = 60  # GrantsSeconds
+SNAPSHOT_COPY_UNITS = 4  # the item, and its move in the index by_change
 ARCHIVE_SHARDS, ARCHIVE_ITEM_UNITS = 8, 2  # crates/aws/src/archive/place.rs; costs.py
 SWEEP_SECONDS = 0.11  # for a workspace: one query, and the pause between two topics
 
@@ -106,9 +107,13 @@ def usages(load: Load) -> list[Usage]:
     # A request reads its client and its workspace. All workspaces share one partition key.
     producer_reads = cache_misses(rates, publishing)
     workspace_reads = producer_reads + cache_misses([each * n for n in pulls], pulling)
+    snapshots = [rate * MIX["snapshot"] for rate in rates]
+    erasure_reads = workspace_reads - producer_reads  # a pull caches them with the workspace
+    workspace_reads += cache_misses(snapshots, archiving)  # for their retention
     client_reads = producer_reads + cache_misses(pulls * each, pulling)
-    reads = total * per_publish("reads") + workspace_reads + client_reads
+    reads = total * per_publish("reads") + workspace_reads + client_reads + erasure_reads
     writes, archived = total * per_publish("writes"), total * ARCHIVE_ITEM_UNITS
+    archived += sum(snapshots) * SNAPSHOT_COPY_UNITS
     shard = rates[0] * ARCHIVE_ITEM_UNITS / ARCHIVE_SHARDS
     sns, sqs = REGIONS[load.region]
     quota, stacks, warm = "raise the quota", "use several stacks", "warm the table"

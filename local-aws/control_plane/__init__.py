@@ -4,7 +4,7 @@ Callers that sign with the key `unlimited` are exempt from throttles and delays,
 CloudFormation. Eventual consistency is not emulated: lists and filters change at once.
 """
 
-from . import backups, delivery, dynoxide, queues, rates, recursion, stacks, validation
+from . import backups, delivery, dynoxide, metrics, queues, rates, recursion, stacks, validation
 
 
 def install() -> None:
@@ -17,3 +17,4 @@ def install() -> None:
     dynoxide.install()
     delivery.install()
     validation.install()
+    metrics.install()

@@ -82,7 +82,7 @@ async def call_dynamodb(
 
 
 def condition_keys(inner: Function, body: bytes) -> Any:
-    """Adds dynamodb:LeadingKeys. A transaction has those of all its items: the strictest reading."""
+    """Adds dynamodb:LeadingKeys. A transaction has those of all its items, to be strict."""
     items = [write.get("Key") or write.get("Item") or {} for write in writes(json.loads(body))]
     keys = [item["pk"].get("S", "") for item in items if "pk" in item]
     return inner(body) | ({"dynamodb:LeadingKeys": keys} if keys else {})

@@ -3,6 +3,7 @@
   deployment  a first deployment fails, leaves nothing behind, and succeeds when it is repeated
   upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
               the bundle's template for Terraform and CDK works too
+  rehearsal   deploy/rehearse runs to its end, and leaves nothing
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
@@ -21,11 +22,12 @@ import sys
 import time
 from collections.abc import Callable
 
-from . import deployment, push, replay, restore, teardown, upgrade
+from . import deployment, push, rehearsal, replay, restore, teardown, upgrade
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["deployment", "upgrade", "restore", "replay", "recursion", "push", "teardown"]
+DRILLS = ["deployment", "upgrade", "rehearsal", "restore"]
+DRILLS += ["replay", "recursion", "push", "teardown"]
 
 
 def main() -> None:
@@ -62,6 +64,7 @@ def main() -> None:
     drills: dict[str, Callable[[Stack], str]] = {
         "deployment": deployment.long if options.long else deployment.short,
         "upgrade": lambda stack: upgrade.run(stack, options.upgrade_from),
+        "rehearsal": lambda stack: rehearsal.run(stack, options.long),
         "restore": restore.run,
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,

@@ -3,12 +3,13 @@
 import contextlib
 import json
 import pathlib
+import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
 
 from .bus import Workspace, operator, unique_name
-from .checks import check
+from .checks import check, wait_for
 from .stack import Stack, local
 
 # These parameters keep their defaults, as in production. The others come from the local stack.
@@ -105,6 +106,36 @@ def check_credentials_file(stack: Stack) -> None:
     check(f"operators delete {first}" in output, f"no word about the earlier operator: {output}")
 
 
+def check_with_slow_credentials(stack: Stack) -> None:
+    """deploy-check asks a credential_process once, and waits for it."""
+    directory = stack.credentials_file.parent
+    keys = json.dumps({"Version": 1, "AccessKeyId": "local", "SecretAccessKey": "local"})
+    (directory / "login").write_text(f"echo >> {directory}/logins; sleep 3; echo '{keys}'")
+    (directory / "config").write_text(f"[default]\ncredential_process = sh {directory}/login\n")
+    env = {k: v for k, v in local.env(stack.address).items() if "ACCESS_KEY" not in k}
+    env["AWS_CONFIG_FILE"] = str(directory / "config")
+    command = [local.storybus(), "deploy-check", stack.name, "--url", stack.base_url()]
+    command += ["--credentials-file", stack.credentials_file]
+    done = subprocess.run(command, env=env, capture_output=True, text=True)
+    check(done.returncode == 0, f"deploy-check failed: {done.stderr}")
+    check((directory / "logins").read_text() == "\n", "deploy-check logged in more than once")
+
+
+def check_dropped_message(stack: Stack) -> None:
+    """A failure that SNS has counted reaches the metric of the stack's alarm."""
+
+    def counted() -> int:
+        return stack.total("StoryBus", "TopicsDropping", Deployment=stack.name, Function="setup")
+
+    topic = [{"Name": "TopicName", "Value": f"{stack.name}-{Workspace(stack).id}.fifo"}]
+    stack.sweep()
+    check(not counted(), "a sound topic counts as dropping")
+    failure = {"MetricName": "NumberOfNotificationsFailed", "Dimensions": topic, "Value": 1}
+    stack.aws("cloudwatch").put_metric_data(Namespace="AWS/SNS", MetricData=[failure])
+    stack.sweep()
+    wait_for("the metric TopicsDropping", counted, 30)
+
+
 def short(source: Stack) -> str:
     with second_stack(source) as deployment:
         stack, logs = deployment.stack, f"logs.{local.REGION}"
@@ -114,10 +145,14 @@ def short(source: Stack) -> str:
         foresees(stack, "SNS would drop", f"KmsKeyArn={create_key(stack, logs)}")
         deployment.fails("ReservedConcurrentExecutions", PullConcurrency="1000")
         key = create_key(stack, logs, "sns")
+        stack.aws("kms").disable_key(KeyId=key)
+        foresees(stack, "state is Disabled", f"KmsKeyArn={key}")
+        stack.aws("kms").enable_key(KeyId=key)
         stack.storybus("deploy-preflight", f"KmsKeyArn={key}")
         deployment.succeeds(KmsKeyArn=key)
-        stack.check_bus()
+        check_with_slow_credentials(stack)
         check_key(stack, key)
+        check_dropped_message(stack)
         check_credentials_file(stack)
     foresees(stack, "Use it with ExistingTables=true")
     return "failed on a quota as foreseen, left nothing, then succeeded with a KMS key"

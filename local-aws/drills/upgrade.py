@@ -21,8 +21,8 @@ SETTINGS = {
     "ArchiveDays": "90",
 }
 TAGS = {"Cost Center": "Büro Süd", "team": "news"}
-# CloudFormation replaces these in every update of the code.
-VERSIONS = "AWS::Lambda::Version"
+# These hold no data. Every update of the code replaces the versions.
+REPLACEABLE = ["AWS::Lambda::Version", "AWS::ApiGatewayV2::Route", "AWS::CloudWatch::Dashboard"]
 
 
 def command_of(bundle: pathlib.Path, heading: str, stack: Stack) -> list[str]:
@@ -44,7 +44,7 @@ def sam(stack: Stack, directory: pathlib.Path, words: list[str], values: dict[st
 
 
 def physical_ids(stack: Stack) -> set[str]:
-    path = f"StackResourceSummaries[?ResourceType != '{VERSIONS}'].PhysicalResourceId"
+    path = f"StackResourceSummaries[?!contains({REPLACEABLE}, ResourceType)].PhysicalResourceId"
     return set(stack.search("cloudformation", "list_stack_resources", path, StackName=stack.name))
 
 
@@ -126,7 +126,9 @@ def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> No
 def run(source: Stack, old: pathlib.Path | None) -> str:
     with tempfile.TemporaryDirectory() as name:
         directory = pathlib.Path(name)
-        stack = Stack(unique_name(), source.address, directory / "credentials.json")
+        # The emulator lets such a stack have the queue policy of the releases up to 0.3.
+        prefix = "released-" if old else ""
+        stack = Stack(prefix + unique_name(), source.address, directory / "credentials.json")
         bundle = make_bundle(directory)
         upgrade(stack, source, old, bundle)
         pipeline(stack)

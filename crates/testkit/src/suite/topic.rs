@@ -110,8 +110,10 @@ async fn workspaces_are_apart(world: &mut World) {
 async fn bytes_and_attributes_arrive_unchanged(world: &mut World) {
     let queue = world.queue().await;
     let mut sent = Letter::new(1, 1);
-    sent.body = Bytes::from("{ \"é\\u00e9\" :\t1.0e0,\r\n\"😀\": \"\u{FFFD}\u{7F}\" }");
-    sent.attributes.topic = "som.tópico \"'&<>\\".to_owned();
+    sent.attributes.topic = "som.tópico \"'&<>\\😀".to_owned();
+    let topic = serde_json::json!(sent.attributes.topic);
+    sent.body =
+        format!("{{ \"é\\u00e9\" :\t1.0e0,\r\n\"😀\": \"\u{FFFD}\u{7F}\", \"topic\":{topic} }}").into();
     sent.attributes.correlation_id = sent.attributes.correlation_id.to_ascii_uppercase();
     let mut untyped = Letter::new(2, 2);
     untyped.attributes.family = None;

@@ -1,0 +1,202 @@
+"""What the bus assumes about AWS without a record of the real service."""
+
+import json
+import time
+import urllib.error
+import urllib.request
+
+from botocore.exceptions import ClientError  # type: ignore[import-not-found]
+
+from .bus import TrialWorkspace
+from .sandbox import NotTriedError, Sandbox, StepError, check, wait_for
+
+ODD_TOPIC = 'som.Zürich "雪" \\ \t 🙂'
+
+
+def wait_for_metric(sandbox: Sandbox, namespace: str, metric: str, **dimensions: str) -> None:
+    def is_counted() -> bool:
+        answer = sandbox.aws("cloudwatch").get_metric_statistics(
+            Namespace=namespace,
+            MetricName=metric,
+            Dimensions=[{"Name": name, "Value": value} for name, value in dimensions.items()],
+            StartTime=int(time.time()) - 3600,
+            EndTime=int(time.time()) + 60,
+            Period=300,
+            Statistics=["Sum"],
+        )
+        return any(point["Sum"] for point in answer["Datapoints"])
+
+    wait_for(f"the metric {metric}", is_counted, 20 if sandbox.endpoint else 900)
+
+
+def trial_queue(sandbox: Sandbox) -> str:
+    name, fifo = f"{sandbox.name}-trial.fifo", {"FifoQueue": "true"}
+    return str(sandbox.aws("sqs").create_queue(QueueName=name, Attributes=fifo)["QueueUrl"])
+
+
+def trial_topic(sandbox: Sandbox) -> str:
+    name, fifo = f"{sandbox.name}-trial.fifo", {"FifoTopic": "true"}
+    return str(sandbox.aws("sns").create_topic(Name=name, Attributes=fifo)["TopicArn"])
+
+
+def publish_quote(sandbox: Sandbox, topic: str) -> None:
+    sandbox.aws("sns").publish(
+        TopicArn=topic,
+        Message="{}",
+        MessageGroupId="trial",
+        MessageDeduplicationId=str(time.time_ns()),
+        MessageAttributes={"topic": {"DataType": "String", "StringValue": 'som."'}},
+    )
+
+
+def challenge(sandbox: Sandbox) -> None:
+    """A 401 keeps its header WWW-Authenticate."""
+    try:
+        urllib.request.urlopen(f"{sandbox.base_url}admin/tenants", timeout=35).close()
+    except urllib.error.HTTPError as error:
+        found = f"it answered {error.code} with {error.headers.keys()}"
+        check(error.code == 401 and "www-authenticate" in error.headers, found)
+    else:
+        raise StepError("it asked for no login")
+
+
+def first_message(sandbox: Sandbox) -> str:
+    """A new consumer gets the first message, and a receive can be repeated by its attempt id."""
+    workspace = TrialWorkspace(sandbox)
+    workspace.publish()
+    first, again = (workspace.receive("wait=20&attempt=one") for _ in range(2))
+    check(first, "the first message did not arrive within 20 s")
+    check(again, "the repeated receive was empty")
+    workspace.settle("nack", again)
+    found = "found" if workspace.receive("wait=0") else "missed"
+    return f"a receive without a wait {found} a returned message"
+
+
+def dead_letter(sandbox: Sandbox) -> None:
+    """A last receive leads to a dead letter, and its handle then fails alone in its batch."""
+    workspace = TrialWorkspace(sandbox, max_receives=1)
+    messages = workspace.publish_until_received()[:1]
+    workspace.settle("nack", messages)
+
+    def is_stored() -> bool:
+        workspace.receive()
+        return bool(workspace.consumer.call("GET", "/queue")["dead_lettered"])
+
+    wait_for("the dead letter", is_stored)
+    rules = workspace.settle("nack", messages)
+    check(rules == ["receipt_handle.invalid"], f"the old handle failed with {rules}")
+
+
+def filters(sandbox: Sandbox) -> None:
+    """A filter takes quotes, umlauts and emoji. It can be removed, and so can its consumer."""
+    workspace = TrialWorkspace(sandbox, topic_prefixes=[ODD_TOPIC.partition("\t")[0]])
+    messages = workspace.publish_until_received(ODD_TOPIC)
+    check(messages[0]["topic"] == ODD_TOPIC, f"the topic arrived as {messages[0]['topic']}")
+    while messages:
+        workspace.settle("ack", messages)
+        messages = workspace.receive()
+    workspace.operator.call("PATCH", workspace.consumer_path, {"topic_prefixes": []})
+    workspace.publish_until_received()
+    workspace.operator.call("DELETE", workspace.consumer_path)
+    left = sandbox.aws("sqs").list_queues
+    prefix = f"{sandbox.name}-{workspace.consumer.id}"
+    wait_for("its queues to go", lambda: not left(QueueNamePrefix=prefix).get("QueueUrls"))
+
+
+def push(sandbox: Sandbox) -> None:
+    """Push reaches an endpoint: the sandbox's own API, which answers 404."""
+    workspace = TrialWorkspace(sandbox, push_url=f"{sandbox.base_url}no-such-route")
+    workspace.publish()
+
+    def is_answered() -> bool:
+        return '"status": 404' in json.dumps(workspace.consumer.call("GET", "/push-attempts"))
+
+    wait_for("an attempt with an answer", is_answered)
+    workspace.operator.call("DELETE", workspace.consumer_path)
+
+
+def probe(sandbox: Sandbox) -> None:
+    """A sweep succeeds, and its probe reaches the metric of the alarm `stopped`."""
+    function, event = f"{sandbox.name}-setup", b'{"sweep": true}'
+    answer = sandbox.aws("lambda").invoke(FunctionName=function, Payload=event)
+    check("FunctionError" not in answer, answer["Payload"].read().decode())
+    wait_for_metric(sandbox, "StoryBus", "Probes", Deployment=sandbox.name, Function="archive")
+
+
+def drop_metric(sandbox: Sandbox) -> None:
+    """A FIFO topic counts a message that it drops for a quote."""
+    topic, url = trial_topic(sandbox), trial_queue(sandbox)
+    queue = sandbox.aws("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
+    sandbox.aws("sns").subscribe(
+        TopicArn=topic,
+        Protocol="sqs",
+        Endpoint=queue["Attributes"]["QueueArn"],
+        Attributes={"FilterPolicy": '{"topic": [{"prefix": "som."}]}'},
+    )
+    publish_quote(sandbox, topic)
+    metric = "NumberOfNotificationsFilteredOut-InvalidAttributes"
+    wait_for_metric(sandbox, "AWS/SNS", metric, TopicName=topic.rpartition(":")[2])
+
+
+def closed_topic(sandbox: Sandbox) -> None:
+    """A topic's policy can deny every publish, as it does while the sweep repairs a topic."""
+    topic = trial_topic(sandbox)
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "sns:Publish", "Resource": topic}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [{"Sid": "Closed", **deny}]})
+    sandbox.aws("sns").set_topic_attributes(
+        TopicArn=topic, AttributeName="Policy", AttributeValue=policy
+    )
+
+    def is_refused() -> bool:
+        try:
+            publish_quote(sandbox, topic)
+        except ClientError as error:
+            return "AuthorizationError" in str(error)
+        return False
+
+    wait_for("a refusal", is_refused)
+
+
+def key_removal(sandbox: Sandbox) -> None:
+    """One call takes a queue from a KMS key back to the encryption of SQS."""
+    sqs, url = sandbox.aws("sqs"), trial_queue(sandbox)
+    for key, is_managed in (("alias/aws/sqs", "false"), ("", "true")):
+        attributes = {"KmsMasterKeyId": key, "SqsManagedSseEnabled": is_managed}
+        sqs.set_queue_attributes(QueueUrl=url, Attributes=attributes)
+
+    def is_back() -> bool:
+        found = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
+        return found.get("SqsManagedSseEnabled") == "true" and not found.get("KmsMasterKeyId")
+
+    wait_for("the new attributes", is_back)
+
+
+def own_key(sandbox: Sandbox) -> None:
+    """The functions can use your KMS key through each service, also for their logs."""
+    if not sandbox.parameters.get("KmsKeyArn"):
+        raise NotTriedError("give KmsKeyArn=ARN; a key of the rehearsal would stay for a week")
+    TrialWorkspace(sandbox).publish_until_received()
+    wait_for_metric(sandbox, "StoryBus", "Deliveries", Deployment=sandbox.name, Function="pull")
+
+
+def protected_keys(sandbox: Sandbox) -> None:
+    """IAM lets the function push write a memo, and no signing key."""
+    if sandbox.endpoint:
+        raise NotTriedError("it needs IAM's policy simulator")
+    function = sandbox.aws("lambda").get_function_configuration(FunctionName=f"{sandbox.name}-push")
+    table = sandbox.aws("dynamodb").describe_table(TableName=f"{sandbox.name}-bus")["Table"]
+    context = {"ContextKeyName": "dynamodb:LeadingKeys", "ContextKeyType": "stringList"}
+    for key, expected in (("MEMO#trial", "allowed"), ("KEYS", "explicitDeny")):
+        decision = sandbox.aws("iam").simulate_principal_policy(
+            PolicySourceArn=function["Role"],
+            ActionNames=["dynamodb:PutItem"],
+            ResourceArns=[table["TableArn"]],
+            ContextEntries=[{**context, "ContextKeyValues": [key]}],
+        )["EvaluationResults"][0]["EvalDecision"]
+        check(decision == expected, f"a write of {key} is {decision}")
+
+
+ALL = (
+    *(challenge, first_message, dead_letter, filters, push, probe),
+    *(drop_metric, closed_topic, key_removal, own_key, protected_keys),
+)
