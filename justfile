@@ -162,6 +162,10 @@ local-aws-drill:
 local-aws-bundle ACCEPT BUNDLE:
     trap local-aws/down EXIT; python3 {{ ACCEPT }} --credentials "$(local-aws/up --bundle {{ BUNDLE }})"
 
+# deploy/rehearse from the bundle to its end, on the emulator
+local-aws-rehearsal:
+    trap local-aws/down EXIT; local-aws/up && local-aws/drill --long rehearsal
+
 # The upgrade of a stack from a released commit to this one
 local-aws-upgrade COMMIT:
     rm -rf target/released && mkdir -p target/released && git archive {{ COMMIT }} | tar -xC target/released

@@ -68,12 +68,26 @@ def execute(inner: Function, function: Json, *rest: Any) -> Any:
     return inner(function, *rest)
 
 
+def create_secret(inner: Function, *arguments: Any) -> Any:
+    """On AWS, the `Ref` of a secret is its ARN. MiniStack gives its name."""
+    _, attributes = inner(*arguments)
+    return attributes["Id"], attributes
+
+
+def change_secret(inner: Function, arn: str, *rest: Any, **named: Any) -> Any:
+    updated = inner(arn.rpartition(":")[2].rpartition("-")[0], *rest, **named)
+    return updated and (updated[1]["Id"], updated[1])
+
+
 def install() -> None:
     handlers = service("cloudformation.provisioners")._RESOURCE_HANDLERS
     wrap(handlers["AWS::DynamoDB::Table"], "create", create_table)
     wrap(handlers["AWS::DynamoDB::Table"], "delete", delete_table)
     wrap(handlers["AWS::Lambda::Function"], "create", create_function)
     wrap(handlers["AWS::Lambda::Function"], "update", update_function)
+    wrap(handlers["AWS::SecretsManager::Secret"], "create", create_secret)
+    wrap(handlers["AWS::SecretsManager::Secret"], "update", change_secret)
+    wrap(handlers["AWS::SecretsManager::Secret"], "delete", change_secret)
     wrap(functions, "_execute_function_provided_warm", execute)
     wrap(service("cloudformation.language_extensions"), "apply", extend_language)
     wrap(importlib.import_module("samtranslator.translator.transform"), "transform", transform_sam)

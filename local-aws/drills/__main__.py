@@ -3,7 +3,7 @@
   deployment  a first deployment fails, leaves nothing behind, and succeeds when it is repeated
   upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
               the bundle's template for Terraform and CDK works too
-  rehearsal   deploy/rehearse runs to its end, and leaves nothing
+  rehearsal   deploy/rehearse reports a failed deployment; with --long, it runs to its end
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay

@@ -36,8 +36,9 @@ def run(stack: Stack, is_long: bool) -> str:
     with tempfile.TemporaryDirectory() as directory:
         bundle = make_bundle(pathlib.Path(directory))
         check(not rehearse(stack, bundle, "n\n", 1), "it went on after a no")
-        if is_long:
+        if not is_long:
             report = rehearse(stack, bundle, "y\n", 1, "PullConcurrency=1000")
             check("first error: PullFunction" in report, f"the cause is missing: {report}")
+            return "named the cause of a failed deployment, and left nothing"
         report = rehearse(stack, bundle, "y\n", 0)
     return f"{report.count('- ok')} steps held, {report.count('- not tried')} were not tried"
