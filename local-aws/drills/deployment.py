@@ -122,7 +122,7 @@ def check_with_slow_credentials(stack: Stack) -> None:
 
 
 def check_dropped_message(stack: Stack) -> None:
-    """A failure that SNS has counted reaches the metric of the stack's alarm."""
+    """A failure that SNS has counted, and a probe, reach the metrics of the stack's alarms."""
 
     def counted() -> int:
         return stack.total("StoryBus", "TopicsDropping", Deployment=stack.name, Function="setup")
@@ -134,6 +134,8 @@ def check_dropped_message(stack: Stack) -> None:
     stack.aws("cloudwatch").put_metric_data(Namespace="AWS/SNS", MetricData=[failure])
     stack.sweep()
     wait_for("the metric TopicsDropping", counted, 30)
+    archive = {"Deployment": stack.name, "Function": "archive"}
+    wait_for("a probe", lambda: stack.total("StoryBus", "Probes", **archive), 60)
 
 
 def short(source: Stack) -> str:

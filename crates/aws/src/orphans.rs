@@ -123,6 +123,7 @@ impl Aws {
         for name in &candidates.topics {
             if let Some(id) = self.id_in::<WorkspaceId>(name)
                 && !known.workspaces.contains(&id)
+                && self.config.topic_arn(&id) != self.config.watchdog_topic_arn()
                 && self.topic_tags(&id).await?.get(WORKSPACE).map(String::as_str) == Some(id.as_str())
             {
                 orphans.workspaces.insert(id);

@@ -118,7 +118,8 @@ impl Verb {
         match self {
             Self::Status(args) => args.common.json,
             Self::Console(args) => args.common.json,
-            Self::Verify(args) => args.common.json,
+            // Its report is the only document, also after a failure.
+            Self::Verify(_) => false,
             Self::Queue(args) => args.common.json,
             Self::DeadLetters(noun) => noun.common.json,
             Self::Push(noun) => noun.common.json,
