@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(escape("som.Zürich 100%/雪"), "som.Zürich 100%/雪");
         assert!(codes.iter().all(|code| {
             code.bytes()
-                .all(|b| b >= b' ' && b < 0xF0 && b != b'"' && b != b'\\')
+                .all(|b| (b' '..0xF0).contains(&b) && b != b'"' && b != b'\\')
         }));
         codes.sort();
         assert!(codes.windows(2).all(|pair| !pair[1].starts_with(&pair[0])));

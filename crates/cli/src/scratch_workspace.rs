@@ -14,7 +14,7 @@ pub(crate) async fn remove_afterwards(
     test: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let left = format!(
-        "the workspace \"{}\" is left: delete its two clients, then itself",
+        "the workspace \"{}\" is left (remove it with `storybus consumers delete`, `producers delete` and `workspaces delete`)",
         workspace.name()
     );
     let test_and_remove = async {

@@ -16,6 +16,8 @@ pub struct History {
     pub read: Vec<ReaderEvent>,
     /// The paths that were read to their end. Only there is a missing message lost.
     pub drained: Vec<DeliveryPath>,
+    /// When the run ended.
+    pub ended_at: Duration,
 }
 
 /// A message and the answers to its publishes.

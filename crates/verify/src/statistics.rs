@@ -67,6 +67,15 @@ impl RunStatistics {
             let previous_answer = n.checked_sub(1).map_or(Duration::ZERO, |n| answered[n].0);
             outage = outage.max(answered_at.saturating_sub(waiting_since.max(previous_answer)));
         }
+        // An outage may have lasted to the end.
+        if let Some(unanswered) = history.published.iter().find(|it| it.answers.is_empty()) {
+            let last_answer = answered.last().map_or(Duration::ZERO, |(at, _)| *at);
+            outage = outage.max(
+                history
+                    .ended_at
+                    .saturating_sub(unanswered.sent_at.max(last_answer)),
+            );
+        }
         let seconds = answered
             .last()
             .map_or(0.0, |(at, _)| at.saturating_sub(waiting_since).as_secs_f64());
@@ -111,6 +120,17 @@ mod tests {
 
     use super::*;
     use crate::history::{PublishAnswer, PublishRecord};
+
+    #[test]
+    fn an_outage_that_never_ends_counts() {
+        let (id, story) = (MessageId::from_bytes([0; 16]), CorrelationId::from_bytes([0; 16]));
+        let history = History {
+            published: vec![PublishRecord::new(id, story, "", Duration::from_secs(2))],
+            ended_at: Duration::from_secs(7),
+            ..History::default()
+        };
+        assert_eq!(RunStatistics::from_history(&history).longest_outage_ms, 5000.0);
+    }
 
     #[test]
     fn neither_idle_time_nor_one_slow_message_is_an_outage() {

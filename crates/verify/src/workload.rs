@@ -122,7 +122,10 @@ impl<'a> Workload<'a> {
 
     /// What it has seen.
     pub fn into_history(self) -> History {
-        self.state.into_inner().history
+        History {
+            ended_at: SystemClock.elapsed(),
+            ..self.state.into_inner().history
+        }
     }
 
     async fn phases(&self) -> Result<(), VerifyError> {

@@ -64,6 +64,9 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         .sources()?
         .authorities()
         .map_err(Failure::unusable)?;
+    if target.narrowed {
+        output::note("warning: verify does not use the workspace that you named");
+    }
     let client_id = target.operator.client_id();
     let explained = |error| refusals::failed(error, &client_id, "");
     block_on(async {
@@ -104,7 +107,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
                 () = stop.requested() => Err(Failure::new(exit::GAVE_UP, anyhow!("interrupted before the verdict"))),
                 never = show_progress(&workload) => match never {},
             };
-            report(&workload.into_history(), ended, args.common.json)
+            report(&workload.into_history(), ended, args)
         };
         remove_afterwards(&workspace, &stop, test).await
     })
@@ -138,14 +141,22 @@ async fn show_progress(workload: &Workload<'_>) -> Infallible {
     }
 }
 
-fn report(history: &History, ended: Result<(), Failure>, as_json: bool) -> Result<(), Failure> {
+fn report(history: &History, ended: Result<(), Failure>, args: &VerifyArgs) -> Result<(), Failure> {
     let (judgement, statistics) = (judge(history), RunStatistics::from_history(history));
     let verdict = match (judgement.violations.is_empty(), &ended) {
         (false, _) => "violated",
         (true, Ok(())) => "passed",
         (true, Err(_)) => "incomplete",
     };
-    if as_json {
+    if ended.is_err() {
+        output::note("the run ended early, so losses may have gone unnoticed");
+    } else if statistics.rate < 0.8 * f64::from(args.rate) {
+        output::note(&format!(
+            "warning: it reached {} of the {} messages a second",
+            statistics.rate, args.rate
+        ));
+    }
+    if args.common.json {
         output::value(&json_report(verdict, &judgement, &statistics))?;
     } else {
         output::text(&text_report(verdict, &judgement, &statistics))?;

@@ -33,6 +33,7 @@ fn history(read: Vec<ReaderEvent>) -> History {
         published: published.collect(),
         read,
         drained: vec![Live],
+        ended_at: NOW,
     }
 }
 
