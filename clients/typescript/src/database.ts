@@ -11,9 +11,10 @@ import {
   requireTransaction,
   type SqliteDatabase,
   type TransactionOf,
+  type Value,
   type Work,
 } from "./drivers.js";
-import { KeyReusedError, TransactionError } from "./errors.js";
+import { KeyReusedError, Reject, TransactionError } from "./errors.js";
 import { reportOutdated, snapshotVersion, storyKey, uuidKey } from "./keys.js";
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
 import type { Logger } from "./settings.js";
@@ -99,27 +100,38 @@ export class Inbox {
       const key = [this.name, uuidKey("message_id", message.messageId)];
       const signal = message instanceof Received ? message.signal : undefined;
       let isHandled: boolean | undefined;
-      await driverOf(database).transaction(async (driver, transaction) => {
+      let unfinishedRow: Value[] | undefined;
+      const body = async (driver: Driver, transaction: unknown) => {
         signal?.throwIfAborted();
-        if (!(await driver.run(this.#admit(driver, key, message)))) {
+        const now = Date.now();
+        if (!(await driver.run(this.#admit(driver, key, now, message)))) {
           isHandled = false;
           return;
         }
+        unfinishedRow = [...key, now];
         await handler(transaction as TransactionOf<D>, message);
+        unfinishedRow = undefined;
         signal?.throwIfAborted();
         // This fails in an aborted transaction, whose COMMIT would roll back in silence.
         if (!(await driver.count(`SELECT 1 ${OWN_ROW}`, key))) throw rolledBack();
         isHandled = true;
-      }, signal);
-      // After `trx.rollback()`, Knex reports success.
-      if (isHandled === undefined) throw rolledBack();
-      return isHandled;
+      };
+      try {
+        await driverOf(database).transaction(body, signal);
+        // After `trx.rollback()`, Knex reports success.
+        if (isHandled === undefined) throw rolledBack();
+        return isHandled;
+      } catch (error) {
+        if (unfinishedRow && !signal?.aborted)
+          await rejectIfCommitted(driverOf(database), unfinishedRow, error);
+        throw error;
+      }
     });
   }
 
-  *#admit(driver: Driver, key: string[], message: Message): Work<boolean> {
+  *#admit(driver: Driver, key: string[], now: number, message: Message): Work<boolean> {
     yield* requireTransaction(driver);
-    if (!(yield [RECORD, ...key, Date.now()])) return false;
+    if (!(yield [RECORD, ...key, now])) return false;
     const version = snapshotVersion(message);
     if (!version || (yield [ADVANCE, this.name, ...version])) return true;
     // Without its id, a replay can bring it back after `resetStory`.
@@ -162,6 +174,21 @@ export class Inbox {
 function run<D extends Database, T>(database: D, work: (driver: Driver) => Work<T>): Result<D, T> {
   const driver = driverOf(database);
   return driver.run(work(driver)) as Result<D, T>;
+}
+
+/** A row that has survived the rollback would make the retry a duplicate, in silence. */
+async function rejectIfCommitted(driver: Driver, row: Value[], cause: unknown): Promise<void> {
+  try {
+    if (!(await driver.count(`SELECT 1 ${OWN_ROW} AND recorded_at = ?`, row))) return;
+  } catch {
+    // The caller needs the handler's error, not this one.
+    return;
+  }
+  throw new Reject(
+    "the handler has committed and then failed, so its work may be incomplete: leave the commit" +
+      " to inbox.handle",
+    { cause },
+  );
 }
 
 function rolledBack(): Error {

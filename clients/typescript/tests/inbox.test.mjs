@@ -99,6 +99,17 @@ for (const name of Object.keys(SOURCES)) {
   });
 }
 
+for (const name of ["sqlite", "a pool of pg", "a client of pg", "Knex", "Drizzle"]) {
+  test(`a handler that commits and then fails is rejected with ${name}`, async (t) => {
+    const { db, run } = await open(t, name);
+    const handled = inbox.handle(db, first, async (tx) => {
+      await (tx.commit?.() ?? run(tx, "COMMIT"));
+      await run(tx, "SELECT * FROM missing");
+    });
+    await assert.rejects(handled, { name: "Reject", message: /committed and then failed/ });
+  });
+}
+
 async function isAcknowledged(handler, ms = 60_000) {
   const event = { Records: [{ messageId: "1", body: first.body }] };
   const answer = await sqsHandler(handler, { logger })(event, {
