@@ -11,6 +11,8 @@ from .patching import Function, Json, service, wrap
 # SQS learns of a new role some seconds late. The emulator's tests name such a role `new-…`, and one
 # that does not exist `missing-…`.
 ROLE_DELAY = 2
+# Releases up to 0.3 break some of these rules. Their upgrade is tested under such a name.
+RELEASED = "released-"
 
 dynamodb, scheduler, sns, sqs = map(service, ("dynamodb", "scheduler", "sns", "sqs"))
 first_named_at: dict[str, float] = {}
@@ -40,8 +42,7 @@ def set_queue_attributes(inner: Function, data: Json, url: str) -> Any:
 
 
 def create_queue_policy(inner: Function, logical_id: str, properties: Json, stack: str) -> Any:
-    # Releases up to 0.3 break this rule, and their upgrade is tested under this name.
-    if not stack.startswith("released-"):
+    if not stack.startswith(RELEASED):
         check_queue_policy(properties["PolicyDocument"])
     return inner(logical_id, properties, stack)
 
@@ -54,8 +55,9 @@ def update_schedule(inner: Function, name: str, body: Json) -> Any:
 
 
 def subscribe(inner: Function, parameters: Json) -> Any:
-    """`{}` is known only as the way to remove a filter."""
-    if any(sns._p(parameters, name) == "{}" for name in parameters):
+    """For a FIFO topic, `{}` is known only as the way to remove a filter."""
+    is_exempt = RELEASED in sns._p(parameters, "TopicArn")
+    if not is_exempt and any(sns._p(parameters, name) == "{}" for name in parameters):
         return sns._error("InvalidParameter", "Invalid parameter: FilterPolicy is empty", 400)
     return inner(parameters)
 
@@ -74,7 +76,8 @@ async def call_dynamodb(
 ) -> Any:
     option = "ReturnValuesOnConditionCheckFailure"
     for write in writes(json.loads(body)) if option.encode() in body else ():
-        if option in write and "ConditionExpression" not in write:
+        is_exempt = write.get("TableName", "").startswith(RELEASED)
+        if not is_exempt and option in write and "ConditionExpression" not in write:
             return dynamodb.error_response_json(
                 "ValidationException", f"{option} needs a ConditionExpression", 400
             )

@@ -126,7 +126,7 @@ def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> No
 def run(source: Stack, old: pathlib.Path | None) -> str:
     with tempfile.TemporaryDirectory() as name:
         directory = pathlib.Path(name)
-        # The emulator lets such a stack have the queue policy of the releases up to 0.3.
+        # The emulator exempts such a stack from the rules that the releases up to 0.3 break.
         prefix = "released-" if old else ""
         stack = Stack(prefix + unique_name(), source.address, directory / "credentials.json")
         bundle = make_bundle(directory)
