@@ -135,16 +135,21 @@ impl Sweeper {
         if let Err(error) = self.keep_up_snapshots().await {
             tracing::error!(%error, "the upkeep of snapshots failed; the next sweep continues it");
         }
+        Ok(swept)
+    }
+
+    /// Removes the content of deleted workspaces for a while. The next call continues.
+    ///
+    /// # Errors
+    ///
+    /// A table cannot be read or written.
+    pub async fn purge_deleted_workspaces(&self) -> Result<(), StoreError> {
         let purge = WorkspacePurge {
             aws: &self.aws,
             clock: &*self.clock,
             deadline: self.clock.now().plus(WORKSPACE_PURGE),
         };
-        if let Err(error) = Box::pin(purge.run()).await {
-            swept.unsettled += 1;
-            tracing::error!(%error, "cannot remove the content of a deleted workspace; the next sweep continues");
-        }
-        Ok(swept)
+        Box::pin(purge.run()).await
     }
 
     /// Gives the stack's tags, alarm topic and key to the next resources that may lack them.

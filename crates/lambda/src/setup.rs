@@ -133,8 +133,9 @@ impl Setup {
         let archive = self.aws.archive(Arc::clone(&self.clock));
         archive.advance().await?;
         archive.record_retention().await?;
+        let purged = sweeper.purge_deleted_workspaces().await;
         sweeper.follow_stack().await?;
-        self.report_orphans().await.and(keys).and(watched)
+        self.report_orphans().await.and(keys).and(watched).and(purged)
     }
 
     async fn watch_topics(&self) -> Result<(), StoreError> {

@@ -185,6 +185,7 @@ impl Engine for AwsEngine {
             .aws
             .sweeper(Arc::new(self.clock.clone()), self.random.clone());
         assert_eq!(sweeper.sweep().await.unwrap().unsettled, 0);
+        sweeper.purge_deleted_workspaces().await.unwrap();
     }
 
     async fn settle(&self) {
