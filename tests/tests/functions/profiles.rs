@@ -191,7 +191,7 @@ fn account_with_quota(quota: u32) -> String {
             let stream = stream.unwrap();
             match request(&stream).0.as_str() {
                 "/" => answer(&stream, "200 OK", &stack),
-                "/2016-08-19/account-settings/" => answer(&stream, "200 OK", &settings),
+                "/2016-08-19/account-settings" => answer(&stream, "200 OK", &settings),
                 "/2019-09-30/functions/bus-pull/concurrency" => {
                     answer(&stream, "200 OK", r#"{"ReservedConcurrentExecutions": 0}"#);
                 }
