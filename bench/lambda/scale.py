@@ -112,8 +112,8 @@ def usages(load: Load) -> list[Usage]:
     workspace_reads += cache_misses(snapshots, archiving)  # for their retention
     client_reads = producer_reads + cache_misses(pulls * each, pulling)
     reads = total * per_publish("reads") + workspace_reads + client_reads + erasure_reads
-    writes, archived = total * per_publish("writes"), total * ARCHIVE_ITEM_UNITS
-    archived += sum(snapshots) * SNAPSHOT_COPY_UNITS
+    writes = total * per_publish("writes")
+    archived = total * ARCHIVE_ITEM_UNITS + sum(snapshots) * SNAPSHOT_COPY_UNITS
     shard = rates[0] * ARCHIVE_ITEM_UNITS / ARCHIVE_SHARDS
     sns, sqs = REGIONS[load.region]
     quota, stacks, warm = "raise the quota", "use several stacks", "warm the table"
