@@ -21,6 +21,7 @@ use crate::publish::PublishArgs;
 use crate::pull::PullArgs;
 use crate::sender::{OutboxNoun, PartnersNoun, ReceiveArgs, RelayArgs, SendArgs};
 use crate::serve::ServeArgs;
+use crate::setting_flags::{self, ResettableText};
 use crate::tips;
 use crate::token::TokenArgs;
 use crate::validate::ValidateArgs;
@@ -96,16 +97,6 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "serve", "demo", "ping", "verify", "backup", "restore", "check", "repair",
         ],
     ),
-    (
-        "The bus on AWS",
-        &[
-            "deploy-preflight",
-            "deploy-check",
-            "rotate-signing-key",
-            "restore-stack",
-            "orphans",
-        ],
-    ),
     ("Messages", &["publish", "pull", "listen", "example", "validate"]),
     ("Reliable sending", &["send", "outbox", "relay"]),
     ("EDI", &["partners", "receive"]),
@@ -128,6 +119,20 @@ pub const GROUPS: &[(&str, &[&str])] = &[
         &["workspaces", "producers", "consumers", "operators", "secrets"],
     ),
     ("Configuration as code", &["apply", "export"]),
+    (
+        if cfg!(feature = "aws") {
+            "The bus on AWS"
+        } else {
+            "The bus on AWS (not in this build)"
+        },
+        &[
+            "deploy-preflight",
+            "deploy-check",
+            "rotate-signing-key",
+            "restore-stack",
+            "orphans",
+        ],
+    ),
     (
         "Command line",
         &["env", "token", "profiles", "completions", "man", "help"],
@@ -174,13 +179,10 @@ pub fn command() -> clap::Command {
     command.help_template(template)
 }
 
-/// Whether an empty value resets this setting in an `update`: it is one of these lists, or its help says so. Everywhere else an empty
-/// value is an error.
+/// Whether an empty value resets this setting in an `update`. Everywhere else an empty value is an error.
 #[must_use]
 pub fn is_resettable(argument: &clap::Arg) -> bool {
-    const LISTS: [&str; 4] = ["system_ids", "message_types", "topic_prefixes", "sources"];
-    let says_so = |help: &clap::builder::StyledStr| help.to_string().contains("an empty value ('')");
-    LISTS.contains(&argument.get_id().as_str()) || argument.get_help().is_some_and(says_so)
+    argument.get_value_parser().type_id() == std::any::TypeId::of::<ResettableText>()
 }
 
 /// The line in which a shell wants a name completed, if that is why the program was started.
@@ -217,6 +219,7 @@ pub fn parse() -> Cli {
         }
         error.exit();
     }
+    setting_flags::remember(&parser, &matches);
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 

@@ -27,6 +27,7 @@ mod runtime;
 mod scratch_workspace;
 pub mod sender;
 pub mod serve;
+mod setting_flags;
 mod settings;
 mod tips;
 pub mod token;

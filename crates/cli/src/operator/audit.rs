@@ -20,7 +20,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
-    /// Only changes to the workspace, connection, secret or job with this ID
+    /// Only changes to the workspace, client, secret or job with this ID
     #[arg(long, value_name = "ID")]
     of: Option<String>,
     /// Only this action, such as consumer.update

@@ -16,6 +16,7 @@ use super::{filters, push};
 use crate::exit::Failure;
 use crate::output::secret::SecretFile;
 use crate::output::{self, Cell, Fields, Yes};
+use crate::setting_flags::ResettableText;
 use crate::text_file;
 
 #[derive(Debug, Subcommand)]
@@ -96,25 +97,25 @@ Examples:
 pub struct Settings {
     /// Only these message types: exact types, family.* or *. Repeatable, or a,b
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-    message_types: Option<Vec<String>>,
+    message_types: Option<Vec<ResettableText>>,
     /// Only topics that start with this text, such as som.story. (no wildcards). Repeatable, or a,b
     #[arg(long = "topic-prefix", value_name = "PREFIX", value_delimiter = ',')]
-    topic_prefixes: Option<Vec<String>>,
+    topic_prefixes: Option<Vec<ResettableText>>,
     /// Only messages from these systems (system_id). Repeatable, or a,b
     #[arg(long = "source", value_name = "SYSTEM_ID", value_delimiter = ',')]
-    sources: Option<Vec<String>>,
+    sources: Option<Vec<ResettableText>>,
     /// Receives without acknowledgement after which a message becomes a dead letter, 1 to 1,000; initially 5
     #[arg(long, value_name = "N")]
     max_receives: Option<u32>,
     /// Visibility timeout: time until an unacknowledged message is delivered again, in seconds or as 5m, from 1s to 12h; initially 60s
-    #[arg(long, value_name = "SPAN", value_parser = output::times::seconds)]
-    visibility: Option<u32>,
+    #[arg(long = "visibility", value_name = "SPAN", value_parser = output::times::seconds)]
+    visibility_seconds: Option<u32>,
     /// AWS role that may read the SQS queue directly; in an update an empty value ('') removes it
     #[arg(long, value_name = "ARN")]
-    reader_role_arn: Option<String>,
+    reader_role_arn: Option<ResettableText>,
     /// Post its messages to this HTTPS endpoint as signed webhooks; in an update an empty value ('') lets it pull again
     #[arg(long = "push", value_name = "URL")]
-    push_url: Option<String>,
+    push_url: Option<ResettableText>,
     /// Let it start replays and redrives of its own queue, and steer its pushes, as initially
     #[arg(long, conflicts_with = "no_self_service")]
     self_service: bool,
@@ -123,16 +124,16 @@ pub struct Settings {
     no_self_service: bool,
     /// JSON file with the list of its skill registrations; in an update an empty value ('') removes them
     #[arg(long, value_name = "FILE")]
-    registrations: Option<String>,
+    registrations: Option<ResettableText>,
     /// Send these headers with each push: a file with `Name: value` on each line, or - for the standard input; an empty value ('') removes them
-    #[arg(long, value_name = "FILE")]
-    push_headers_file: Option<String>,
+    #[arg(long = "push-headers-file", value_name = "FILE")]
+    push_headers: Option<ResettableText>,
     /// Most requests at a time to the push endpoint, 1 to 50; initially 16, on AWS 50; 0 restores that
     #[arg(long, value_name = "N")]
     push_concurrency: Option<u32>,
     /// Trust only this for the push endpoint: a PEM file with its own certificate or its authority; an empty value ('') removes it
-    #[arg(long, value_name = "FILE")]
-    push_trust_file: Option<String>,
+    #[arg(long = "push-trust-file", value_name = "FILE")]
+    push_trust: Option<ResettableText>,
 }
 
 impl Settings {
@@ -142,7 +143,7 @@ impl Settings {
         paused: Option<bool>,
         disabled: Option<bool>,
     ) -> Result<ConsumerMembers, Failure> {
-        let headers = push::read_setting("--push-headers-file", self.push_headers_file.as_deref())?;
+        let headers = push::read_setting("--push-headers-file", self.push_headers.as_deref())?;
         let lines = |text: String| {
             text.lines()
                 .map(str::trim)
@@ -155,13 +156,13 @@ impl Settings {
             push_concurrency: self
                 .push_concurrency
                 .map(|most| (most > 0).then_some(most.into())),
-            push_trust: push::read_setting("--push-trust-file", self.push_trust_file.as_deref())?,
+            push_trust: push::read_setting("--push-trust-file", self.push_trust.as_deref())?,
             name,
             message_types: self.message_types.as_deref().map(entries),
             topic_prefixes: self.topic_prefixes.as_deref().map(entries),
             sources: self.sources.as_deref().map(entries),
             max_receives: self.max_receives.map(|receives| Some(receives.into())),
-            visibility_seconds: self.visibility.map(|seconds| Some(seconds.into())),
+            visibility_seconds: self.visibility_seconds.map(|seconds| Some(seconds.into())),
             reader_role_arn: resettable(self.reader_role_arn.as_deref()),
             push_url: resettable(self.push_url.as_deref()),
             self_service: either(self.self_service, self.no_self_service).map(Some),
@@ -195,7 +196,7 @@ impl Settings {
                 ));
             }
         }
-        let given = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
+        let given = |list: &Option<Vec<ResettableText>>| entries(list.as_deref().unwrap_or_default());
         filters::check_types(&given(&self.message_types));
         filters::check_topics(&given(&self.topic_prefixes));
         filters::check_sources(api, &given(&self.sources));

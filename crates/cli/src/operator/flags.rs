@@ -24,7 +24,7 @@ pub struct Noun<V: Subcommand> {
 /// Flags of every operator command.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Common {
-    /// Print the JSON answer of the bus, also when it rejects the request
+    /// Print the result as JSON, also after a rejection or a failure
     #[arg(long, global = true)]
     pub(super) json: bool,
     /// Workspace ID or name [default: that of the profile or credentials file, else the only one]
@@ -174,7 +174,7 @@ pub(super) fn either(on: bool, off: bool) -> Option<bool> {
 }
 
 /// A list as flags gave it; an empty value empties it.
-pub(super) fn list(values: &[String]) -> Vec<&str> {
+pub(super) fn list(values: &[impl std::ops::Deref<Target = str>]) -> Vec<&str> {
     values
         .iter()
         .map(|v| v.trim())

@@ -251,7 +251,7 @@ impl Api {
         }
         if matches.len() > 1 {
             return Err(ambiguous(
-                "connection",
+                "client",
                 text,
                 matches.iter().map(Client::label).collect(),
             ));

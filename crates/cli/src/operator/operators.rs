@@ -13,6 +13,7 @@ use super::resources::{self, resettable, state};
 use crate::exit::Failure;
 use crate::output::secret::SecretFile;
 use crate::output::{self, Cell, Fields, Yes};
+use crate::setting_flags::ResettableText;
 
 #[derive(Debug, Subcommand)]
 pub enum OperatorsVerb {
@@ -53,7 +54,7 @@ pub enum OperatorsVerb {
         name: Option<String>,
         /// AWS role that may log in as this operator, with --aws-identity (a bus on AWS only); an empty value ('') removes it
         #[arg(long, value_name = "ARN")]
-        role_arn: Option<String>,
+        role_arn: Option<ResettableText>,
         #[command(flatten)]
         rights: RightsArgs,
         /// Block its access
@@ -80,16 +81,16 @@ pub struct RightsArgs {
     #[arg(long, value_parser = OperatorRole::ALL.map(OperatorRole::name))]
     role: Option<String>,
     /// Limit the role to this workspace, by ID or name; repeatable
-    #[arg(long, value_name = "WORKSPACE")]
-    only_workspace: Vec<String>,
+    #[arg(long = "only-workspace", value_name = "WORKSPACE")]
+    tenants: Vec<String>,
     /// Let the role apply in all workspaces, as it does for a new one
-    #[arg(long, conflicts_with = "only_workspace")]
+    #[arg(long, conflicts_with = "tenants")]
     all_workspaces: bool,
 }
 
 impl RightsArgs {
     fn workspace_ids(&self, api: &Api) -> Result<Option<Vec<String>>, Failure> {
-        let found = (self.only_workspace.iter()).map(|text| Ok(api.named::<Tenant>(text)?.id().to_owned()));
+        let found = (self.tenants.iter()).map(|text| Ok(api.named::<Tenant>(text)?.id().to_owned()));
         let ids = found.collect::<Result<Vec<_>, Failure>>()?;
         Ok((self.all_workspaces || !ids.is_empty()).then_some(ids))
     }

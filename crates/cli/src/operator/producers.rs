@@ -12,6 +12,7 @@ use super::resources::{self, entries, resettable, state};
 use crate::exit::Failure;
 use crate::output::secret::SecretFile;
 use crate::output::{self, Cell, Fields, Yes};
+use crate::setting_flags::ResettableText;
 
 #[derive(Debug, Subcommand)]
 pub enum ProducersVerb {
@@ -62,10 +63,10 @@ Examples:
         name: Option<String>,
         /// Systems that it may publish for, replacing the current list
         #[arg(long = "system-id", value_name = "ID", value_delimiter = ',')]
-        system_ids: Option<Vec<String>>,
+        system_ids: Option<Vec<ResettableText>>,
         /// Message types that it may publish, replacing the current list
         #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-        message_types: Option<Vec<String>>,
+        message_types: Option<Vec<ResettableText>>,
         #[command(flatten)]
         settings: Settings,
         /// Remove the rate limit
@@ -97,7 +98,7 @@ pub struct Settings {
     rate: Option<RateMembers>,
     /// AWS role that may publish as this producer; in an update an empty value ('') removes it
     #[arg(long, value_name = "ARN")]
-    role_arn: Option<String>,
+    role_arn: Option<ResettableText>,
 }
 
 fn parse_rate(text: &str) -> Result<RateMembers, &'static str> {
@@ -165,7 +166,7 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
             if changed.name != found.name {
                 resources::note_similar_name(&api, &*changed);
             }
-            filters::check_types(message_types.as_deref().unwrap_or_default());
+            filters::check_types(&entries(message_types.as_deref().unwrap_or_default()));
             Ok(())
         }
         ProducersVerb::Delete { producer, yes } => {

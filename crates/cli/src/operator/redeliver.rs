@@ -47,13 +47,13 @@ Examples:
   storybus replay rundown --from \"2d ago\" --story 2026-0911-harbour";
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).args(["messages", "all"])))]
+#[command(group(ArgGroup::new("which").required(true).args(["message_ids", "all"])))]
 pub struct RedriveArgs {
     /// Consumer ID or name; a consumer that runs the command leaves it out
     consumer: Option<String>,
     /// Message ID of a dead letter; repeatable, or a,b
     #[arg(long = "message", value_name = "ID", value_delimiter = ',')]
-    messages: Vec<String>,
+    message_ids: Vec<String>,
     /// All current dead letters
     #[arg(long)]
     all: bool,
@@ -107,7 +107,7 @@ pub struct ReplayArgs {
 }
 
 pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
-    let messages = entries(&args.messages);
+    let messages = entries(&args.message_ids);
     if messages.is_empty() && !args.all {
         return Err(Failure::unusable(
             "no messages selected: give --message ID, or --all",

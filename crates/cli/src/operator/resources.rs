@@ -123,6 +123,6 @@ pub(super) fn resettable(flag: Option<&str>) -> Option<Option<String>> {
 }
 
 /// The member for a list flag. An empty value empties the list.
-pub(super) fn entries(flag: &[String]) -> Vec<String> {
+pub(super) fn entries(flag: &[impl std::ops::Deref<Target = str>]) -> Vec<String> {
     flags::list(flag).into_iter().map(str::to_owned).collect()
 }

@@ -15,10 +15,11 @@ use crate::output::{self, Cell, Table, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum SecretsVerb {
-    /// List the IDs of a connection's valid secrets
+    /// List the IDs of a client's valid secrets
     #[command(after_help = "Example:\n  storybus secrets list c4fq0w9")]
     List {
         /// ID or name of a producer, consumer or operator
+        #[arg(value_name = "CLIENT")]
         connection: String,
         /// The secrets that sign a push consumer's webhooks, which can be shown again
         #[arg(long)]
@@ -35,6 +36,7 @@ Example:
     )]
     Create {
         /// ID or name of a producer, consumer or operator
+        #[arg(value_name = "CLIENT")]
         connection: String,
         /// The secrets that sign a push consumer's webhooks, which can be shown again
         #[arg(long)]
@@ -48,6 +50,7 @@ Example:
     )]
     Delete {
         /// ID or name of a producer, consumer or operator
+        #[arg(value_name = "CLIENT")]
         connection: String,
         /// The secrets that sign a push consumer's webhooks, which can be shown again
         #[arg(long)]

@@ -36,6 +36,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 const LISTED_VIOLATIONS: usize = 5;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("json", |flag| flag.help("Print the report as JSON, with every violation")))]
 pub struct VerifyArgs {
     /// How long to publish, in seconds or as 90s, 10m or 1h30m
     #[arg(long, value_name = "SPAN", value_parser = patience, default_value = "60")]

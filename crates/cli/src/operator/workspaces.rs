@@ -53,7 +53,7 @@ pub enum WorkspacesVerb {
         #[command(flatten)]
         stories: StorySettings,
     },
-    /// Delete a workspace without connections
+    /// Delete a workspace without clients
     #[command(
         after_help = "This also deletes its messages, stories and archive.\n\nExample:\n  storybus workspaces delete \"Harbour News\" --yes"
     )]

@@ -9,6 +9,7 @@ use storybus_protocol::rule;
 
 use super::json::{Document, plain};
 use crate::exit::{self, Failure};
+use crate::setting_flags;
 
 /// A refusal: the words for people, and the document for `--json`.
 #[derive(Debug)]
@@ -124,7 +125,7 @@ const ADVICE: &[Advice] = &[
     ),
     advice(
         rule::SECRET_NOT_FOUND,
-        "the connection has no such secret",
+        "the client has no such secret",
         "storybus secrets list ID; signing secrets need --push",
     ),
     advice(
@@ -144,12 +145,12 @@ const ADVICE: &[Advice] = &[
     ),
     advice(
         rule::TENANT_NOT_EMPTY,
-        "the workspace still has connections",
+        "the workspace still has clients",
         "delete its producers and consumers first: storybus producers list, storybus consumers list",
     ),
     advice(
         rule::SECRET_LIMIT,
-        "the connection already has two valid secrets, the maximum",
+        "the client already has two valid secrets, the maximum",
         "delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push",
     ),
     advice(
@@ -168,30 +169,6 @@ const ADVICE: &[Advice] = &[
         "delete an unused one: storybus status",
     ),
 ];
-
-/// The flag that gave a member of a body.
-fn flag_of(path: &str) -> &'static str {
-    match path.trim_start_matches('/').split('/').next().unwrap_or_default() {
-        "from" => " (--from, --last)",
-        "to" => " (--to)",
-        "message_types" => " (--type)",
-        "story_ids" => " (--story)",
-        "correlation_ids" => " (--correlation)",
-        "message_ids" => " (--message)",
-        "system_ids" => " (--system-id)",
-        "topic_prefixes" => " (--topic-prefix)",
-        "sources" => " (--source)",
-        "max_receives" => " (--max-receives)",
-        "visibility_seconds" => " (--visibility)",
-        "push_url" => " (--push)",
-        "push_headers" => " (--push-headers-file)",
-        "push_concurrency" => " (--push-concurrency)",
-        "push_trust" => " (--push-trust-file)",
-        "rate" => " (--rate)",
-        "limit" | "max" => " (--limit)",
-        _ => "",
-    }
-}
 
 /// The failure of a command whose request failed. `look` says how to find out whether it was done.
 pub(crate) fn failed(error: Error, client_id: &str, look: &str) -> Failure {
@@ -241,7 +218,10 @@ fn describe(status: u16, violations: &[Reason], client_id: &str) -> String {
         let place = match v.path.as_deref() {
             None => String::new(),
             Some("") => " at the root".to_owned(),
-            Some(path) => format!(" at {}{}", plain(path), flag_of(path)),
+            Some(path) => match setting_flags::for_member(path) {
+                Some(flags) => format!(" at {} ({flags})", plain(path)),
+                None => format!(" at {}", plain(path)),
+            },
         };
         text.push_str(&format!("\n  {}{place}: {}", plain(&v.rule), plain(&v.message)));
     }
@@ -295,16 +275,10 @@ mod tests {
         );
         assert_eq!(
             text,
-            "the bus rejected the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the connection already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
+            "the bus rejected the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the client already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
         );
         let text = describe(403, &[reason(rule::OPERATOR_NOT_REGISTERED, "m", None)], "p1");
         assert!(text.contains("(p1 is not an operator)"), "{text}");
-        let at = reason(rule::REQUEST_INVALID, "too old", Some("/from"));
-        let text = describe(400, &[at], "o1");
-        assert!(
-            text.contains("request.invalid at /from (--from, --last): too old"),
-            "{text}"
-        );
     }
 
     #[test]

@@ -27,6 +27,7 @@ Examples:
   storybus demo --remove";
 
 #[derive(Debug, Args)]
+#[command(mut_arg("json", |flag| flag.help("Print one line of JSON for each event")))]
 pub struct DemoArgs {
     /// Go on publishing stories until Ctrl-C, as traffic for your own consumer
     #[arg(long)]

@@ -200,7 +200,7 @@ fn secrets_are_rotated() {
         &home,
         &["secrets", "list", "demo consumer"],
         2,
-        &["2 connections have the name"],
+        &["2 clients have the name"],
     );
     fails(
         &home,

@@ -142,6 +142,18 @@ fn an_empty_value_never_widens_what_a_command_does() {
     // Where the help says so, an empty value resets a filter, and the command says what that means.
     let (code, _, err) = run(&home, &["consumers", "update", consumer, "--type", ""]);
     assert!(code == 0 && err.contains("--type is empty: "), "{err}");
+    for flag in [
+        "--push",
+        "--registrations",
+        "--reader-role-arn",
+        "--push-trust-file",
+    ] {
+        assert_eq!(
+            run(&home, &["consumers", "update", consumer, flag, ""]).0,
+            0,
+            "{flag}"
+        );
+    }
 }
 
 #[test]

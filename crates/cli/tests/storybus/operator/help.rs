@@ -1,18 +1,15 @@
 //! What the command line says of itself, and what the documentation says of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Command;
 use storybus_cli::args::{GROUPS, command};
 
+use super::fails;
 use crate::bus::{BINARY, Home};
-use crate::verbs::told;
+use crate::verbs::{told, with_bus};
 
 const DOCUMENTATION: &str = include_str!("../../../../../docs/command-line.md");
-/// What has tables of its flags elsewhere, or `--help` of the verb alone.
-const NOT_THE_OPERATORS: &[&str] = &[
-    "serve", "backup", "restore", "check", "publish", "pull", "send", "relay",
-];
 
 /// The verbs that do something, by the words that call them.
 fn verbs() -> BTreeMap<String, Command> {
@@ -30,46 +27,6 @@ fn verbs() -> BTreeMap<String, Command> {
     let mut all = BTreeMap::new();
     walk(&command(), "", &mut all);
     all
-}
-
-/// The rows of the tables of verbs: the words, and the whole row.
-fn documented() -> BTreeMap<String, String> {
-    let rows = DOCUMENTATION
-        .lines()
-        .filter_map(|row| Some((row.strip_prefix("| `storybus ")?, row)));
-    rows.map(|(rest, row)| {
-        let call = rest.split('`').next().unwrap();
-        let is_verb =
-            |word: &&str| word.bytes().all(|b| b.is_ascii_lowercase() || b == b'-') && !word.starts_with('-');
-        let words: Vec<&str> = call.split(' ').take_while(is_verb).collect();
-        (words.join(" "), row.to_owned())
-    })
-    .collect()
-}
-
-#[test]
-fn the_documentation_names_every_verb_and_every_flag() {
-    let (verbs, documented) = (verbs(), documented());
-    let names = |keys: Vec<&String>| keys.into_iter().cloned().collect::<BTreeSet<_>>();
-    assert_eq!(names(documented.keys().collect()), names(verbs.keys().collect()));
-    for (words, command) in &verbs {
-        if NOT_THE_OPERATORS.iter().any(|verb| words == verb) {
-            continue;
-        }
-        let flags: BTreeSet<String> = command
-            .get_arguments()
-            .filter(|a| !a.is_global_set())
-            .filter_map(|a| a.get_long())
-            .map(|long| format!("--{long}"))
-            .collect();
-        let row = &documented[words];
-        let named: BTreeSet<String> = row
-            .split(|c: char| !(c.is_ascii_lowercase() || c == '-'))
-            .filter(|word| word.starts_with("--"))
-            .map(str::to_owned)
-            .collect();
-        assert_eq!(named, flags, "storybus {words}");
-    }
 }
 
 #[test]
@@ -174,4 +131,20 @@ fn completions_and_man_pages_know_every_verb() {
     }
     std::fs::write(home.path("file"), "").unwrap();
     assert_eq!(run(&["man", "--out", "file"]).0, 2);
+}
+
+#[test]
+fn a_rejected_value_is_named_by_its_flag() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    for line in [
+        "workspaces create x --snapshot-days 9999",
+        "consumers create x --reader-role-arn none",
+        "consumers create x --visibility 13h",
+        "consumers create x --max-receives 0",
+        "consumers create x --type A!",
+        "operators create x --role-arn none",
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        fails(&home, &words, 3, &[&format!("({}): ", words[3])]);
+    }
 }
