@@ -49,6 +49,10 @@ conformance SOM_DIR:
 ecosystem *ARGS: (ci "program")
     .ci/ecosystem target/quick/storybus {{ ARGS }}
 
+# Brings docs/openapi.json and the generated parts of the manual up to date
+reference:
+    site/generate-reference
+
 # The manual as a web site, in target/site
 site:
     site/build.py

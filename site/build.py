@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds the documentation site with mdBook 0.5: site/build.py [DIRECTORY]
 
-The chapters are the rows of the README's table of pages. To add a page, add its row there.
+The chapters are the links in the README's table of pages. To add a page, link it there.
 """
 
 import json
@@ -66,14 +66,14 @@ def summary(pages: dict[Path, str]) -> str:
         return f"- [{title}]({place(page)})\n" + "".join("  " + entry(other) for other in below)
 
     text = entry(DOCS / "start.md") + entry(ROOT / "README.md", "Overview")
-    for title, name in re.findall(
-        r"^\| \[(.+?)]\((docs/\S+?\.md)\)", pages[ROOT / "README.md"], re.M
-    ):
-        text += entry(ROOT / name, title) if ROOT / name in left else ""
+    for reader, row in re.findall(r"^\| ([^|]+) \| (\[.*)", pages[ROOT / "README.md"], re.M):
+        text += f"\n# For {reader}\n\n"
+        for title, name in re.findall(r"\[(.+?)]\((docs/\S+?\.md)\)", row):
+            text += entry(ROOT / name, title) if ROOT / name in left else ""
     text += entry(DOCS / "api/README.md") + "\n# For contributors\n\n"
     text += "".join(entry(ROOT / name) for name in FOR_CONTRIBUTORS)
     if left:
-        sys.exit(f"add a row to the README's table of pages for: {', '.join(map(place, left))}")
+        sys.exit(f"add a link to the README's table of pages for: {', '.join(map(place, left))}")
     return "# Summary\n\n" + text
 
 

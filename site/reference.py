@@ -1,11 +1,18 @@
 """Turns the OpenAPI document into Markdown pages."""
 
+import functools
 import json
 from typing import Any
 
 Json = dict[str, Any]
 CONSTRAINTS = ["const", "enum", "format", "default", "minimum", "maximum"]
 CONSTRAINTS += ["minLength", "maxLength", "minItems", "maxItems"]
+DEFINITIONS = {
+    "Tenant": "workspaces",
+    "Producer": "workspaces.producers",
+    "Consumer": "workspaces.consumers",
+    "Operator": "operators",
+}
 
 
 def table(head: list[str], rows: list[list[str]]) -> str:
@@ -52,15 +59,17 @@ def example(title: str, media: Json) -> list[str]:
     return [title, f"```json\n{text}\n```"] if "example" in media else []
 
 
+def resolve(document: Json, part: Json) -> Json:
+    """The component that `part` refers to, or `part` itself."""
+    if "$ref" not in part:
+        return part
+    section, name = part["$ref"].split("/")[-2:]
+    return {**document["components"][section][name], **part}
+
+
 def operation(document: Json, route: str, details: Json) -> list[str]:
     """A route's paragraphs."""
-
-    def resolved(part: Json) -> Json:
-        if "$ref" not in part:
-            return part
-        section, name = part["$ref"].split("/")[-2:]
-        return {**document["components"][section][name], **part}
-
+    resolved = functools.partial(resolve, document)
     parts = [f"## {details['summary']}", f"```http\n{route}\n```", details.get("description", "")]
     for scheme in details.get("security", []):
         parts += [f"Needs a token with the scope `{scope}`." for scope in scheme.get("token", [])]
@@ -102,3 +111,50 @@ def pages(document: Json) -> dict[str, str]:
     for name, schema in sorted(document["components"]["schemas"].items()):
         parts["schemas"] += [f"## {name}", *described(schema)]
     return {f"{name}.md": "\n\n".join(filter(None, page)) + "\n" for name, page in parts.items()}
+
+
+def route_row(document: Json, route: str, details: Json) -> list[str]:
+    """A route as a row of the manual's tables."""
+
+    def body(part: Json) -> str:
+        content = resolve(document, part).get("content", {})
+        return " or ".join(type_of(media.get("schema", {})) for media in content.values())
+
+    parameters = [resolve(document, one) for one in details.get("parameters", [])]
+    takes = [f"`?{one['name']}`" for one in parameters if one["in"] == "query"]
+    takes += filter(None, [body(details.get("requestBody", {}))])
+    gives = [f"{code} {body(one)}" for code, one in details["responses"].items() if code[0] == "2"]
+    role = f" (*{details['x-role']}*)" if "x-role" in details else ""
+    purpose = f"{details['summary']}{role}. {details.get('description', '')}"
+    return [f"`{route}`", purpose, ", ".join(takes), ", ".join(gives)]
+
+
+def sections(document: Json) -> dict[str, str]:
+    """The generated parts of docs/http-api.md and docs/definitions.md, by their names."""
+    schemas = document["components"]["schemas"]
+    rows: dict[str, list[list[str]]] = {tag["name"]: [] for tag in document["tags"]}
+    for path, methods in document["paths"].items():
+        path = path.replace("{tenant}", "{t}").replace("{consumer}", "{c}")
+        for method, one in methods.items():
+            rows[one["tags"][0]].append(route_row(document, f"{method.upper()} {path}", one))
+    head = ["route", "purpose", "request", "answer"]
+    routes = [f"### Routes: {tag}\n\n{table(head, found)}" for tag, found in rows.items()]
+    bodies = [
+        part
+        for name, schema in sorted(schemas.items())
+        if not schema.get("deprecated")
+        for part in [f"### Schema {name}", *described(schema)]
+    ]
+    settings = []
+    for kind, entry in DEFINITIONS.items():
+        found = [
+            [f"`{name}`", resolve(document, one.get("oneOf", [one])[0]).get("description", "")]
+            if "description" not in one
+            else [f"`{name}`", one["description"].removesuffix(" Only in a change.")]
+            for name, one in schemas[f"{kind}Change"]["properties"].items()
+        ]
+        settings.append(table([f"in `{entry}`", "meaning"], found))
+    return {
+        name: "\n\n".join(filter(None, parts)).replace("(schemas.md#", "(#schema-")
+        for name, parts in [("routes", routes), ("schemas", bodies), ("settings", settings)]
+    }

@@ -16,6 +16,8 @@ BLOCK = re.compile(r"(?:<!-- (\w+): (.*?) -->\n)?```\w+\n((?s:.*?))```\n")
 
 def follow(page: Path, section: str, binary: Path, where: Path, variables: Variables) -> None:
     text = page.read_text("utf-8").partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+    for example in map(page.parent.joinpath, re.findall(r"]\((examples/\S+?)\)", text)):
+        (where / example.name).write_bytes(example.read_bytes())
     blocks = BLOCK.findall(text)
     if not blocks or not all(kind for kind, *_ in blocks):
         raise Failed(f"{page}: the section {section} needs blocks, each with a comment before it")

@@ -1,4 +1,4 @@
-"""An upgrade from the bundle, with the commands of docs/aws.md."""
+"""An upgrade from the bundle, with the commands of docs/aws-operate.md."""
 
 import pathlib
 import re
@@ -27,9 +27,9 @@ REPLACEABLE = ["AWS::Lambda::Version", "AWS::ApiGatewayV2::Route", "AWS::CloudWa
 
 def command_of(bundle: pathlib.Path, heading: str, stack: Stack) -> list[str]:
     """The first `sam deploy` of a section of the guide, without its parameters."""
-    section = (bundle / "docs/aws.md").read_text().partition(f"# {heading}\n")[2]
+    section = (bundle / "docs/aws-operate.md").read_text().partition(f"# {heading}\n")[2]
     line = re.search(r"^sam deploy.*", section, re.M)
-    check(line, f"docs/aws.md has no `sam deploy` below '{heading}'")
+    check(line, f"docs/aws-operate.md has no `sam deploy` below '{heading}'")
     words = shlex.split(line[0] if line else "", comments=True)
     return [stack.name if word == "STACK" else word for word in words if "=" not in word]
 

@@ -16,7 +16,7 @@ import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from support import PROGRAM, ROOT, TOOLS, blocks, run, running, wait_for, wait_for_bus
+from support import PROGRAM, ROOT, TOOLS, run, running, wait_for, wait_for_bus
 
 TLS = ROOT / "crates/cli/tests/storybus/sender/tls"
 NAME = "demo consumer"
@@ -84,7 +84,8 @@ class Desk:
     @contextlib.contextmanager
     def endpoint(self, language, port, secret):
         """Runs the guide's program. Yields a function that lists the ids that it has handled."""
-        (source,) = blocks("push.md", language)
+        name = {"python": "endpoint.py", "js": "endpoint.mjs"}[language]
+        source = (ROOT / "docs/examples" / name).read_text()
         interpreter = {
             "python": [sys.executable, "-c"],
             "js": ["node", "--input-type=module", "-e"],

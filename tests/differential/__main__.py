@@ -4,7 +4,7 @@
     python3 tests/differential CREDENTIALS CREDENTIALS [...]
 
 CREDENTIALS are files in the form of `storybus serve --credentials-file`, with an operator. The first bus is one that counts exactly: the
-embedded one. The sequence follows from the seed. What may differ is put into names or left out, and listed in docs/aws.md; what may lag is asked
+embedded one. The sequence follows from the seed. What may differ is put into names or left out, and listed in docs/aws-operate.md; what may lag is asked
 for until both agree, within bounds. Ends with 1 when anything differs.
 """
 

@@ -46,7 +46,7 @@ def documents(w):
 
 
 def no_route(w):
-    # nothing percent-encoded: an HTTP API hands paths on decoded (docs/aws.md)
+    # nothing percent-encoded: an HTTP API hands paths on decoded (docs/aws-operate.md)
     workspace, producer = w.any_producer()
     path = w.rng.choice(["/nonsense", f"/tenants/<<{workspace.symbol}>>/nonsense", "/admin/nonsense", f"/admin/tenants/<<{workspace.symbol}>>/nonsense",
                          f"/tenants/<<{workspace.symbol}>>/messages/", f"/tenants//messages", f"/tenants/<<{workspace.symbol}>>/consumers/c1/nonsense",

@@ -4,7 +4,7 @@ import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-# A grant that was looked up is believed for so long; see docs/aws.md.
+# A grant that was looked up is believed for so long; see docs/aws-operate.md.
 GRANTS = 61
 SHOWN = 40
 

@@ -7,17 +7,6 @@ from collections.abc import Iterator
 from typing import Any
 
 CRATES = pathlib.Path(__file__).resolve().parents[2] / "crates"
-# The function with the permissions for a handler or its module. The others and /admin need Admin.
-FUNCTIONS = {
-    "batch": "Publish",
-    "documents": "Publish",
-    "publish": "Publish",
-    "token::metadata": "Publish",
-    "token": "Token",
-    "pull": "Pull",
-    "pull::skills": "Admin",
-    "snapshots": "Pull",
-}
 # The modules whose items only one role may write.
 SOLE_WRITERS = {
     "workspaces": "AdminRole",
@@ -46,9 +35,11 @@ def route_faults(template: Json) -> Iterator[str]:
     routes = {p["RouteKey"]: p for p in of_type(template, "AWS::ApiGatewayV2::Route").values()}
     table = (CRATES / "api/src/lib.rs").read_text()
     unused = {key for key in routes if " /console/" not in key}
-    for method, path, handler in re.findall(r'^ +([A-Z]+) "(/.*)" => ([\w:]+)', table, re.M):
-        function = FUNCTIONS.get(handler) or FUNCTIONS.get(handler.split("::")[0], "Admin")
-        function = "Admin" if path.startswith("/admin/") else function
+    function = ""
+    for heading, method, path in re.findall(r'^ +(?:\[(\w+)]$|([A-Z]+) "(/.*)" =>)', table, re.M):
+        if heading:
+            function = heading
+            continue
         key = chosen_route(list(routes), method, f"/v1{path}")
         unused.discard(key)
         if f"{{{function}Integration}}" not in str(routes[key]["Target"]):

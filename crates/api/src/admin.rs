@@ -8,7 +8,7 @@ use storybus_core::ops::admin::{
 };
 use storybus_core::ops::session::TICKET_LIFETIME;
 use storybus_protocol::admin::{
-    ClientSecret, Consumer, Issued, IssuedSecret, Operator, Producer, Purged, Queue, Secret, Tenant,
+    ClientSecret, Consumer, Issued, IssuedSecret, Operator, Producer, Purged, Queue, Secret, Tenant, Ticket,
 };
 use storybus_protocol::id::ConnectionKind;
 
@@ -235,7 +235,7 @@ pub(crate) async fn ticket_create(bus: &Bus, call: &Call, outcome: &mut Outcome)
     let ticket = bus.ticket_create(&caller, credential, TICKET_LIFETIME).await?;
     json(
         StatusCode::CREATED,
-        &serde_json::json!({"ticket": ticket, "expires_in": TICKET_LIFETIME.as_secs()}),
+        &Ticket::new(ClientSecret(ticket), TICKET_LIFETIME.as_secs()),
     )
 }
 

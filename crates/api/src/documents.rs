@@ -1,8 +1,7 @@
 //! Serves the OpenAPI and AsyncAPI documents, and the schemas that they refer to.
 //!
-//! The documents are written by hand, because they promise what docs/http-api.md says. Tests
-//! compare them with the table of routes, the rules, the schemas of SOM and the answers of the
-//! routes.
+//! `site/generate-reference` writes most schemas, and the paths are written by hand. Tests compare the
+//! documents with the table of routes, the rules, the schemas of SOM and the answers of the routes.
 
 use http::StatusCode;
 use storybus_core::Bus;

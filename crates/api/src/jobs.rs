@@ -8,7 +8,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::jobs::{ReplayMembers, replay_faults};
 use storybus_core::ops::rights::Principal;
-use storybus_protocol::admin::{Job, JobKind};
+use storybus_protocol::admin::{Erasure, Job, JobKind, ReplayPreview};
 use storybus_protocol::id::ConnectionId;
 
 use crate::answer::{Answer, json, list};
@@ -20,37 +20,46 @@ use crate::stories::story_message;
 /// A job on the wire.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(crate) enum Shown {
+pub(crate) enum JobResponse {
     Delivery(Box<Job>),
-    Erasure(serde_json::Value),
+    /// It has every member of a job, so that generated clients read both with one class.
+    Erasure {
+        #[serde(flatten)]
+        erasure: Box<Erasure>,
+        kind: &'static str,
+        consumer: &'static str,
+        scanned: u64,
+        progress: f64,
+        started_at: Option<String>,
+        cancel_requested: bool,
+    },
 }
 
-pub(crate) fn job(job: job::Job) -> Shown {
+pub(crate) fn job(job: job::Job) -> JobResponse {
     match job.consumer.clone() {
-        Some(consumer) => Shown::Delivery(Box::new(delivery(job, consumer))),
-        None => Shown::Erasure(erasure(&job)),
+        Some(consumer) => JobResponse::Delivery(Box::new(delivery(job, consumer))),
+        None => erasure(job),
     }
 }
 
-/// It has every member of a job, so that generated clients read both with one class.
-fn erasure(job: &job::Job) -> serde_json::Value {
-    serde_json::json!({
-        "job_id": job.id,
-        "kind": job.kind(),
-        "tenant": job.workspace,
-        "story_id": match &job.work { Work::Erasure(erasure) => Some(&erasure.story_id), _ => None },
-        "told": match &job.work { Work::Erasure(erasure) => &erasure.told[..], _ => &[] },
-        "state": job.state,
-        "consumer": "",
-        "moved": job.moved,
-        "scanned": job.scanned,
-        "progress": job.progress(),
-        "cancel_requested": false,
-        "started_at": job.started_at.map(Millis::to_rfc3339),
-        "created_at": job.created_at.to_rfc3339(),
-        "finished_at": job.finished_at.map(Millis::to_rfc3339),
-        "created_by": job.created_by,
-    })
+fn erasure(job: job::Job) -> JobResponse {
+    let (kind, progress) = (job.kind(), job.progress());
+    let (story_id, told) = match job.work {
+        Work::Erasure(work) => (work.story_id, work.told),
+        _ => Default::default(),
+    };
+    let mut erasure = Erasure::new(job.id, job.workspace, story_id, job.created_at, job.created_by);
+    (erasure.state, erasure.finished_at) = (job.state, job.finished_at);
+    (erasure.erased, erasure.told) = (job.moved, told);
+    JobResponse::Erasure {
+        erasure: Box::new(erasure),
+        kind,
+        consumer: "",
+        scanned: job.scanned,
+        progress,
+        started_at: job.started_at.map(Millis::to_rfc3339),
+        cancel_requested: false,
+    }
 }
 
 fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
@@ -149,16 +158,14 @@ pub(crate) async fn replay_preview(bus: &Bus, call: &Call, outcome: &mut Outcome
     let preview = principal
         .replay_preview(tenant, consumer, &replay_members(call)?)
         .await?;
-    let [first, last] =
-        [preview.first, preview.last].map(|heads| Vec::from_iter(heads.into_iter().map(story_message)));
-    let answer = serde_json::json!({
-        "count": preview.count,
-        "skipped": preview.skipped,
-        "complete": preview.complete,
-        "message_types": preview.types,
-        "first": first,
-        "last": last,
-    });
+    let mut answer = ReplayPreview::default();
+    (answer.count, answer.skipped) = (preview.count as u64, preview.skipped as u64);
+    answer.complete = preview.complete;
+    answer.message_types = (preview.types.into_iter())
+        .map(|(name, count)| (name, count as u64))
+        .collect();
+    answer.first = preview.first.into_iter().map(story_message).collect();
+    answer.last = preview.last.into_iter().map(story_message).collect();
     json(StatusCode::OK, &answer)
 }
 

@@ -156,26 +156,32 @@ struct Route {
 macro_rules! table {
     (@action) => { None };
     (@action $action:ident) => { Some(Action::$action) };
-    ($($method:ident $template:literal => $($handler:ident)::+ $(, $action:ident)?;)*) => {
-        &[$(Route {
+    ($([$function:ident] $($method:ident $template:literal => $($handler:ident)::+ $(, $action:ident)?;)*)*) => {
+        &[$($(Route {
             method: Method::$method,
             template: $template,
             action: table!(@action $($action)?),
             handler: |bus, call, outcome| Box::pin($($handler)::+(bus, call, outcome)),
-        }),*]
+        },)*)*]
     };
 }
 
 /// The routes of signed requests, which exist only where signatures are checked: on AWS.
 static SIGNED: &[Route] = table! {
+    [Publish]
     POST "/tenants/{tenant}/iam/messages" => publish::publish_by_role;
+    [Token]
     POST "/iam/token" => token::issue_by_role;
 };
 
-/// Every other route.
+/// Every other route, below the name of the function that serves it on AWS.
+/// `tests/template/run` compares these names with the routes of `template.yaml`.
 static TABLE: &[Route] = table! {
+    [Token]
     POST "/oauth/token" => token::issue;
     GET "/.well-known/jwks.json" => token::keys;
+
+    [Publish]
     GET "/.well-known/oauth-authorization-server" => token::metadata;
     GET "/openapi.json" => documents::openapi;
     GET "/asyncapi.json" => documents::asyncapi;
@@ -187,12 +193,16 @@ static TABLE: &[Route] = table! {
     POST "/jwt/messages:batch" => batch::publish;
     POST "/tenants/{tenant}/validate" => publish::validate;
     GET "/tenants/{tenant}/messages/{message_id}" => publish::state;
-    GET "/tenants/{tenant}/activity" => history::activity_list, ViewActivity;
 
+    [Pull]
     GET "/tenants/{tenant}/consumers/{consumer}/messages" => pull::receive;
     POST "/tenants/{tenant}/consumers/{consumer}/ack" => pull::acknowledge;
     POST "/tenants/{tenant}/consumers/{consumer}/nack" => pull::release;
     POST "/tenants/{tenant}/consumers/{consumer}/reject" => pull::reject;
+    GET "/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get;
+
+    [Admin]
+    GET "/tenants/{tenant}/activity" => history::activity_list, ViewActivity;
     GET "/tenants/{tenant}/consumers/{consumer}/skills" => pull::skills;
     GET "/tenants/{tenant}/consumers/{consumer}/queue" => admin::queue_get, ViewQueue;
     GET "/tenants/{tenant}/consumers/{consumer}/dead-letters" => dead_letters::list_page, ReadQueue;
@@ -205,7 +215,6 @@ static TABLE: &[Route] = table! {
     POST "/tenants/{tenant}/consumers/{consumer}/push-tests" => push::test, Redeliver;
     POST "/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/retry" => push::retry, Redeliver;
     POST "/tenants/{tenant}/consumers/{consumer}/pushes/{message_id}/dead-letter" => push::dead_letter, Redeliver;
-    GET "/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get;
 
     POST "/admin/tenants" => admin::tenant_create, ManageBus;
     GET "/admin/tenants" => admin::tenant_list, ViewAccount;

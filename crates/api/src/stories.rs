@@ -1,15 +1,14 @@
 //! Stories and their messages.
 
 use http::StatusCode;
-use serde::Serialize;
 use storybus_core::Bus;
 use storybus_core::domain::archived::Head;
-use storybus_core::ops::history::{Change, TitledStory};
+use storybus_core::ops::history::TitledStory;
 use storybus_core::ports::stories::NamedStory;
 use storybus_protocol::admin::{
-    ConsumerTrace, HandoverMembers, RESET_NOTE, Story, StoryMessage, StoryTimeline, TimelineStory,
+    Change, HandoverMembers, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset, StoryTimeline,
+    TimelineStory,
 };
-use storybus_protocol::id::MessageId;
 
 use crate::answer::{Answer, json, list};
 use crate::extract::{Call, Outcome, Query, authorized, object, page};
@@ -101,10 +100,7 @@ pub(crate) async fn reset(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
     let principal = authorized(bus, call, outcome).await?;
     let [tenant, story_id] = call.path();
     principal.story_reset(tenant, story_id).await?;
-    json(
-        StatusCode::OK,
-        &serde_json::json!({"story_id": story_id, "note": RESET_NOTE}),
-    )
+    json(StatusCode::OK, &StoryReset::new(story_id.to_owned()))
 }
 
 /// `POST …/stories/{story}/handover`.
@@ -113,23 +109,8 @@ pub(crate) async fn hand_over(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
     let [tenant, story_id] = call.path();
     let (members, shape) = object(call, |members| members.request::<HandoverMembers>())?;
     refuse_all(shape, Vec::new())?;
-    principal.story_hand_over(tenant, story_id, &members).await?;
-    json(
-        StatusCode::OK,
-        &serde_json::json!({"story_id": story_id, "owner": members.producer_id}),
-    )
-}
-
-#[derive(Serialize)]
-struct Event {
-    message: StoryMessage,
-    consumers: Vec<ConsumerTrace>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    phase: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    previous: Option<MessageId>,
-    changes: Vec<Change>,
-    more_changes: bool,
+    let owner = principal.story_hand_over(tenant, story_id, &members).await?;
+    json(StatusCode::OK, &StoryOwner::new(story_id.to_owned(), owner))
 }
 
 /// `GET …/story-history?story_id=&before=`: the newest message first.
@@ -143,13 +124,15 @@ pub(crate) async fn story_history(bus: &Bus, call: &Call, outcome: &mut Outcome)
         .story_history(tenant, &story_id, before.as_deref())
         .await?
         .events;
-    let events = found.entries.into_iter().map(|event| Event {
-        message: story_message(event.head),
-        consumers: event.consumers.into_iter().map(consumer_trace).collect(),
-        phase: event.phase,
-        previous: event.previous,
-        changes: event.changes,
-        more_changes: event.more_changes,
+    let events = found.entries.into_iter().map(|found| {
+        let consumers = found.consumers.into_iter().map(consumer_trace).collect();
+        let mut event = StoryEvent::new(story_message(found.head), consumers);
+        (event.phase, event.previous) = (found.phase, found.previous);
+        event.changes = (found.changes.into_iter())
+            .map(|change| Change::new(change.path, change.before, change.after))
+            .collect();
+        event.more_changes = found.more_changes;
+        event
     });
     list("events", events, found.next)
 }

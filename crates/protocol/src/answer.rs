@@ -45,9 +45,10 @@ pub struct Refused {
 
 /// What became of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum MessageState {
-    /// Recorded and not known published, also after the window.
+    /// Recorded, and not known to be published.
     InFlight,
     /// Published.
     Published,

@@ -16,6 +16,7 @@ pub const RUNNING_WITHIN: Duration = Duration::from_secs(120);
 
 /// Why a consumer needs attention, the most urgent reason first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Problem {
     /// An operator has blocked its access.
@@ -38,6 +39,7 @@ pub enum Problem {
 
 /// A consumer's problems, with the evidence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Health {
     /// The consumer.
     pub client_id: ConnectionId,
@@ -45,18 +47,21 @@ pub struct Health {
     pub tenant: WorkspaceId,
     /// Its name.
     pub name: String,
-    /// Empty if the consumer is fine. Problems that only a newer bus knows are left out.
+    /// The most urgent first; empty if the consumer is fine.
+    /// Problems that only a newer bus knows are left out.
     #[serde(deserialize_with = "known_problems")]
     pub problems: Vec<Problem>,
     /// Its queue.
     pub queue: Queue,
     /// When it last asked the bus for messages, up to a minute too early.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub last_receive_at: Option<Millis>,
     /// When it last acknowledged a message, up to a minute too early.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub last_acknowledge_at: Option<Millis>,
-    /// How the depth of its queue changed in the last hours, the oldest sample first.
+    /// How the depth of its queue changed in the last three hours, the oldest sample first.
     pub depth: Vec<Depth>,
     /// The oldest message of its queue. Absent on AWS: SQS does not show waiting messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,9 +104,11 @@ fn known_problems<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Prob
 
 /// The depth of a queue from one sample until the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Depth {
     /// When the sample was taken.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub at: Millis,
     /// Messages that waited or were in flight.
     pub messages: u64,
@@ -109,6 +116,7 @@ pub struct Depth {
 
 /// The oldest message of a queue. Later messages of its story wait for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Oldest {
     /// Its id.
     pub message_id: MessageId,

@@ -13,6 +13,8 @@ pub mod pull;
 pub mod push;
 pub mod rights;
 pub mod rule;
+#[cfg(feature = "schema")]
+mod schema;
 pub mod skills;
 pub mod time;
 mod violation;

@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::id::ConnectionId;
+#[cfg(feature = "schema")]
+use crate::schema::{ProducerId, RedeliveryMark};
 use crate::time::{Millis, rfc3339};
 
 /// The header of the answer to a receive that has the consumer's `max_receives`.
@@ -12,31 +14,39 @@ pub const MAX_RECEIVES: &str = "storybus-max-receives";
 
 /// The answer to a receive. `E` is the type that envelopes are read as, such as `Box<serde_json::value::RawValue>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Received<E> {
     /// At most 10. Empty when nothing came within the wait.
+    #[cfg_attr(feature = "schema", schemars(length(max = 10)))]
     pub messages: Vec<ReceivedMessage<E>>,
 }
 
 /// A message that is hidden from other receives until its visibility timeout ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReceivedMessage<E> {
     /// Settles this receive of the message. Opaque.
     pub receipt_handle: String,
     /// Its type.
     pub message_type: String,
     /// Its order group: messages with the same correlation id arrive in order.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "uuid")))]
     pub correlation_id: String,
     /// Its topic.
     pub topic: String,
     /// Who published it.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub producer_id: ConnectionId,
     /// How often it was received, this time included.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub receive_count: u32,
     /// When it came into the queue.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub enqueued_at: Millis,
     /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<RedeliveryMark>"))]
     pub redelivery: Option<String>,
     /// The W3C `traceparent` of the request that published it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

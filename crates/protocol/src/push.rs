@@ -11,18 +11,22 @@ use crate::time::{Millis, rfc3339};
 
 /// A secret that signs a consumer's webhooks. The engines store it in this form, too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PushSecret {
     /// Its id.
     pub secret_id: SecretId,
     /// `whsec_` and the key in base64, as the Standard Webhooks libraries take it.
+    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^whsec_")))]
     pub secret: ClientSecret,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
 }
 
 /// How a consumer's endpoint answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PushStatus {
     /// What the bus does now.
     /// One that only a newer bus knows is read as `Retrying`.
@@ -38,6 +42,7 @@ pub struct PushStatus {
     pub last_failure: Option<LastAnswer>,
     /// When the bus tries again after a failure.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub next_attempt_at: Option<Millis>,
     /// Whether the bus was started without pushes. Its state is then `paused`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -60,6 +65,7 @@ impl PushStatus {
 
 /// What the bus does with an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PushState {
     /// It sends each message as it comes.
@@ -88,9 +94,11 @@ impl fmt::Display for PushState {
 
 /// The result of a request to an endpoint, without the answer's body.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LastAnswer {
     /// When the request ended.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub at: Millis,
     /// The message that was sent.
     pub message_id: MessageId,
@@ -113,10 +121,12 @@ impl fmt::Display for LastAnswer {
 
 /// One request to a consumer's endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct PushAttempt {
     /// When the request began.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub at: Millis,
     /// How long it took.
     pub duration_ms: u64,
@@ -197,6 +207,7 @@ impl PushAttempt {
 
 /// What the bus made of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum PushResult {

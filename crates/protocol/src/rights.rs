@@ -8,6 +8,7 @@ use crate::id::WorkspaceId;
 
 /// The role of an operator. Each role includes those before it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum OperatorRole {
     /// Sees counts, settings and timelines.
@@ -52,12 +53,14 @@ impl fmt::Display for OperatorRole {
 
 /// A role with the workspaces in which it applies. The engines store it in this form, too.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Rights {
     /// The role.
     #[serde(default)]
     pub role: OperatorRole,
     /// The workspaces. Empty: all, including future ones.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = 100), extend("uniqueItems" = true)))]
     pub tenants: Vec<WorkspaceId>,
 }
 

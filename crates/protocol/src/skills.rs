@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 
 /// One configured instance of a skill. The bus stores it and does not interpret it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Registration {
@@ -15,7 +16,7 @@ pub struct Registration {
     pub skill_version: Option<String>,
     /// Tells this instance from others of the same skill.
     pub instance_label: String,
-    /// The instance's settings.
+    /// The instance's settings, nested at most 16 deep.
     pub values: Map<String, Value>,
     /// Whether the consumer should not run it for now.
     #[serde(default, skip_serializing_if = "Option::is_none")]

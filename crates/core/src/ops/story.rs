@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::try_join_all;
 use serde_json::json;
 use storybus_protocol::admin::HandoverMembers;
-use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 use storybus_protocol::rule;
 use storybus_som::story::StoryState;
 
@@ -182,7 +182,7 @@ impl Bus {
         tenant: &str,
         story_id: &str,
         members: &HandoverMembers,
-    ) -> Result<(), Refusal> {
+    ) -> Result<ConnectionId, Refusal> {
         let missing = || Refusal::of(RefusalKind::Invalid, vec![limits::missing("/producer_id")]);
         let producer = members.producer_id.as_deref().ok_or_else(missing)?;
         let key = story_key(&self.tenant_get(tenant).await?, story_id);
@@ -196,7 +196,8 @@ impl Bus {
             entry.previous = Some(json!({"owner": state.owner()}));
             Ok(Some(state.with_owner(owner.clone())))
         })
-        .await
+        .await?;
+        Ok(owner)
     }
 
     /// Writes what `change` makes of the story's state, or deletes the story for `None`.

@@ -6,9 +6,11 @@ use crate::time::{Millis, rfc3339};
 
 /// A change, a sign-in or a download. `D` is the type that the details are read as, such as `serde_json::Value`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AuditEntry<D> {
     /// When.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub at: Millis,
     /// A client's id, `sso:SUBJECT` for a user of single sign-on, or `storybus`.
     pub actor: String,

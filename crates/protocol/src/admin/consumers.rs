@@ -4,13 +4,17 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Warning, members, null_is_empty, nullable};
 use crate::id::{ConnectionId, WorkspaceId};
+#[cfg(feature = "schema")]
+use crate::schema::{ConsumerId, DisplayName, RoleArn, ShortText, TypePattern, UniqueList};
 use crate::skills::Registration;
 use crate::time::{Millis, rfc3339};
 
 /// A consumer. An empty list in its filter matches everything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Consumer {
     /// Its id, which is also its OAuth client id.
+    #[cfg_attr(feature = "schema", schemars(with = "ConsumerId"))]
     pub client_id: ConnectionId,
     /// Its workspace.
     pub tenant: WorkspaceId,
@@ -26,7 +30,7 @@ pub struct Consumer {
     pub max_receives: u32,
     /// How long a received message is hidden, unless a receive says otherwise.
     pub visibility_seconds: u32,
-    /// The AWS role that may read its queue directly.
+    /// The AWS role that may read its queue directly, on AWS.
     pub reader_role_arn: Option<String>,
     /// The endpoint that the bus posts its messages to. Only admins see its path and query.
     #[serde(default)]
@@ -55,9 +59,11 @@ pub struct Consumer {
     pub disabled: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
     /// In the answer to a write: when the new filter applies everywhere, if it does not yet.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub settled_by: Option<Millis>,
     /// In the answer to a write: valid settings that match no message.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -65,37 +71,54 @@ pub struct Consumer {
 }
 
 members! {
-    /// The settings of a new consumer, or those that change.
+    /// The settings of a new consumer, or those that change. The lengths of the three lists of its
+    /// filter multiply to at most 150.
     ConsumerMembers {
         /// 1 to 200 characters. A new consumer needs it.
+        #[schema(with = "DisplayName", extend("x-create" = "required"))]
         name: String,
         /// The types that it receives: exact types, `family.*` or `*`. Empty: all.
+        #[schema(with = "UniqueList<TypePattern>", length(max = 150))]
         message_types: Vec<String>,
         /// The beginnings of the topics that it receives. Empty: all.
+        #[schema(with = "UniqueList<ShortText>", length(max = 150))]
         topic_prefixes: Vec<String>,
         /// The systems whose messages it receives. Empty: all.
+        #[schema(with = "UniqueList<ShortText>", length(max = 150))]
         sources: Vec<String>,
         /// After so many receives a message becomes a dead letter: 1 to 1,000. The default is 5.
+        #[schema(range(min = 1, max = 1000), extend("x-default" = 5))]
         max_receives: Option<i64> = "nullable",
         /// How long a received message is hidden: 1 to 43,200. The default is 60.
+        #[schema(range(min = 1, max = 43_200), extend("x-default" = 60))]
         visibility_seconds: Option<i64> = "nullable",
-        /// The AWS role that may read its queue directly.
+        /// The AWS role that may read its queue directly, on AWS.
+        #[schema(with = "RoleArn")]
         reader_role_arn: Option<String> = "nullable",
         /// The endpoint that the bus posts its messages to. Without one, the consumer pulls.
+        #[schema(length(max = 2000))]
         push_url: Option<String> = "nullable",
         /// Whether it may start replays and redrives of its own queue. The default is `true`.
         self_service: Option<bool> = "nullable",
-        /// What it reads at `…/skills`: at most 100, and 32 KiB as JSON.
+        /// What it reads at `…/skills`: at most 100, and 32 KiB as JSON. Each pair of `skill_id` and
+        /// `instance_label` may occur once.
+        #[schema(length(max = 100))]
         registrations: Vec<Registration> = "null_is_empty",
-        /// Headers of each push, as `Name: value`. A name alone keeps the value that is stored.
+        /// Headers of each push, as `Name: value`. A name alone keeps the stored value, but not for
+        /// another host.
+        #[schema(length(max = 10))]
         push_headers: Vec<String> = "null_is_empty",
         /// The most requests at a time to the endpoint: 1 to 50. The default is 16, on AWS 50.
+        #[schema(range(min = 1, max = 50))]
         push_concurrency: Option<i64> = "nullable",
         /// Certificates in PEM: the endpoint's own, or its authority. No other is trusted then.
+        #[schema(length(max = 16_384))]
         push_trust: Option<String> = "nullable",
         /// Whether receives find nothing while messages wait. Only in a change.
+        #[schema(extend("x-create" = "absent"))]
         paused: bool,
         /// Whether its access is blocked. Only in a change.
+        #[schema(extend("x-create" = "absent"))]
         disabled: bool,
     }
 }

@@ -8,10 +8,13 @@ use super::members::members;
 use super::stories::StoryMessage;
 use crate::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
 use crate::newer::{StandIn, or_stand_in};
+#[cfg(feature = "schema")]
+use crate::schema::{TypePattern, UniqueList};
 use crate::time::{Millis, rfc3339};
 
 /// A replay or a redrive, which works in the background.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Job {
     /// Its id.
     pub job_id: JobId,
@@ -32,18 +35,22 @@ pub struct Job {
     /// How many messages it has looked at.
     pub scanned: u64,
     /// How far it is, from 0 to 1.
+    #[cfg_attr(feature = "schema", schemars(range(min = 0, max = 1)))]
     pub progress: f64,
     /// Of a redrive: the chosen dead letters. Absent: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_ids: Option<Vec<MessageId>>,
-    /// Of a redrive that is done: the chosen messages that were not among the dead letters.
+    /// Of a redrive that is done: the chosen messages that were no dead letters, or that another
+    /// redrive holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Vec<MessageId>>,
     /// Of a replay: the beginning of the range, inclusive.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub from: Option<Millis>,
     /// Of a replay: the end of the range, exclusive.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub to: Option<Millis>,
     /// Of a replay: the chosen message types. Empty: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,12 +72,15 @@ pub struct Job {
     pub skip_outdated: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
     /// When its first step was done.
     #[serde(default, with = "rfc3339::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub started_at: Option<Millis>,
     /// When it ended.
     #[serde(default, with = "rfc3339::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub finished_at: Option<Millis>,
     /// The operator or the consumer that made it.
     pub created_by: String,
@@ -83,13 +93,14 @@ pub struct Job {
 
 /// The job that erases a story. It has no queue, so it is not a [`Job`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Erasure {
     /// Its id.
     pub job_id: JobId,
     /// The workspace.
     pub tenant: WorkspaceId,
-    /// The story.
+    /// The story that an erasure removes.
     pub story_id: String,
     /// Its state. It cannot be cancelled.
     /// One that only a newer bus knows is read as `Running`.
@@ -100,19 +111,40 @@ pub struct Erasure {
     pub erased: u64,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
     /// When it ended.
     #[serde(default, with = "rfc3339::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub finished_at: Option<Millis>,
     /// The admin who made it.
     pub created_by: String,
-    /// The consumers in whose queues it has put the snapshot that kills the story.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// The consumers in whose queues an erasure has put the snapshot that kills the story.
+    #[serde(default)]
     pub told: Vec<ConnectionId>,
+}
+
+impl Erasure {
+    /// An erasure that has not begun.
+    #[must_use]
+    pub fn new(job_id: JobId, tenant: WorkspaceId, story_id: String, at: Millis, by: String) -> Self {
+        Self {
+            job_id,
+            tenant,
+            story_id,
+            state: JobState::Queued,
+            erased: 0,
+            created_at: at,
+            finished_at: None,
+            created_by: by,
+            told: Vec::new(),
+        }
+    }
 }
 
 /// What an erasure would remove.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ErasurePreview {
     /// The start of the last snapshot's headline.
@@ -126,6 +158,7 @@ pub struct ErasurePreview {
 
 /// What a job does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum JobKind {
     /// Moves dead letters back into the queue.
@@ -136,6 +169,7 @@ pub enum JobKind {
 
 /// The state of a job. The engines store it in this form, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
     /// It has not begun.
@@ -152,6 +186,7 @@ pub enum JobState {
 
 /// Why a job failed. The engines store it in this form, too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct JobError {
     /// The rule id.
     pub rule: String,
@@ -163,12 +198,16 @@ members! {
     /// Selects dead letters to redrive or delete. The default selects all.
     RedriveMembers {
         /// Only those of these messages, 1 to 1,000. It excludes `until`, `cause` and `reason`.
+        #[schema(with = "Vec<MessageId>", length(min = 1, max = 1000))]
         message_ids: Vec<String>,
         /// Only those that were dead letters at this time, in RFC 3339.
+        #[schema(with = "Millis")]
         until: String,
         /// `max_receives`: only those that were received too often.
+        #[schema(extend("enum" = ["max_receives"]))]
         cause: String,
         /// Only those that the consumer rejected with exactly this reason.
+        #[schema(length(min = 1, max = 1000))]
         reason: String,
         /// Of a redrive: leaves out snapshots whose story has accepted another one since. They stay
         /// dead letters.
@@ -180,15 +219,20 @@ members! {
     /// Selects archived messages to replay: a range of time, or the last snapshot of each story.
     ReplayMembers {
         /// The start of the range in RFC 3339, inclusive. Required without `latest`.
+        #[schema(with = "Millis")]
         from: String,
         /// The end of the range in RFC 3339, exclusive. Required without `latest`. A time in the
         /// future means now.
+        #[schema(with = "Millis")]
         to: String,
         /// Exact types, `family.*` or `*`. Empty: all.
+        #[schema(with = "UniqueList<TypePattern>", length(max = 100))]
         message_types: Vec<String>,
         /// Values of `payload.story_id`. Empty: all.
+        #[schema(with = "UniqueList<String>", length(max = 100), inner(length(min = 1, max = 1024)))]
         story_ids: Vec<String>,
         /// Correlation ids. Empty: all.
+        #[schema(with = "UniqueList<CorrelationId>", length(max = 100))]
         correlation_ids: Vec<String>,
         /// Delivers the last snapshot of each story. It excludes `from`, `to` and `message_types`.
         latest: bool,
@@ -198,7 +242,8 @@ members! {
 }
 
 /// What a replay would deliver.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct ReplayPreview {
     /// How many of the counted messages it would deliver.
@@ -217,6 +262,7 @@ pub struct ReplayPreview {
 
 /// What a redrive would find.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct RedrivePreview {
     /// How many of the counted dead letters the request selects, outdated ones included.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 /// What this bus refuses although it is valid elsewhere. The default has no limits, but allows push
 /// endpoints only on the public internet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Limits {

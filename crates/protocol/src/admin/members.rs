@@ -4,18 +4,28 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// Declares a request in which every member is optional. `= "nullable"` lets a member take `null`.
 ///
+/// `#[schema(…)]` takes the attributes of schemars, which describe a member in docs/openapi.json and
+/// check nothing. `x-create` says that a creation needs the member (`required`) or lacks it (`absent`).
+///
 /// The struct has a hidden field instead of `#[non_exhaustive]`. Programs use `..Default::default()`
 /// as usual. Our own crates list every field, so the compiler names a place that forgets a new one.
 macro_rules! members {
     ($(#[$doc:meta])* $name:ident {
-        $($(#[$field_doc:meta])* $field:ident: $type:ty $(= $read:literal)?,)*
+        $(
+            $(#[doc = $field_doc:tt])*
+            $(#[schema($($constraint:tt)*)])?
+            $field:ident: $type:ty $(= $read:tt)?,
+        )*
     }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(default, deny_unknown_fields)]
         pub struct $name {
             $(
-                $(#[$field_doc])*
+                $(#[doc = $field_doc])*
+                $(#[cfg_attr(feature = "schema", schemars($($constraint)*))])?
+                $(#[cfg_attr(feature = "schema", schemars(extend("x-null" = $read)))])?
                 #[serde(skip_serializing_if = "Option::is_none" $(, deserialize_with = $read)?)]
                 pub $field: Option<$type>,
             )*
@@ -54,6 +64,7 @@ pub(super) fn null_is_absent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 
 /// A valid setting that matches no message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Warning {
     /// Where it is in the request, as a JSON Pointer.
     pub path: String,

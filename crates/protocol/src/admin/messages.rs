@@ -5,10 +5,13 @@ use serde::{Deserialize, Serialize};
 use crate::answer::MessageState;
 use crate::id::{ConnectionId, MessageId};
 use crate::newer::{StandIn, or_stand_in};
+#[cfg(feature = "schema")]
+use crate::schema::{ConsumerId, ProducerId, RedeliveryMark};
 use crate::time::{Millis, rfc3339};
 
 /// Where a message is, for each consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MessageTrace {
     /// Its id.
     pub message_id: MessageId,
@@ -18,9 +21,11 @@ pub struct MessageTrace {
     pub state: MessageState,
     /// When it was recorded.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub recorded_at: Option<Millis>,
     /// When it was published.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub published_at: Option<Millis>,
     /// Whether it is in the archive.
     pub archived: bool,
@@ -29,11 +34,13 @@ pub struct MessageTrace {
     pub message_type: Option<String>,
     /// Its correlation id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "uuid")))]
     pub correlation_id: Option<String>,
     /// The story that it is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story_id: Option<String>,
     /// The producer.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub producer_id: ConnectionId,
     /// The consumers of the workspace.
     pub consumers: Vec<ConsumerTrace>,
@@ -41,8 +48,10 @@ pub struct MessageTrace {
 
 /// Where a message is, for one consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConsumerTrace {
     /// The consumer.
+    #[cfg_attr(feature = "schema", schemars(with = "ConsumerId"))]
     pub client_id: ConnectionId,
     /// The consumer's name.
     pub name: String,
@@ -52,6 +61,7 @@ pub struct ConsumerTrace {
 
 /// One delivery of a message to one consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Delivery {
     /// Its state.
     /// One that only a newer bus knows is read as `Delivered`.
@@ -62,24 +72,27 @@ pub struct Delivery {
     pub receive_count: Option<u32>,
     /// Since when it has this state.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub at: Option<Millis>,
     /// Of a dead letter: why, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<RedeliveryMark>"))]
     pub redelivery: Option<String>,
 }
 
 /// The state of a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
     /// In the queue.
     Waiting,
-    /// Received and not settled.
+    /// Received and not settled, or waiting for the delay of a `nack`.
     InFlight,
-    /// Put into the queue. The engine cannot tell what happened since.
+    /// On AWS: put into the queue, and no dead letter. SQS does not say more.
     Delivered,
     /// Acknowledged.
     Acknowledged,

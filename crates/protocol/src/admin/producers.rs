@@ -4,12 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Warning, members, nullable};
 use crate::id::{ConnectionId, WorkspaceId};
+#[cfg(feature = "schema")]
+use crate::schema::{DisplayName, ProducerId, RoleArn, ShortText, TypePattern, UniqueList};
 use crate::time::{Millis, rfc3339};
 
 /// A producer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Producer {
     /// Its id, which is also its OAuth client id.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub client_id: ConnectionId,
     /// Its workspace.
     pub tenant: WorkspaceId,
@@ -27,6 +31,7 @@ pub struct Producer {
     pub disabled: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
     /// In the answer to a write: valid settings that match no message.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -35,10 +40,13 @@ pub struct Producer {
 
 /// A token bucket. The engines store it in this form, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Rate {
     /// Refill, requests a second.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 1_000_000)))]
     pub per_second: u32,
     /// Size of the bucket.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 1_000_000)))]
     pub burst: u32,
 }
 
@@ -46,30 +54,38 @@ members! {
     /// The settings of a new producer, or those that change.
     ProducerMembers {
         /// 1 to 200 characters. A new producer needs it.
+        #[schema(with = "DisplayName", extend("x-create" = "required"))]
         name: String,
         /// The systems that it may publish for, at most 50. Each has one producer on the whole bus. A
         /// new producer needs the list, which may be empty.
+        #[schema(with = "UniqueList<ShortText>", length(max = 50), extend("x-create" = "required"))]
         system_ids: Vec<String>,
         /// The types that it may publish, at most 150: exact types, `family.*` or `*`. A new producer
         /// needs the list. An empty one allows nothing.
+        #[schema(with = "UniqueList<TypePattern>", length(max = 150), extend("x-create" = "required"))]
         message_types: Vec<String>,
         /// The AWS role that may publish as this producer.
+        #[schema(with = "RoleArn")]
         role_arn: Option<String> = "nullable",
         /// Its rate limit. The default is none.
         rate: Option<RateMembers> = "nullable",
         /// Whether its access is blocked. Only in a change.
+        #[schema(extend("x-create" = "absent"))]
         disabled: bool,
     }
 }
 
 /// A rate limit in a request. Both numbers are 1 to 1,000,000.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "a table with per_second and burst")]
 #[non_exhaustive]
 pub struct RateMembers {
     /// Requests a second.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 1_000_000)))]
     pub per_second: i64,
     /// Requests at once.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 1_000_000)))]
     pub burst: i64,
 }
 

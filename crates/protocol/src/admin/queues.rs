@@ -4,10 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ConnectionId, JobId, MessageId};
 use crate::newer::{StandIn, or_stand_in};
+#[cfg(feature = "schema")]
+use crate::schema::{ProducerId, RedeliveryMark};
 use crate::time::{Millis, rfc3339};
 
-/// How full a consumer's queue is.
+/// How full a consumer's queue is: exact on one machine, approximate on AWS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Queue {
     /// Messages that can be received.
     pub visible: u64,
@@ -25,6 +28,7 @@ pub struct Queue {
 
 /// The answer to a purge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Purged {
     /// How many messages were removed.
     pub purged: u64,
@@ -32,26 +36,31 @@ pub struct Purged {
 
 /// A message that the consumer could not process. `E` is the type that envelopes are read as.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeadLetter<E> {
     /// Its id.
     pub message_id: MessageId,
     /// Its type.
     pub message_type: String,
     /// Its order group.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "uuid")))]
     pub correlation_id: String,
     /// Its topic.
     pub topic: String,
     /// Who published it.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub producer_id: ConnectionId,
     /// How often it was received.
     pub receive_count: u32,
     /// When it came into the queue.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub enqueued_at: Millis,
     /// When it became a dead letter.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub dead_lettered_at: Millis,
-    /// Why.
+    /// Why it became a dead letter.
     /// One that only a newer bus knows is read as `Rejected`.
     #[serde(deserialize_with = "or_stand_in")]
     pub cause: Cause,
@@ -59,6 +68,7 @@ pub struct DeadLetter<E> {
     pub reason: String,
     /// `replay:<job>` or `redrive:<job>`, if a job delivered it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<RedeliveryMark>"))]
     pub redelivery: Option<String>,
     /// The redrive that is moving it now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,6 +82,7 @@ pub struct DeadLetter<E> {
 
 /// Why a message became a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
     /// It was received as often as the consumer allows, and never acknowledged.
@@ -82,6 +93,7 @@ pub enum Cause {
 
 /// The dead letters that have one cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct DeadLetterGroup {
     /// Why they became dead letters.
@@ -94,14 +106,17 @@ pub struct DeadLetterGroup {
     pub count: u64,
     /// When the first became a dead letter.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub first_at: Millis,
     /// When the last became a dead letter.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub last_at: Millis,
 }
 
 /// The answer to a deletion of dead letters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct DeadLettersDeleted {
     /// How many this request has deleted.

@@ -5,10 +5,13 @@ use serde::{Deserialize, Serialize};
 use super::members::members;
 use super::messages::ConsumerTrace;
 use crate::id::{ConnectionId, MessageId};
+#[cfg(feature = "schema")]
+use crate::schema::ProducerId;
 use crate::time::{Millis, rfc3339};
 
 /// A story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Story {
     /// Its id, if its messages name one.
     pub story_id: Option<String>,
@@ -17,26 +20,30 @@ pub struct Story {
     /// The snapshot's sequence number: a whole number of any size, as text.
     pub sequence_number: Option<String>,
     /// The snapshot's own time, as sent.
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub updated_at: Option<String>,
     /// The snapshot's story type.
     pub story_type: Option<String>,
-    /// The start of the snapshot's headline. Not for viewers.
+    /// The snapshot's headline, cut to 160 bytes with an ellipsis. Not for viewers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headline: Option<String>,
-    /// The start of the snapshot's slug. Not for viewers.
+    /// The first 64 bytes of the snapshot's slug. Not for viewers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slug: Option<String>,
     /// The snapshot's `lifecycle.phase`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
     /// The story's first correlation id.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "uuid")))]
     pub correlation_id: String,
     /// When the bus saw it first.
     #[serde(default, with = "rfc3339::option")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub begun_at: Option<Millis>,
     /// The producer of its first snapshot, or the one that it was handed over to. Absent if a release
     /// without owners accepted its last snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<ProducerId>"))]
     pub owner: Option<ConnectionId>,
     /// Whether the bus takes its next snapshot as a first one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -47,12 +54,14 @@ members! {
     /// The new owner of a story.
     HandoverMembers {
         /// A producer of the workspace. Required.
+        #[schema(with = "ProducerId", extend("x-create" = "required"))]
         producer_id: String,
     }
 }
 
 /// A message of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct StoryMessage {
     /// Its id.
     pub message_id: MessageId,
@@ -60,12 +69,15 @@ pub struct StoryMessage {
     pub message_type: String,
     /// When it was published.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub published_at: Millis,
     /// The producer.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub producer_id: ConnectionId,
     /// The system that it came from.
     pub system_id: String,
     /// Its correlation id.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "uuid")))]
     pub correlation_id: String,
     /// The story's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,6 +119,7 @@ pub enum TimelineStory {
 
 /// A message of a story, with its deliveries and what it changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct StoryEvent {
     /// The message.
@@ -119,7 +132,7 @@ pub struct StoryEvent {
     /// Of a snapshot: the one before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<MessageId>,
-    /// The first changes since that snapshot.
+    /// The first eight changes since that snapshot. Empty for viewers.
     pub changes: Vec<Change>,
     /// Whether there are more changes.
     pub more_changes: bool,
@@ -127,6 +140,7 @@ pub struct StoryEvent {
 
 /// What changed from one payload to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Difference {
     /// The first 200 changes.
@@ -137,14 +151,15 @@ pub struct Difference {
 
 /// A value that was added, changed or removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Change {
     /// The names that lead to it. An entry of a list is named by its id, such as its `asset_id`.
     pub path: Vec<String>,
-    /// The start of its former value, as JSON text. Absent if it was added.
+    /// The first 2,000 bytes of its former value, as JSON text. Absent if it was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// The start of its new value, as JSON text. Absent if it was removed.
+    /// The first 2,000 bytes of its new value, as JSON text. Absent if it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -160,20 +175,63 @@ pub const ERASURE_NOTE: &str = "Its messages leave the archive, the queues and t
 
 /// The answer to a reset of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct StoryReset {
     /// The story.
     pub story_id: String,
-    /// [`RESET_NOTE`], for people.
+    /// What consumers must do, for people.
     pub note: String,
 }
 
 /// The answer to a handover of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct StoryOwner {
     /// The story.
     pub story_id: String,
     /// The producer that it belongs to now.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
     pub owner: ConnectionId,
+}
+
+impl StoryEvent {
+    /// An event without changes.
+    #[must_use]
+    pub fn new(message: StoryMessage, consumers: Vec<ConsumerTrace>) -> Self {
+        Self {
+            message,
+            consumers,
+            phase: None,
+            previous: None,
+            changes: Vec::new(),
+            more_changes: false,
+        }
+    }
+}
+
+impl Change {
+    /// The change of the value at `path`.
+    #[must_use]
+    pub fn new(path: Vec<String>, before: Option<String>, after: Option<String>) -> Self {
+        Self { path, before, after }
+    }
+}
+
+impl StoryReset {
+    /// The answer for this story, with [`RESET_NOTE`].
+    #[must_use]
+    pub fn new(story_id: String) -> Self {
+        let note = RESET_NOTE.to_owned();
+        Self { story_id, note }
+    }
+}
+
+impl StoryOwner {
+    /// The answer for this story.
+    #[must_use]
+    pub fn new(story_id: String, owner: ConnectionId) -> Self {
+        Self { story_id, owner }
+    }
 }

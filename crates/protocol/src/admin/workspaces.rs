@@ -4,10 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{members, nullable};
 use crate::id::WorkspaceId;
+#[cfg(feature = "schema")]
+use crate::schema::DisplayName;
 use crate::time::{Millis, rfc3339};
 
 /// A workspace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Tenant {
     /// Its id.
     pub tenant: WorkspaceId,
@@ -18,12 +21,14 @@ pub struct Tenant {
     /// How many days a story's last snapshot is kept after its last change. `None`: as long as the
     /// archive keeps a message.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 3650)))]
     pub snapshot_days: Option<u32>,
     /// Whether only a story's owner may publish its snapshots.
     #[serde(default)]
     pub enforce_story_owner: bool,
     /// When it was made.
     #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub created_at: Millis,
 }
 
@@ -31,11 +36,14 @@ members! {
     /// The settings of a new workspace, or those that change.
     TenantMembers {
         /// 1 to 200 characters. A new workspace needs it.
+        #[schema(with = "DisplayName", extend("x-create" = "required"))]
         name: String,
         /// Whether message types without a schema are rejected. The default is `false`.
+        #[schema(extend("x-default" = false))]
         strict_message_types: Option<bool> = "nullable",
         /// How many days a story's last snapshot is kept after its last change: 1 to 3,650. The
         /// default is the archive's time.
+        #[schema(range(min = 1, max = 3650))]
         snapshot_days: Option<i64> = "nullable",
         /// Whether only a story's owner may publish its snapshots. The default is `false`.
         enforce_story_owner: Option<bool> = "nullable",

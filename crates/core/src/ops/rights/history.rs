@@ -22,7 +22,7 @@ checked! {
     fn story_timeline(tenant: &str, story_id: &str, after: Option<&str>, limit: usize) -> StoryTimeline,
         needs ViewWorkspace in tenant;
     /// Makes a producer the owner of a story.
-    fn story_hand_over(tenant: &str, story_id: &str, members: &HandoverMembers) -> (),
+    fn story_hand_over(tenant: &str, story_id: &str, members: &HandoverMembers) -> ConnectionId,
         needs RepairStory in tenant, with actor;
     /// Says what an erasure would remove.
     fn erasure_preview(tenant: &str, story_id: &str) -> ErasurePreview,
