@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use crate::admin::ClientSecret;
 use crate::id::{ConnectionId, CorrelationId, JobId, MessageId, SecretId, WorkspaceId};
 use crate::time::Millis;
 
@@ -36,7 +35,6 @@ text_schemas! {
     SecretId { "pattern": "^s[A-Za-z0-9_-]{1,63}$" }
     JobId { "pattern": "^j[A-Za-z0-9_-]{1,63}$" }
     ConnectionId {}
-    ClientSecret {}
     MessageId { "format": "uuid" }
     CorrelationId { "format": "uuid" }
     Millis { "format": "date-time" }

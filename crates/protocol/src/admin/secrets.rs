@@ -51,6 +51,7 @@ pub struct Secret {
 
 /// The text of a secret. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct ClientSecret(pub String);
 
