@@ -1,4 +1,9 @@
-//! Requests to one bus as one client, with a token, and their retries.
+//! Requests to one bus as one client, with a token.
+
+mod call;
+mod failure;
+mod retries;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +13,19 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::Url;
 use storybus_protocol::rule;
 
-use crate::answer::{About, Left};
+use self::call::Below;
+pub(crate) use self::call::Call;
+pub(crate) use self::failure::Failed;
+pub use self::retries::Retrying;
+pub(crate) use self::settings::settings;
+use crate::answer::Left;
 use crate::config::{BusConfig, BusConfigError};
-use crate::error::{Error, Rejection};
+use crate::error::Error;
 use crate::http::{Authorities, Http, NoReply, NoReplyKind, Options, Reply, seconds, within};
-use crate::ports::{Clock, Random, SystemClock, SystemRandom, fraction};
-use crate::retry::{Limits, is_temporary};
+use crate::ports::{Clock, Random, SystemClock, SystemRandom};
 use crate::signer::Signer;
-use crate::text::{is_object, percent_encoded, without};
-use crate::token::{NoToken, Token, Tokens};
+use crate::text::{is_object, percent_encoded};
+use crate::token::{Token, Tokens};
 
 /// How long one request may take by default, in addition to the time that the bus is asked to wait.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -24,16 +33,6 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The most bytes of an answer: ten messages of the largest size.
 pub(crate) const MAX_ANSWER: usize = 16 * 1024 * 1024;
-
-/// A failed attempt that is followed by another one.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct Retrying<'a> {
-    /// Why it failed.
-    pub reason: &'a str,
-    /// The pause before the next attempt.
-    pub pause: Duration,
-}
 
 type OnRetry = Arc<dyn Fn(&Retrying<'_>) + Send + Sync>;
 
@@ -49,93 +48,6 @@ pub(crate) struct Connection {
     pub(crate) timeout: Duration,
     pub(crate) patience: Duration,
     pub(crate) on_retry: Option<OnRetry>,
-}
-
-/// One request.
-pub(crate) struct Call<'a> {
-    method: Method,
-    /// Below the base URL, with its query.
-    path: &'a str,
-    below: Below,
-    body: &'a [u8],
-    content_type: &'static str,
-    message_id: Option<&'a str>,
-    work: Duration,
-}
-
-/// What the path of a request is relative to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Below {
-    Base,
-    Workspace,
-    Consumer,
-}
-
-impl<'a> Call<'a> {
-    pub(crate) fn new(method: Method, path: &'a str, body: &'a [u8]) -> Self {
-        Self {
-            method,
-            path,
-            below: Below::Base,
-            body,
-            content_type: "application/json",
-            message_id: None,
-            work: Duration::ZERO,
-        }
-    }
-
-    /// A request of a consumer, with a path below its own.
-    pub(crate) fn of_consumer(method: Method, path: &'a str, body: &'a [u8]) -> Self {
-        Self {
-            below: Below::Consumer,
-            ..Self::new(method, path, body)
-        }
-    }
-
-    /// Publishes an envelope, which has this id.
-    pub(crate) fn publish(envelope: &'a [u8], message_id: Option<&'a str>) -> Self {
-        Self {
-            message_id,
-            ..Self::new(Method::POST, "jwt/messages", envelope)
-        }
-    }
-
-    /// Publishes an envelope from each line.
-    pub(crate) fn publish_batch(lines: &'a [u8]) -> Self {
-        Self {
-            content_type: "application/x-ndjson",
-            ..Self::new(Method::POST, "jwt/messages:batch", lines)
-        }
-    }
-
-    /// Checks an envelope without publishing it.
-    pub(crate) fn validate(envelope: &'a [u8]) -> Self {
-        Self {
-            below: Below::Workspace,
-            ..Self::new(Method::POST, "validate", envelope)
-        }
-    }
-
-    /// How long the bus may take in addition to the time limit of a request.
-    pub(crate) fn work(self, work: Duration) -> Self {
-        Self { work, ..self }
-    }
-}
-
-/// An attempt without a final answer, or with a rejection.
-pub(crate) struct Failed {
-    /// The result of the call, if this attempt is the last.
-    pub(crate) error: Error,
-    /// Why it failed, in a few words.
-    pub(crate) reason: String,
-    /// Whether another attempt may succeed.
-    pub(crate) temporary: bool,
-    /// How long the bus asks to wait.
-    pub(crate) retry_after: Option<Duration>,
-    /// Whether the bus may have received the request.
-    pub(crate) sent: bool,
-    /// Whether the bus may have done what was asked.
-    pub(crate) done: bool,
 }
 
 impl crate::Operator {
@@ -321,32 +233,6 @@ impl Connection {
         }
     }
 
-    pub(crate) fn rejected(&self, reply: &Reply, token: &Token) -> Failed {
-        // The server may not be a bus, and may repeat what it was sent.
-        let secret = self.tokens.secret();
-        let mut secrets = vec![token.text(), secret.expose()];
-        // A bus issues longer ones. A short one may be part of a word.
-        secrets.retain(|secret| secret.len() >= 16);
-        let body = without(String::from_utf8_lossy(&reply.body).into_owned(), &secrets);
-        let rejection = Rejection::read(reply.status, body);
-        let first = rejection.violations.first();
-        // A proxy's answer and an internal error leave open whether the bus has done it.
-        let undone = [
-            rule::BUS_UNAVAILABLE,
-            rule::RATE_EXCEEDED,
-            rule::BATCH_NOT_ATTEMPTED,
-        ];
-        let undone = undone.into_iter().any(|rule| rejection.has(rule));
-        Failed {
-            reason: rejection.summary(),
-            temporary: is_temporary(reply.status, first.map(|violation| violation.rule.as_str())),
-            retry_after: reply.retry_after,
-            sent: true,
-            done: reply.status >= 500 && !undone,
-            error: Error::Rejected(rejection),
-        }
-    }
-
     /// The result of the work, if there is one within this time.
     pub(crate) async fn in_time<T>(
         &self,
@@ -362,90 +248,6 @@ impl Connection {
             })
         });
         done.map_err(|no_reply| self.no_reply(&no_reply))
-    }
-
-    pub(crate) fn no_reply(&self, no_reply: &NoReply) -> Failed {
-        let sent = no_reply.left == Left::Maybe;
-        let url = &self.base;
-        let reason = match no_reply.kind {
-            NoReplyKind::ConnectionRefused => {
-                format!("{url} cannot be reached: the connection was refused; is the bus running?")
-            }
-            _ => format!("{url} cannot be reached: {}", no_reply.detail),
-        };
-        let no_tls = no_reply.kind == NoReplyKind::NoTls;
-        let needs_tls = no_reply.kind == NoReplyKind::NeedsTls;
-        // At the first contact this is a missing setting. Later it may be a renewal that gets undone.
-        let untrusted = no_reply.kind == NoReplyKind::Untrusted && !self.http.has_had_answer();
-        Failed {
-            error: if no_tls {
-                Error::NoTls { url: url.to_string() }
-            } else if needs_tls {
-                Error::Invalid(reason.clone())
-            } else {
-                Error::Unavailable {
-                    reason: reason.clone(),
-                    sent,
-                }
-            },
-            reason,
-            temporary: !(no_tls || needs_tls || untrusted),
-            retry_after: None,
-            sent,
-            done: sent,
-        }
-    }
-
-    pub(crate) fn no_token(&self, no_token: NoToken) -> Failed {
-        if let Some(no_reply) = &no_token.no_reply {
-            return Failed {
-                sent: false,
-                done: false,
-                ..self.no_reply(no_reply)
-            };
-        }
-        let temporary = no_token.about == About::Moment;
-        let reason = no_token.detail;
-        let error = match no_token.status {
-            Some(400 | 401) => Error::Login(reason.clone()),
-            _ if temporary => Error::Unavailable {
-                reason: reason.clone(),
-                sent: false,
-            },
-            _ if self.tokens.is_signed() => Error::Login(reason.clone()),
-            _ => Error::NotABus(reason.clone()),
-        };
-        Failed {
-            error,
-            reason,
-            temporary,
-            retry_after: no_token.retry_after,
-            sent: false,
-            done: false,
-        }
-    }
-
-    /// The retries of one call. A call that is not `repeatable` ends when the bus may have done it.
-    pub(crate) fn retries(&self, repeatable: bool) -> Retries<'_> {
-        Retries {
-            connection: self,
-            repeatable,
-            failing_since: None,
-            failed: 0,
-            sent: false,
-            lost: false,
-        }
-    }
-
-    /// Repeats a call until its answer is final, or the time for retries is over.
-    pub(crate) async fn until_final(&self, call: &Call<'_>, repeatable: bool) -> Result<Reply, Error> {
-        let mut retries = self.retries(repeatable);
-        loop {
-            match self.call(call).await {
-                Ok(reply) => return Ok(reply),
-                Err(failed) => retries.after(failed).await?,
-            }
-        }
     }
 }
 
@@ -463,179 +265,3 @@ pub(crate) fn snapshot_of(reply: Result<Reply, Error>) -> Result<Option<String>,
         },
     }
 }
-
-impl Failed {
-    /// The request could not be created.
-    pub(crate) fn unsent(error: Error) -> Self {
-        Self {
-            reason: error.to_string(),
-            error,
-            temporary: false,
-            retry_after: None,
-            sent: false,
-            done: false,
-        }
-    }
-
-    /// The answer is no answer of a bus.
-    pub(crate) fn not_a_bus(why: String) -> Self {
-        Self {
-            sent: true,
-            done: true,
-            ..Self::unsent(Error::NotABus(why))
-        }
-    }
-
-    /// Whether the bus rejected the request by this rule.
-    pub(crate) fn has(&self, rule: &str) -> bool {
-        matches!(&self.error, Error::Rejected(rejection) if rejection.has(rule))
-    }
-
-    /// Whether the bus does not have what was asked for.
-    pub(crate) fn is_not_found(&self) -> bool {
-        matches!(&self.error, Error::Rejected(rejection) if rejection.status == 404)
-    }
-}
-
-/// The retries of one call.
-pub(crate) struct Retries<'a> {
-    connection: &'a Connection,
-    repeatable: bool,
-    /// When the first attempt failed. Before that, it may have waited long for a message.
-    failing_since: Option<Duration>,
-    failed: u32,
-    sent: bool,
-    lost: bool,
-}
-
-impl Retries<'_> {
-    /// Whether an attempt has failed.
-    pub(crate) fn have_begun(&self) -> bool {
-        self.failed > 0
-    }
-
-    /// Whether an earlier attempt, whose answer was lost, may have done what was asked.
-    pub(crate) fn lost(&self) -> bool {
-        self.lost
-    }
-
-    /// Returns after the pause before the next attempt, or with the result of the call.
-    pub(crate) async fn after(&mut self, failed: Failed) -> Result<(), Error> {
-        let Failed { error, reason, .. } = failed;
-        if failed.done && !self.repeatable {
-            return Err(Error::Unknown { reason });
-        }
-        self.sent |= failed.sent;
-        self.lost |= failed.done;
-        if !failed.temporary {
-            return Err(error);
-        }
-        self.failed = self.failed.saturating_add(1);
-        let connection = self.connection;
-        let clock = connection.http.clock();
-        let now = clock.elapsed();
-        let since = *self.failing_since.get_or_insert(now);
-        let left = connection.patience.saturating_sub(now.saturating_sub(since));
-        if left.is_zero() {
-            return Err(Error::Unavailable {
-                reason,
-                sent: self.sent,
-            });
-        }
-        // Zero would mean requests as fast as the network allows.
-        let asked = failed.retry_after.filter(|wait| !wait.is_zero());
-        // After the last pause there is one more attempt.
-        let pause = Limits::default()
-            .delay(self.failed, asked, fraction(&*connection.random))
-            .min(left);
-        if let Some(on_retry) = &connection.on_retry {
-            on_retry(&Retrying {
-                reason: &reason,
-                pause,
-            });
-        }
-        clock.sleep(pause).await;
-        Ok(())
-    }
-}
-
-/// The settings that [`Producer`](crate::Producer), [`Consumer`](crate::Consumer) and
-/// [`Operator`](crate::Operator) share.
-macro_rules! settings {
-    ($client:ident) => {
-        impl $client {
-            /// Connects to this bus as this client. Nothing is sent before the first call.
-            pub fn new(config: $crate::BusConfig) -> Result<Self, $crate::BusConfigError> {
-                Self::with_ports(
-                    config,
-                    std::sync::Arc::new($crate::ports::SystemClock),
-                    std::sync::Arc::new($crate::ports::SystemRandom),
-                )
-            }
-
-            /// The same, and trusts these authorities for this bus.
-            pub fn with_authorities(
-                config: $crate::BusConfig,
-                authorities: &$crate::http::Authorities,
-            ) -> Result<Self, $crate::BusConfigError> {
-                let clock = std::sync::Arc::new($crate::ports::SystemClock);
-                let random = std::sync::Arc::new($crate::ports::SystemRandom);
-                $crate::connection::Connection::trusting(&config, authorities, None, clock, random)
-                    .map(Self::from)
-            }
-
-            /// The same with another clock and other randomness, for tests.
-            pub fn with_ports(
-                config: $crate::BusConfig,
-                clock: std::sync::Arc<dyn $crate::ports::Clock>,
-                random: std::sync::Arc<dyn $crate::ports::Random>,
-            ) -> Result<Self, $crate::BusConfigError> {
-                Ok($crate::connection::Connection::new(&config, None, clock, random)?.into())
-            }
-
-            /// How long a call is retried after its first failure: 60 s by default.
-            #[must_use]
-            pub fn patience(mut self, patience: std::time::Duration) -> Self {
-                self.0.patience = patience;
-                self
-            }
-
-            /// How long one request may take: 15 s by default.
-            #[must_use]
-            pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
-                self.0.timeout = timeout;
-                self
-            }
-
-            /// Calls this function before each pause, for logs.
-            #[must_use]
-            pub fn on_retry(
-                mut self,
-                notify: impl Fn(&$crate::Retrying<'_>) + Send + Sync + 'static,
-            ) -> Self {
-                self.0.on_retry = Some(std::sync::Arc::new(notify));
-                self
-            }
-
-            /// A valid access token, for requests that another HTTP client sends.
-            pub async fn access_token(&self) -> Result<$crate::Secret, $crate::Error> {
-                self.0.access_token().await
-            }
-
-            /// The client id.
-            #[must_use]
-            pub fn client_id(&self) -> String {
-                self.0.tokens.client_id()
-            }
-        }
-
-        impl std::fmt::Debug for $client {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.debug_struct(stringify!($client))
-                    .field("client_id", &self.client_id())
-                    .finish_non_exhaustive()
-            }
-        }
-    };
-}
-pub(crate) use settings;

@@ -1,0 +1,76 @@
+//! One request, before it has a URL and a token.
+
+use std::time::Duration;
+
+use http::Method;
+
+/// One request.
+pub(crate) struct Call<'a> {
+    pub(super) method: Method,
+    /// Below the base URL, with its query.
+    pub(super) path: &'a str,
+    pub(super) below: Below,
+    pub(super) body: &'a [u8],
+    pub(super) content_type: &'static str,
+    pub(super) message_id: Option<&'a str>,
+    pub(super) work: Duration,
+}
+
+/// What the path of a request is relative to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Below {
+    Base,
+    Workspace,
+    Consumer,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new(method: Method, path: &'a str, body: &'a [u8]) -> Self {
+        Self {
+            method,
+            path,
+            below: Below::Base,
+            body,
+            content_type: "application/json",
+            message_id: None,
+            work: Duration::ZERO,
+        }
+    }
+
+    /// A request of a consumer, with a path below its own.
+    pub(crate) fn of_consumer(method: Method, path: &'a str, body: &'a [u8]) -> Self {
+        Self {
+            below: Below::Consumer,
+            ..Self::new(method, path, body)
+        }
+    }
+
+    /// Publishes an envelope, which has this id.
+    pub(crate) fn publish(envelope: &'a [u8], message_id: Option<&'a str>) -> Self {
+        Self {
+            message_id,
+            ..Self::new(Method::POST, "jwt/messages", envelope)
+        }
+    }
+
+    /// Publishes an envelope from each line.
+    pub(crate) fn publish_batch(lines: &'a [u8]) -> Self {
+        Self {
+            content_type: "application/x-ndjson",
+            ..Self::new(Method::POST, "jwt/messages:batch", lines)
+        }
+    }
+
+    /// Checks an envelope without publishing it.
+    pub(crate) fn validate(envelope: &'a [u8]) -> Self {
+        Self {
+            below: Below::Workspace,
+            ..Self::new(Method::POST, "validate", envelope)
+        }
+    }
+
+    /// How long the bus may take in addition to the time limit of a request.
+    pub(crate) fn work(self, work: Duration) -> Self {
+        Self { work, ..self }
+    }
+}
