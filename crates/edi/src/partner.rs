@@ -13,7 +13,7 @@ use storybus_sender::answer::Left;
 use storybus_sender::ports::Clock;
 use storybus_sender::transport::Schedule;
 use storybus_sender::transport::connection::{
-    ConnectionSettings, CredentialHeaders, Credentials, OAuth2Client,
+    ConnectionSettings, CredentialHeaders, OAuth2Client, PartnerCredentials,
 };
 use storybus_sender::transport::rest::Span;
 use storybus_sender::{Key, Message, Target};
@@ -48,7 +48,7 @@ pub struct Partner {
     pub(crate) content_type: Option<String>,
     pub(crate) checks: Option<Checks>,
     pub(crate) agreement: Agreement,
-    credentials: Credentials,
+    credentials: PartnerCredentials,
     connector: Connector,
 }
 
@@ -299,7 +299,7 @@ fn schedule(
     })
 }
 
-fn credentials(config: &PartnerConfig, oauth2: Option<OAuth2Client>) -> Result<Credentials, String> {
+fn credentials(config: &PartnerConfig, oauth2: Option<OAuth2Client>) -> Result<PartnerCredentials, String> {
     const RESERVED: [&str; 11] = [
         "as2-",
         "connection",
@@ -313,7 +313,7 @@ fn credentials(config: &PartnerConfig, oauth2: Option<OAuth2Client>) -> Result<C
         "receipt-",
         "transfer-",
     ];
-    let mut credentials = Credentials::new(oauth2);
+    let mut credentials = PartnerCredentials::new(oauth2);
     for (given, text) in &config.headers {
         let name = HeaderName::try_from(given).map_err(|_| format!("{given:?} is not a header name"))?;
         if RESERVED.iter().any(|start| name.as_str().starts_with(start)) {

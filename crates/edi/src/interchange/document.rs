@@ -9,7 +9,7 @@ use super::{Interchange, Reference};
 
 /// An EDIFACT message or an X12 transaction set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Document {
+pub(crate) struct InterchangeDocument {
     /// The control number and the type of its group. Empty without one.
     pub(super) group: String,
     pub(super) group_kind: String,
@@ -49,7 +49,7 @@ pub(crate) fn without_zeros(control: &str) -> &str {
 
 impl Interchange {
     /// A document's number, or else its control number.
-    pub(crate) fn label(&self, document: &Document) -> &Reference {
+    pub(crate) fn label(&self, document: &InterchangeDocument) -> &Reference {
         let own = &self.references[document.references.clone()];
         own.iter()
             .find(|it| is_document_number(&it.name))

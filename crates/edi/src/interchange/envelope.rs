@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::acknowledgment;
 use super::aperak::Aperak;
-use super::document::Document;
+use super::document::InterchangeDocument;
 use super::element::{CORRECTION, Element, marks_correction};
 use super::segment::{Segment, Segments, skip_padding};
 use super::{Interchange, Reference, Standard, SyntaxError};
@@ -313,7 +313,7 @@ impl Walk<'_> {
         let (group, group_kind) = group
             .map(|open| (open.reference.clone(), open.kind.clone()))
             .unwrap_or_default();
-        self.found.documents.push(Document {
+        self.found.documents.push(InterchangeDocument {
             group,
             group_kind,
             references,

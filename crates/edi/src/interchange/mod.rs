@@ -12,7 +12,7 @@ mod segment;
 use std::fmt;
 
 pub use acknowledgment::{Acknowledgment, Status};
-use document::Document;
+use document::InterchangeDocument;
 use element::Element;
 
 /// The standard of an interchange.
@@ -132,7 +132,7 @@ pub struct Interchange {
     pub references: Vec<Reference>,
     /// What it says about other interchanges.
     pub acknowledgments: Vec<Acknowledgment>,
-    pub(crate) documents: Vec<Document>,
+    pub(crate) documents: Vec<InterchangeDocument>,
 }
 
 impl Interchange {

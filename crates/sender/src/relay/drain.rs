@@ -11,11 +11,11 @@ const LONGEST_WAIT: Duration = Duration::from_secs(10);
 const LONGEST_FAILURE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Drain {
+pub(super) struct DrainProgress {
     failing_since: Option<Duration>,
 }
 
-impl Drain {
+impl DrainProgress {
     /// `work_in` is the time until there is something to do: zero while attempts are under way.
     pub(super) fn is_over(&mut self, settled: &[Made], work_in: Option<Duration>, now: Duration) -> bool {
         let has_progressed =

@@ -14,7 +14,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::Relay;
 use super::attempt::{Made, Standing, millis};
-use super::drain::Drain;
+use super::drain::DrainProgress;
 use super::goal::Goal;
 use super::observer::{Ended, StepTaken};
 use super::policy::{Policy, Rounds};
@@ -65,7 +65,7 @@ struct Run<'a> {
     running: FuturesUnordered<BoxFuture<'a, Made>>,
     work: Work,
     watches: DatabaseWatch,
-    drain: Drain,
+    drain: DrainProgress,
 }
 
 /// What follows a step.
@@ -97,7 +97,7 @@ impl Relay {
             stop: pin!(stop.fuse()),
             stopping: false,
             watches: DatabaseWatch::default(),
-            drain: Drain::default(),
+            drain: DrainProgress::default(),
             running: FuturesUnordered::new(),
             work: Work {
                 session: None,

@@ -74,13 +74,13 @@ impl CredentialHeaders {
 
 /// The credentials for one partner.
 #[derive(Debug)]
-pub struct Credentials {
+pub struct PartnerCredentials {
     current: Mutex<CredentialHeaders>,
     files: Vec<(HeaderName, HeaderText)>,
     oauth2: Option<OAuth2Client>,
 }
 
-impl Credentials {
+impl PartnerCredentials {
     /// Without headers yet.
     #[must_use]
     pub fn new(oauth2: Option<OAuth2Client>) -> Self {

@@ -7,7 +7,7 @@ mod oauth2;
 
 use std::time::Duration;
 
-pub use credentials::{CredentialHeaders, Credentials};
+pub use credentials::{CredentialHeaders, PartnerCredentials};
 pub use doubt::DoubtGuard;
 pub use oauth2::{OAuth2Client, OAuth2Config};
 pub use storybus_client::http::Tls;

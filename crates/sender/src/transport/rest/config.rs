@@ -14,7 +14,7 @@ use super::answers::{RestAnswers, Status, Table};
 use super::{HeaderText, KEY, RestTransport, Span};
 use crate::ports::Clock;
 use crate::transport::NoSecret;
-use crate::transport::connection::{ConnectionSettings, Credentials, DoubtGuard};
+use crate::transport::connection::{ConnectionSettings, DoubtGuard, PartnerCredentials};
 
 /// A REST partner. In a TOML file:
 ///
@@ -165,7 +165,7 @@ impl RestConfig {
             _ => return Err(RestConfigError::Method(self.method)),
         };
         let key_header = self.parsed_key_header(connection.dedupes)?;
-        let mut credentials = Credentials::new(connection.oauth2);
+        let mut credentials = PartnerCredentials::new(connection.oauth2);
         self.read_headers(&mut credentials, key_header.as_ref(), variable)?;
         if HeaderValue::from_str(&self.content_type).is_err() || self.content_type.is_empty() {
             return Err(RestConfigError::ContentType(self.content_type));
@@ -247,7 +247,7 @@ impl RestConfig {
 
     fn read_headers(
         &self,
-        credentials: &mut Credentials,
+        credentials: &mut PartnerCredentials,
         key_header: Option<&HeaderName>,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(), RestConfigError> {

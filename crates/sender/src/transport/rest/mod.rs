@@ -26,7 +26,7 @@ pub use config::{KeyForm, RestConfig, RestConfigError};
 pub use span::Span;
 
 use self::answers::{Meaning, Table, Word};
-use super::connection::{ConnectionSettings, CredentialHeaders, Credentials, DoubtGuard};
+use super::connection::{ConnectionSettings, CredentialHeaders, DoubtGuard, PartnerCredentials};
 use super::{Attempt, Claimed, Delivery, Outgoing, Transport};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::outbox::{MAY_REPEAT, PartnerResponse};
@@ -42,7 +42,7 @@ pub struct RestTransport {
     http: Http,
     method: Method,
     url: String,
-    credentials: Credentials,
+    credentials: PartnerCredentials,
     key_header: Option<HeaderName>,
     key_form: KeyForm,
     content_type: String,

@@ -1,18 +1,20 @@
-//! A clock that stands still until it is told to go on, and numbers that come again.
+//! A clock that stands still, one that runs and skips, and numbers that come again.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_sender::ports::{Clock, Random};
-use tokio::sync::watch;
+use storybus_sender::ports::{Clock, Random, SystemClock};
+use tokio::sync::{Semaphore, watch};
 
 /// A clock of which the test is the master. Clones show the same time.
 #[derive(Clone)]
 pub(crate) struct HandClock {
     now: Arc<watch::Sender<Duration>>,
-    sleeps: Arc<watch::Sender<usize>>,
+    pub(crate) sleeps: Arc<watch::Sender<Vec<Duration>>>,
+    /// The time since the Unix epoch at which `now` was zero.
+    origin: Duration,
 }
 
 impl Default for HandClock {
@@ -20,11 +22,20 @@ impl Default for HandClock {
         Self {
             now: Arc::new(watch::Sender::new(Duration::from_secs(1_000))),
             sleeps: Arc::default(),
+            origin: Duration::from_secs(1_789_144_860),
         }
     }
 }
 
 impl HandClock {
+    pub(crate) fn at(since_epoch: Duration) -> Self {
+        Self {
+            now: Arc::default(),
+            sleeps: Arc::default(),
+            origin: since_epoch,
+        }
+    }
+
     pub(crate) fn advance(&self, by: Duration) {
         self.now.send_modify(|now| *now += by);
     }
@@ -32,7 +43,7 @@ impl HandClock {
     /// Comes back when so many sleeps have begun.
     pub(crate) async fn has_slept(&self, count: usize) {
         let mut sleeps = self.sleeps.subscribe();
-        tokio::time::timeout(super::SOON, sleeps.wait_for(|sleeps| *sleeps >= count))
+        tokio::time::timeout(super::SOON, sleeps.wait_for(|sleeps| sleeps.len() >= count))
             .await
             .expect("somebody sleeps")
             .expect("the clock lives");
@@ -46,14 +57,53 @@ impl Clock for HandClock {
     }
 
     fn since_epoch(&self) -> Duration {
-        Duration::from_secs(1_789_144_860) + self.elapsed()
+        self.origin + self.elapsed()
     }
 
     async fn sleep(&self, span: Duration) {
         let until = self.elapsed() + span;
-        self.sleeps.send_modify(|sleeps| *sleeps += 1);
+        self.sleeps.send_modify(|sleeps| sleeps.push(span));
         // The sender lives as long as this clock does.
         let _ = self.now.subscribe().wait_for(|now| *now >= until).await;
+    }
+}
+
+/// The machine's clock, which the test can put forward.
+#[derive(Default)]
+pub(crate) struct SkippingClock {
+    skipped: Mutex<Duration>,
+    wakeups: Option<Arc<Semaphore>>,
+}
+
+impl SkippingClock {
+    /// Each permit ends one sleep, and time ends none.
+    pub(crate) fn woken_by(wakeups: Arc<Semaphore>) -> Self {
+        Self {
+            skipped: Mutex::default(),
+            wakeups: Some(wakeups),
+        }
+    }
+
+    pub(crate) fn skip(&self, span: Duration) {
+        *self.skipped.lock().expect("no panic") += span;
+    }
+}
+
+#[async_trait]
+impl Clock for SkippingClock {
+    fn elapsed(&self) -> Duration {
+        SystemClock.elapsed() + *self.skipped.lock().expect("no panic")
+    }
+
+    fn since_epoch(&self) -> Duration {
+        SystemClock.since_epoch() + *self.skipped.lock().expect("no panic")
+    }
+
+    async fn sleep(&self, span: Duration) {
+        match &self.wakeups {
+            Some(wakeups) => wakeups.acquire().await.expect("it is open").forget(),
+            None => SystemClock.sleep(span).await,
+        }
     }
 }
 

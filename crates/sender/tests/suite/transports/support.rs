@@ -1,17 +1,18 @@
-//! A server that does as it is told, and clocks.
+//! A server that does as it is told.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use storybus_sender::answer::Answer;
 use storybus_sender::ports::{Clock, Random, SystemClock};
 use storybus_sender::transport::{Attempt, BusConfig, BusTransport, Outgoing, Secret, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
+
+use crate::support::clock::SkippingClock;
 
 /// A `message_id`, and an envelope that has it.
 pub(crate) const ID: &str = "0199a1c4-7a2e-7b31-8c55-4d2f9e6a1b07";
@@ -141,7 +142,7 @@ impl Server {
 
     /// A clock for time limits: time is up when the server leaves the client waiting, however busy the machine is.
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
-        Arc::new(UpTo(Arc::clone(&self.silences)))
+        Arc::new(SkippingClock::woken_by(Arc::clone(&self.silences)))
     }
 
     /// Lets so many more time limits end.
@@ -285,97 +286,6 @@ pub(crate) async fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
         assert!(SystemClock.elapsed() < end, "it did not come about");
         tokio::task::yield_now().await;
-    }
-}
-
-/// The real clock, which the test can put forward. It sleeps in real time.
-#[derive(Debug, Default)]
-pub(crate) struct Ahead(AtomicU64);
-
-impl Ahead {
-    pub(crate) fn forward(&self, span: Duration) {
-        let millis = u64::try_from(span.as_millis()).unwrap();
-        self.0.fetch_add(millis, Ordering::Relaxed);
-    }
-}
-
-#[async_trait]
-impl Clock for Ahead {
-    fn elapsed(&self) -> Duration {
-        SystemClock.elapsed() + Duration::from_millis(self.0.load(Ordering::Relaxed))
-    }
-
-    fn since_epoch(&self) -> Duration {
-        SystemClock.since_epoch() + Duration::from_millis(self.0.load(Ordering::Relaxed))
-    }
-
-    async fn sleep(&self, span: Duration) {
-        SystemClock.sleep(span).await;
-    }
-}
-
-/// A clock whose sleeps end, one for each time that a server leaves its client waiting.
-struct UpTo(Arc<Semaphore>);
-
-#[async_trait]
-impl Clock for UpTo {
-    fn elapsed(&self) -> Duration {
-        SystemClock.elapsed()
-    }
-
-    fn since_epoch(&self) -> Duration {
-        SystemClock.since_epoch()
-    }
-
-    async fn sleep(&self, _: Duration) {
-        self.0.acquire().await.unwrap().forget();
-    }
-}
-
-/// A clock that stands at a moment, and whose sleeps are noted and over at once.
-#[derive(Debug, Default)]
-pub(crate) struct Still {
-    pub(crate) at: Duration,
-    pub(crate) slept: Mutex<Vec<Duration>>,
-}
-
-#[async_trait]
-impl Clock for Still {
-    fn elapsed(&self) -> Duration {
-        self.at
-    }
-
-    fn since_epoch(&self) -> Duration {
-        self.at
-    }
-
-    async fn sleep(&self, span: Duration) {
-        self.slept.lock().unwrap().push(span);
-    }
-}
-
-/// The machine's clock, with skips.
-#[derive(Debug, Default)]
-pub(crate) struct Skipping(Mutex<Duration>);
-
-impl Skipping {
-    pub(crate) fn skip(&self, span: Duration) {
-        *self.0.lock().unwrap() += span;
-    }
-}
-
-#[async_trait]
-impl Clock for Skipping {
-    fn elapsed(&self) -> Duration {
-        SystemClock.elapsed() + *self.0.lock().unwrap()
-    }
-
-    fn since_epoch(&self) -> Duration {
-        SystemClock.since_epoch() + *self.0.lock().unwrap()
-    }
-
-    async fn sleep(&self, span: Duration) {
-        SystemClock.sleep(span).await;
     }
 }
 

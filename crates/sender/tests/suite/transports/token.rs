@@ -11,9 +11,10 @@ use storybus_sender::transport::{Attempt, BusTransport, Secret, SecretSource, Tr
 use tokio::sync::Notify;
 
 use super::support::{
-    AMPLE, Ahead, Reaction, SECRET, SOON, Server, accepted, answer, answer_with, attempt, config, hasty,
-    outgoing, refusal, token, transport, transport_by, until,
+    AMPLE, Reaction, SECRET, SOON, Server, accepted, answer, answer_with, attempt, config, hasty, outgoing,
+    refusal, token, transport, transport_by, until,
 };
+use crate::support::clock::SkippingClock;
 
 /// A bus that takes exactly the tokens whose number is `valid`, and answers the n-th log-in as told.
 async fn bus(valid: Arc<AtomicUsize>, log_in: impl Fn(usize) -> Reaction + Send + Sync + 'static) -> Server {
@@ -127,16 +128,16 @@ async fn a_fetch_that_everybody_has_left_still_brings_its_token() {
 
 #[tokio::test]
 async fn a_token_is_replaced_before_its_end_while_it_still_serves() {
-    let clock = Arc::new(Ahead::default());
+    let clock = Arc::new(SkippingClock::default());
     let now_valid = valid(1);
     let server = bus(Arc::clone(&now_valid), |n| token(n, 10_000)).await;
     let transport = transport_by(&server, Arc::clone(&clock) as Arc<dyn Clock>);
     attempt(&transport).await;
-    clock.forward(Duration::from_secs(8_000));
+    clock.skip(Duration::from_secs(8_000));
     assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
     assert_eq!(server.count("/oauth/token"), 1);
     // Five minutes of its life are left: it is used, and another is fetched meanwhile.
-    clock.forward(Duration::from_secs(1_720));
+    clock.skip(Duration::from_secs(1_720));
     assert!(all(&many(&transport, AMPLE).await, Outcome::Accepted));
     until(|| server.count("/oauth/token") >= 2).await;
     now_valid.store(2, Ordering::SeqCst);
@@ -150,7 +151,7 @@ async fn a_token_is_replaced_before_its_end_while_it_still_serves() {
 
 #[tokio::test]
 async fn an_early_replacement_that_fails_does_no_harm_until_the_end() {
-    let clock = Arc::new(Ahead::default());
+    let clock = Arc::new(SkippingClock::default());
     let server = bus(
         valid(1),
         |n| if n == 1 { token(n, 1_000) } else { answer(503, "") },
@@ -158,28 +159,28 @@ async fn an_early_replacement_that_fails_does_no_harm_until_the_end() {
     .await;
     let transport = transport_by(&server, Arc::clone(&clock) as Arc<dyn Clock>);
     attempt(&transport).await;
-    clock.forward(Duration::from_secs(950));
+    clock.skip(Duration::from_secs(950));
     for _ in 0..5 {
         assert!(all(&many(&transport, AMPLE).await, Outcome::Accepted));
     }
     // After a failure it rests.
     assert_eq!(server.count("/oauth/token"), 2);
-    clock.forward(Duration::from_secs(6));
+    clock.skip(Duration::from_secs(6));
     assert!(all(&many(&transport, AMPLE).await, Outcome::Accepted));
     until(|| server.count("/oauth/token") >= 3).await;
-    clock.forward(Duration::from_secs(50));
+    clock.skip(Duration::from_secs(50));
     let answer = attempt(&transport).await;
     assert_eq!((answer.outcome, answer.status), (Outcome::TokenError, Some(503)));
 }
 
 #[tokio::test]
 async fn an_expired_token_is_not_sent() {
-    let clock = Arc::new(Ahead::default());
+    let clock = Arc::new(SkippingClock::default());
     let now_valid = valid(1);
     let server = bus(Arc::clone(&now_valid), |n| token(n, 100)).await;
     let transport = transport_by(&server, Arc::clone(&clock) as Arc<dyn Clock>);
     attempt(&transport).await;
-    clock.forward(Duration::from_secs(101));
+    clock.skip(Duration::from_secs(101));
     now_valid.store(2, Ordering::SeqCst);
     assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
     assert_eq!(server.count("/jwt/messages"), 2, "no attempt with the old one");
@@ -288,7 +289,7 @@ async fn a_silent_log_in_ends_with_the_attempts_time() {
 
 #[tokio::test]
 async fn while_log_ins_are_to_wait_nobody_asks() {
-    let clock = Arc::new(Ahead::default());
+    let clock = Arc::new(SkippingClock::default());
     let server = bus(valid(2), |n| match n {
         1 => answer_with(429, &[("retry-after", "20")], r#"{"error":"slow_down"}"#),
         n => token(n, 3_600),
@@ -307,7 +308,7 @@ async fn while_log_ins_are_to_wait_nobody_asks() {
         );
     }
     assert_eq!(server.count("/oauth/token"), 1);
-    clock.forward(Duration::from_secs(21));
+    clock.skip(Duration::from_secs(21));
     assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
 }
 
@@ -318,7 +319,7 @@ async fn a_limit_of_the_gateway_is_not_blamed_on_failed_log_ins() {
         (r#"{"error":"slow_down"}"#, "too many failed"),
     ] {
         let server = bus(valid(2), move |_| answer_with(429, &[], body)).await;
-        let answer = attempt(&transport_by(&server, Arc::new(Ahead::default()))).await;
+        let answer = attempt(&transport_by(&server, Arc::new(SkippingClock::default()))).await;
         assert_eq!((answer.retry, answer.about), (Retry::Backoff, About::Moment));
         assert!(format!("{answer:?}").contains(cause), "{answer:?}");
     }
@@ -326,7 +327,7 @@ async fn a_limit_of_the_gateway_is_not_blamed_on_failed_log_ins() {
 
 #[tokio::test]
 async fn a_log_in_is_not_put_off_for_longer_than_half_a_minute() {
-    let clock = Arc::new(Ahead::default());
+    let clock = Arc::new(SkippingClock::default());
     let server = bus(valid(2), |n| match n {
         1 => answer_with(503, &[("retry-after", "86400")], ""),
         n => token(n, 3_600),
@@ -334,7 +335,7 @@ async fn a_log_in_is_not_put_off_for_longer_than_half_a_minute() {
     .await;
     let transport = transport_by(&server, Arc::clone(&clock) as Arc<dyn Clock>);
     assert_eq!(attempt(&transport).await.outcome, Outcome::TokenError);
-    clock.forward(Duration::from_secs(31));
+    clock.skip(Duration::from_secs(31));
     assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
 }
 
@@ -350,7 +351,7 @@ async fn a_life_is_taken_from_whatever_says_it() {
         ("-5", 0, 1),
         ("1e300", 70_000, 86_401),
     ] {
-        let clock = Arc::new(Ahead::default());
+        let clock = Arc::new(SkippingClock::default());
         let now_valid = valid(1);
         let server = bus(Arc::clone(&now_valid), move |n| {
             answer(
@@ -362,11 +363,11 @@ async fn a_life_is_taken_from_whatever_says_it() {
         let transport = transport_by(&server, Arc::clone(&clock) as Arc<dyn Clock>);
         assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted, "{life}");
         if holds > 0 {
-            clock.forward(Duration::from_secs(holds));
+            clock.skip(Duration::from_secs(holds));
             assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted);
             assert_eq!(server.count("/oauth/token"), 1, "{life}");
         }
-        clock.forward(Duration::from_secs(ended - holds));
+        clock.skip(Duration::from_secs(ended - holds));
         now_valid.store(2, Ordering::SeqCst);
         assert_eq!(attempt(&transport).await.outcome, Outcome::Accepted, "{life}");
         assert_eq!(server.count("/oauth/token"), 2, "{life}");

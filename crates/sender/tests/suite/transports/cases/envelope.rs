@@ -4,7 +4,8 @@ use serde_json::Value;
 use storybus_sender::envelope::{Cause, Draft, InvalidEnvelope};
 
 use super::{files, id, object, text, told};
-use crate::transports::support::{Ones, Still};
+use crate::support::HandClock;
+use crate::transports::support::Ones;
 
 /// The moment of a `YYYY-MM-DDThh:mm:ss.fffZ`.
 fn moment(text: &str) -> Duration {
@@ -52,10 +53,7 @@ fn draft(case: &Value) -> Draft {
 #[test]
 fn envelopes() {
     for file in files("envelope") {
-        let clock = Still {
-            at: moment(text(&file.top["clock"])),
-            ..Still::default()
-        };
+        let clock = HandClock::at(moment(text(&file.top["clock"])));
         let mut ran = 0;
         for case in file.cases() {
             let built = draft(case).build(&clock, &Ones);

@@ -14,7 +14,8 @@ use storybus_sender::relay::{Attempted, Observer, Policy, Relay, StepTaken};
 use tokio::sync::Notify;
 
 use super::{files, id, object, text, told};
-use crate::transports::support::{ENVELOPE, ID, Ones, Reaction, Server, Skipping, bus, transport_by};
+use crate::support::clock::SkippingClock;
+use crate::transports::support::{ENVELOPE, ID, Ones, Reaction, Server, bus, transport_by};
 
 fn reaction(response: &Value) -> Reaction {
     match response {
@@ -47,7 +48,7 @@ fn millis(value: &Value) -> Duration {
 /// Watches one message of a relay, whose time it moves on to the message's next attempt.
 struct Watch {
     outbox: Outbox,
-    clock: Arc<Skipping>,
+    clock: Arc<SkippingClock>,
     /// The number of attempts that the server answers.
     answers: usize,
     answered: Notify,
@@ -104,7 +105,7 @@ async fn relayed(server: &Server, limits: Limits, answers: usize) -> Vec<Made> {
     let target = Target::new("bus").unwrap();
     let message = envelope::for_bus(target.clone(), ENVELOPE.into()).unwrap();
     let id = outbox.enqueue(&message).await.unwrap().id();
-    let clock = Arc::new(Skipping::default());
+    let clock = Arc::new(SkippingClock::default());
     let watch = Arc::new(Watch {
         outbox: outbox.clone(),
         clock: clock.clone(),
