@@ -8,7 +8,7 @@ use storybus_sender::ports::{Random, SystemRandom};
 const SEED: &str = "STORYBUS_CHAOS_SEED";
 
 /// A source of numbers.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Dice(u64);
 
 impl Dice {

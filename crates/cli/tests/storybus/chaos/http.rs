@@ -16,6 +16,10 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
+    pub(crate) fn head(&self) -> String {
+        String::from_utf8_lossy(&self.bytes[..self.body]).into_owned()
+    }
+
     pub(crate) fn body(&self) -> &[u8] {
         &self.bytes[self.body..]
     }

@@ -28,7 +28,7 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
         }
     }
     desk.run("COMMIT").await;
-    let stopped = RelaySetup::new(home, "stopped", url, proxy.url(), &bus).start(Log::Kept);
+    let stopped = RelaySetup::new(home, "stopped", url, proxy.url.clone(), &bus).start(Log::Kept);
     proxy
         .until(|tally| {
             tally
@@ -38,7 +38,7 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
         .await;
     stopped.signal(Signal::STOP);
     proxy.set(Mode::Fair);
-    let other = RelaySetup::new(home, "other", url, proxy.url(), &bus).start(Log::Kept);
+    let other = RelaySetup::new(home, "other", url, proxy.url.clone(), &bus).start(Log::Kept);
     let delivered = "SELECT count(*) FROM sender_log WHERE state = 'delivered'";
     let expected = i64::from(STORIES) * 3;
     until("a delivery by the other", LEASE + SOON, async || {

@@ -1,11 +1,12 @@
 //! What lies between a producer and its bus: a proxy that loses answers, is slow, cuts connections and answers by itself.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -20,12 +21,16 @@ pub(crate) enum Fate {
     Passed,
     /// The same, slowly.
     Slow,
+    /// The same, after so many milliseconds.
+    Delayed(u64),
     /// The bus gets it; the connection ends instead of an answer.
     AnswerDropped,
     /// The same, after a part of the answer.
     AnswerCut,
     /// The bus gets a part of it.
     RequestCut,
+    /// The connection ends, and the bus gets nothing.
+    RequestDropped,
     /// The connection ends before anything was read.
     Slammed,
     /// The bus gets it, and nothing else happens until the sender has had enough.
@@ -36,6 +41,10 @@ pub(crate) enum Fate {
     Twice,
     /// The proxy answers by itself.
     OwnAnswer,
+    /// The proxy answers `503`.
+    Busy,
+    /// The proxy answers `413`.
+    TooLarge,
     /// There was no bus.
     NoBus,
     /// It waits, with or without having reached the bus, until it is let go.
@@ -84,7 +93,20 @@ pub(crate) enum Mode {
     Chaos,
     /// Holds every request that publishes: each second one has reached the bus already.
     Hold,
+    /// Publishes follow the [`PublishScript`], and after its end have this fate.
+    Scripted(Fate),
 }
+
+#[derive(Default)]
+struct PublishScript {
+    next: VecDeque<Fate>,
+    /// Comes before `next`, if the request is a batch.
+    next_batch: Option<Fate>,
+    bodies: Vec<Vec<u8>>,
+}
+
+/// Runs the servers of tests that have no runtime.
+pub(crate) static BACKGROUND: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime"));
 
 struct Inner {
     bus: String,
@@ -94,12 +116,14 @@ struct Inner {
     /// Whether what is held may go.
     let_go: watch::Sender<bool>,
     dice: Mutex<Dice>,
+    script: Mutex<PublishScript>,
     tally: watch::Sender<BTreeMap<Fate, u64>>,
 }
 
 /// A proxy in front of a bus.
 pub(crate) struct Proxy {
-    address: String,
+    /// What a sender is given as the URL of the bus.
+    pub(crate) url: String,
     inner: Arc<Inner>,
     accepting: JoinHandle<()>,
 }
@@ -113,13 +137,14 @@ impl Drop for Proxy {
 impl Proxy {
     pub(crate) async fn start(bus: &str, patience: Duration, mode: Mode, dice: Dice) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address").to_string();
+        let url = format!("http://{}/v1/", listener.local_addr().expect("an address"));
         let inner = Arc::new(Inner {
             bus: bus.to_owned(),
             patience,
             mode: watch::Sender::new(mode),
             let_go: watch::Sender::new(false),
             dice: Mutex::new(dice),
+            script: Mutex::default(),
             tally: watch::Sender::default(),
         });
         let shared = Arc::clone(&inner);
@@ -133,15 +158,33 @@ impl Proxy {
             }
         });
         Self {
-            address,
+            url,
             inner,
             accepting,
         }
     }
 
-    /// What a sender is given as the URL of the bus.
-    pub(crate) fn url(&self) -> String {
-        format!("http://{}/v1/", self.address)
+    /// A proxy for a test without a runtime. The first publishes have the fates of `script`.
+    pub(crate) fn scripted(bus: &str, script: &[Fate], then: Fate) -> Self {
+        let start = Self::start(bus, Duration::ZERO, Mode::Scripted(then), Dice::default());
+        let proxy = BACKGROUND.block_on(start);
+        proxy.inner.script.lock().expect("no panic").next.extend(script);
+        proxy
+    }
+
+    /// Gives all further publishes this fate.
+    pub(crate) fn then(&self, fate: Fate) {
+        self.set(Mode::Scripted(fate));
+        self.inner.script.lock().expect("no panic").next.clear();
+    }
+
+    pub(crate) fn first_batch(&self, fate: Fate) {
+        self.inner.script.lock().expect("no panic").next_batch = Some(fate);
+    }
+
+    /// The bodies of the scripted publishes.
+    pub(crate) fn bodies(&self) -> Vec<Vec<u8>> {
+        self.inner.script.lock().expect("no panic").bodies.clone()
     }
 
     pub(crate) fn set(&self, mode: Mode) {
@@ -180,7 +223,7 @@ impl Inner {
 
     fn fate(&self) -> Fate {
         match *self.mode.borrow() {
-            Mode::Fair => Fate::Passed,
+            Mode::Fair | Mode::Scripted(_) => Fate::Passed,
             Mode::Hold => Fate::Held,
             Mode::Chaos => {
                 let mut drawn = self.dice(|dice| dice.below(100));
@@ -209,8 +252,15 @@ impl Inner {
             let Some(request) = http::read(&mut client).await? else {
                 return Ok(());
             };
-            if fate == Fate::Held && !request.bytes.starts_with(b"POST /v1/jwt/messages") {
+            let (mode, head) = (*self.mode.borrow(), request.head());
+            let is_publish = head.starts_with("POST /v1/jwt/messages");
+            if fate == Fate::Held && !is_publish {
                 fate = Fate::Passed;
+            } else if is_publish && let Mode::Scripted(then) = mode {
+                let mut script = self.script.lock().expect("no panic");
+                script.bodies.push(request.body().to_vec());
+                let of_batch = script.next_batch.take_if(|_| head.contains(":batch "));
+                fate = of_batch.or_else(|| script.next.pop_front()).unwrap_or(then);
             }
             match self.answer(fate, &request, &mut bus).await {
                 Ok(Some((fate, answer))) => {
@@ -227,7 +277,7 @@ impl Inner {
                 Err(_) => {
                     self.count(Fate::NoBus);
                     bus = None;
-                    if self.dice(|dice| dice.percent(50)) {
+                    if matches!(mode, Mode::Scripted(_)) || self.dice(|dice| dice.percent(50)) {
                         return Ok(());
                     }
                     client.write_all(&own_answer(OWN_ANSWERS[6])).await?;
@@ -246,6 +296,10 @@ impl Inner {
         let short = Duration::from_millis(200);
         match fate {
             Fate::Passed | Fate::Slammed | Fate::NoBus => {}
+            Fate::Delayed(millis) => pause(Duration::from_millis(millis)).await,
+            Fate::RequestDropped => return Ok(None),
+            Fate::Busy => return Ok(Some((fate, own_answer(("503 Service Unavailable", "", "busy"))))),
+            Fate::TooLarge => return Ok(Some((fate, own_answer(("413 Content Too Large", "", "busy"))))),
             Fate::Slow => {
                 pause(self.dice(|dice| dice.span(short))).await;
                 let answer = self.pass(request, bus).await?;

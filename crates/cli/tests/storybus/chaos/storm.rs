@@ -83,7 +83,7 @@ impl Storm {
         let mut bus = Bus::first(home).await;
         let proxy = Proxy::start(&bus.address, PATIENCE, Mode::Chaos, dice.fork()).await;
         let setups: Vec<_> = (0..self.relays)
-            .map(|number| RelaySetup::new(home, &format!("relay-{number}"), &url, proxy.url(), &bus))
+            .map(|number| RelaySetup::new(home, &format!("relay-{number}"), &url, proxy.url.clone(), &bus))
             .collect();
         let mut relays: Vec<_> = setups.iter().map(|setup| setup.start(Log::Kept)).collect();
         let mut direct = Direct::start(&bus, dice.fork()).await;

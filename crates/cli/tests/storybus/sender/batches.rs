@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use super::proxy::{Fate, Proxy};
 use super::{consumed, id, send};
 use crate::bus::Home;
+use crate::chaos::proxy::{Fate, Proxy};
 use crate::client::snapshot;
 use crate::verbs::{command, told, with_bus};
 
@@ -58,7 +58,7 @@ fn assert_once_and_in_order(consumed: &[String], sent: &[Value]) {
 #[test]
 fn a_lost_answer_doubles_nothing() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[Fate::AnswerLost, Fate::Busy], Fate::Through);
+    let proxy = Proxy::scripted(bus.address(), &[Fate::AnswerDropped, Fate::Busy], Fate::Passed);
     // A batch of them is larger than the largest message.
     let mut envelopes = day(5, 30);
     for envelope in &mut envelopes {
@@ -79,7 +79,7 @@ fn a_lost_answer_doubles_nothing() {
 #[test]
 fn a_story_goes_on_after_a_refused_line() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[], Fate::Through);
+    let proxy = Proxy::scripted(bus.address(), &[], Fate::Passed);
     let mut envelopes = day(2, 3);
     envelopes[2]["timestamp"] = "yesterday".into();
     write_lines(&home, &envelopes);
@@ -96,7 +96,7 @@ fn a_story_goes_on_after_a_refused_line() {
 #[test]
 fn a_damaged_line_is_refused_alone_wherever_it_is() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[], Fate::Through);
+    let proxy = Proxy::scripted(bus.address(), &[], Fate::Passed);
     for place in 0..3 {
         let mut lines: Vec<_> = day(3, 1).iter().map(Value::to_string).collect();
         lines[place].truncate(100);
@@ -111,7 +111,7 @@ fn a_damaged_line_is_refused_alone_wherever_it_is() {
 #[test]
 fn nothing_follows_a_batch_without_an_answer() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[], Fate::Cut);
+    let proxy = Proxy::scripted(bus.address(), &[], Fate::RequestDropped);
     write_lines(&home, &day(3, 40));
     let (code, out, _) = publish(&home, &proxy, &["--patience", "1"]);
     assert_eq!((code, out.lines().count()), (4, 100), "{out}");
@@ -125,7 +125,7 @@ fn nothing_follows_a_batch_without_an_answer() {
 #[test]
 fn behind_a_proxy_that_blocks_batches_each_message_goes_alone() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[Fate::TooLarge], Fate::Through);
+    let proxy = Proxy::scripted(bus.address(), &[Fate::TooLarge], Fate::Passed);
     let envelopes = day(2, 2);
     write_lines(&home, &envelopes);
     let (code, out, err) = publish(&home, &proxy, &[]);
@@ -140,14 +140,14 @@ fn behind_a_proxy_that_blocks_batches_each_message_goes_alone() {
 #[test]
 fn the_sender_joins_stories_whatever_happens_to_a_batch() {
     for fate in [
-        Fate::Through,
-        Fate::AnswerLost,
-        Fate::Cut,
+        Fate::Passed,
+        Fate::AnswerDropped,
+        Fate::RequestDropped,
         Fate::Busy,
         Fate::TooLarge,
     ] {
         let (home, bus) = with_bus(&["--demo"]);
-        let proxy = Proxy::start(bus.address(), &[], Fate::Through);
+        let proxy = Proxy::scripted(bus.address(), &[], Fate::Passed);
         proxy.first_batch(fate);
         let envelopes = day(20, 4);
         let files: Vec<_> = (0..envelopes.len()).map(|n| format!("{n}.json")).collect();

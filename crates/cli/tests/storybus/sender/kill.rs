@@ -5,9 +5,9 @@ use std::fs::File;
 
 use serde_json::Value;
 
-use super::proxy::{Fate, Proxy};
 use super::{PATIENT, Running, as_producer, consumed, id, states, wait_long};
 use crate::bus::{Bus, Home, wait_for};
+use crate::chaos::proxy::{Fate, Proxy};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus};
 
@@ -49,12 +49,12 @@ fn a_send_that_is_killed_again_and_again_goes_on() {
     // Some answers are lost, so that the kill and the loss meet.
     let script: Vec<Fate> = (0..60)
         .map(|n| match n % 5 {
-            0 => Fate::AnswerLost,
-            1 => Fate::Cut,
-            _ => Fate::Slow(10),
+            0 => Fate::AnswerDropped,
+            1 => Fate::RequestDropped,
+            _ => Fate::Delayed(10),
         })
         .collect();
-    let proxy = Proxy::start(bus.address(), &script, Fate::Slow(5));
+    let proxy = Proxy::scripted(bus.address(), &script, Fate::Delayed(5));
     let start = || {
         let mut command = as_producer(&home, &["send", "-", "--json", "--url", &proxy.url]);
         command
@@ -121,7 +121,7 @@ fn a_relay_that_is_killed_is_followed_by_another() {
         .output()
         .unwrap();
     assert_eq!(told(&resent).0, 0);
-    let proxy = Proxy::start(bus.address(), &[Fate::AnswerLost; 5], Fate::Slow(10));
+    let proxy = Proxy::scripted(bus.address(), &[Fate::AnswerDropped; 5], Fate::Delayed(10));
     let words = ["--url", &proxy.url, "--timeout-ms", "500", PATIENT[0], PATIENT[1]];
     let mut first = Running::relay(&home, &words);
     wait_for("attempts", || {
@@ -130,7 +130,7 @@ fn a_relay_that_is_killed_is_followed_by_another() {
     first.kill();
     let delivered = |home: &Home| states(home).iter().filter(|state| *state == "delivered").count();
     assert!(delivered(&home) < envelopes.len(), "it was killed in the middle");
-    proxy.then(Fate::Through);
+    proxy.then(Fate::Passed);
     let mut second = Running::relay(&home, &words);
     // The leases of the first are over after 11 s.
     wait_long("delivery of everything", || delivered(&home) == envelopes.len());

@@ -5,7 +5,6 @@ mod kill;
 mod outbox;
 mod partners;
 mod postgres;
-mod proxy;
 mod relay;
 mod send;
 mod settings;

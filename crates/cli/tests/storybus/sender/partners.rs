@@ -1,13 +1,14 @@
 //! REST partners beside the bus: the same outbox, the key in `Idempotency-Key`.
 
-use std::io::{BufReader, Write};
-use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
-use std::thread;
 
-use super::proxy::read;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpListener;
+
 use super::{QUICK, Running, bare, outbox};
 use crate::bus::{Home, wait_for};
+use crate::chaos::http;
+use crate::chaos::proxy::BACKGROUND;
 use crate::verbs::told;
 
 /// Heads and bodies of requests.
@@ -15,19 +16,20 @@ type Requests = Arc<Mutex<Vec<(String, Vec<u8>)>>>;
 
 /// A partner that answers with these statuses, one after the other; what it was asked.
 fn partner(statuses: &'static [u16]) -> (String, Requests) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = BACKGROUND.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let url = format!("http://{}/orders", listener.local_addr().unwrap());
     let asked = Requests::default();
     let heard = asked.clone();
-    thread::spawn(move || {
-        for (client, status) in listener.incoming().flatten().zip(statuses) {
-            let request = read(&mut BufReader::new(&client)).unwrap();
-            heard.lock().unwrap().push(request);
+    BACKGROUND.spawn(async move {
+        for status in statuses {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let request = http::read(&mut client).await.unwrap().unwrap();
+            heard.lock().unwrap().push((request.head(), request.body().to_vec()));
             // With a folded header, as old servers write them.
             let answer = format!(
                 "HTTP/1.1 {status} X\r\nserver: old\r\n\tand folded\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
             );
-            { &client }.write_all(answer.as_bytes()).unwrap();
+            client.write_all(answer.as_bytes()).await.unwrap();
         }
     });
     (url, asked)

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::proxy::{Fate, Proxy};
 use super::{Running, address, as_producer, bare, consumed, files, id, outbox, send, states, wait_long};
 use crate::bus::{Bus, Home, wait_for};
+use crate::chaos::proxy::{Fate, Proxy};
 use crate::client::{Client, snapshot};
 use crate::verbs::{told, with_bus, write};
 
@@ -175,7 +175,7 @@ fn a_secret_that_is_mended_in_its_file_needs_no_restart() {
 #[test]
 fn a_bus_that_is_away_is_told_of_once_and_the_relay_is_well() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[], Fate::Cut);
+    let proxy = Proxy::scripted(bus.address(), &[], Fate::RequestDropped);
     enqueue(&home, &[snapshot("s", 1)]);
     // A round of many short pauses: the default's next round would be a minute away.
     let mut relay = Running::relay(&home, &["--url", &proxy.url, "--max-attempts", "1000"]);
@@ -194,7 +194,7 @@ fn a_bus_that_is_away_is_told_of_once_and_the_relay_is_well() {
         target["unreachable_since"].is_string() && target["detail"].is_string(),
         "{target}"
     );
-    proxy.then(Fate::Through);
+    proxy.then(Fate::Passed);
     all_delivered(&home, 1);
     let target = &get(&home, "/healthz").body["targets"][0];
     assert!(

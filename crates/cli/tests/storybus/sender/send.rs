@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use super::proxy::{Fate, Proxy};
 use super::{Running, as_producer, bare, consumed, files, id, outbox, send, states};
 use crate::bus::{Home, wait_for};
+use crate::chaos::proxy::{Fate, Proxy};
 use crate::client::snapshot;
 use crate::verbs::{command, told, with_bus, write};
 
@@ -78,8 +78,8 @@ fn what_is_delivered_is_not_sent_again() {
 #[test]
 fn an_attempt_is_one_line_of_identifiers() {
     let (home, bus) = with_bus(&["--demo"]);
-    let script = [Fate::AnswerLost, Fate::Busy];
-    let proxy = Proxy::start(bus.address(), &script, Fate::Through);
+    let script = [Fate::AnswerDropped, Fate::Busy];
+    let proxy = Proxy::scripted(bus.address(), &script, Fate::Passed);
     let envelope = snapshot("s", 1);
     write(&home, "1.json", &envelope);
     let (code, out, err) = send(&home, &["1.json", "--json", "--url", &proxy.url]);
@@ -328,7 +328,7 @@ fn a_wrong_secret_refuses_no_message() {
 #[test]
 fn an_interrupt_ends_it_and_says_what_is_kept() {
     let (home, bus) = with_bus(&["--demo"]);
-    let proxy = Proxy::start(bus.address(), &[], Fate::Slow(50));
+    let proxy = Proxy::scripted(bus.address(), &[], Fate::Delayed(50));
     let text: String = (1..=200).map(|n| format!("{}\n", snapshot("s", n))).collect();
     std::fs::write(home.path("all.ndjson"), &text).unwrap();
     let mut command = as_producer(&home, &["send", "-", "--json", "--url", &proxy.url]);
@@ -362,7 +362,7 @@ fn an_interrupt_ends_it_and_says_what_is_kept() {
             .iter()
             .all(|state| state == "delivered" || state == "pending")
     );
-    proxy.then(Fate::Through);
+    proxy.then(Fate::Passed);
     assert_eq!(piped(&home, &[], text.as_bytes()).0, 0);
     assert_eq!(consumed(&home, &bus).len(), 200);
 }
