@@ -191,17 +191,8 @@ impl ActivityLog for DynamoActivity {
         }
     }
 
-    async fn list(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
-        self.list_since(workspace, Millis(0), before, limit).await
-    }
-
     /// Each day costs a request.
-    async fn list_since(
+    async fn list(
         &self,
         workspace: &WorkspaceId,
         since: Millis,

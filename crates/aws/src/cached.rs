@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::connection::{AwsAccount, Connection, Workspace};
+use storybus_core::domain::connection::{Connection, Workspace};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::connections::Capacity;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Clock, Connections, StoreError, Workspaces};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
@@ -99,6 +98,7 @@ impl CachedWorkspaces {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Workspaces for CachedWorkspaces {
     async fn create(&self, workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError> {
         let done = self.inner.create(workspace, audit).await;
@@ -126,6 +126,10 @@ impl Workspaces for CachedWorkspaces {
         let done = self.inner.delete(id, audit).await;
         self.by_id.entries().remove(id);
         done
+    }
+
+    async fn get_shared(&self, id: &WorkspaceId) -> Result<Option<Arc<Workspace>>, StoreError> {
+        Ok(self.get(id).await?.map(Arc::new))
     }
 }
 
@@ -160,6 +164,7 @@ impl CachedConnections {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Connections for CachedConnections {
     async fn create(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
         let done = self.inner.create(connection, audit).await;
@@ -206,16 +211,8 @@ impl Connections for CachedConnections {
         self.by_role.or(key, self.clock.now(), ask).await
     }
 
-    fn filter_settles_in(&self) -> Duration {
-        self.inner.filter_settles_in()
-    }
-
-    fn account_of_roles(&self) -> Option<AwsAccount<'_>> {
-        self.inner.account_of_roles()
-    }
-
-    fn capacity(&self) -> Option<Capacity> {
-        self.inner.capacity()
+    async fn get_shared(&self, id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError> {
+        Ok(self.get(id).await?.map(Arc::new))
     }
 }
 

@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::jobs::JOB_RETENTION;
 use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{Clock, Jobs, Random, StoreError};
 use storybus_protocol::id::{JobId, WorkspaceId};
@@ -72,15 +71,9 @@ fn read(item: &Item) -> Result<Job, StoreError> {
     item.need_json("doc")
 }
 
-/// When it is gone, if it is over.
-fn kept_until(job: &Job) -> Option<Millis> {
-    job.is_over()
-        .then(|| job.finished_at.unwrap_or(job.created_at).plus(JOB_RETENTION))
-}
-
 impl DynamoJobs {
     fn is_kept(&self, job: &Job) -> bool {
-        kept_until(job).is_none_or(|until| self.clock.now() < until)
+        job.expires_at().is_none_or(|until| self.clock.now() < until)
     }
 
     fn item(&self, job: &Job, token: &Token) -> Result<Item, StoreError> {
@@ -130,7 +123,7 @@ impl DynamoJobs {
 
 /// An item that goes when the job goes.
 fn expiring(mut item: Item, job: &Job) -> Item {
-    if let Some(until) = kept_until(job) {
+    if let Some(until) = job.expires_at() {
         item.insert("expires_at".to_owned(), crate::item::expiry(until));
     }
     item

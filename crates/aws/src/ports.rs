@@ -1,11 +1,17 @@
 //! All ports of the bus on AWS.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use storybus_core::Ports;
-use storybus_core::ports::{Clock, Connections, Random, SecretHasher};
+use storybus_core::ports::{Capabilities, Clock, Connections, Random, SecretHasher, Stores};
 
 use crate::Aws;
+use crate::registry::{MAX_CONSUMERS, MAX_WORKSPACES};
+
+/// How long SNS takes to use a filter policy that is new or was changed.
+/// <https://docs.aws.amazon.com/sns/latest/dg/message-filtering-apply.html>
+const FILTER_SETTLES_IN: Duration = Duration::from_secs(15 * 60);
 
 impl Aws {
     /// The ports of a bus. Creating them calls nothing, so a program may use a few of them and have the permissions for those
@@ -37,7 +43,18 @@ impl Aws {
             clock.clone(),
             random.clone(),
         );
-        Ports {
+        let config = self.config.clone();
+        let capabilities = Capabilities {
+            sees_waiting: false, // SQS cannot be asked what is in a queue
+            snapshots_lag: true,
+            filter_settles_in: FILTER_SETTLES_IN,
+            role_arn_prefix: Some(format!("arn:{}:iam::{}:role/", config.partition, config.account)),
+            max_workspaces: Some(MAX_WORKSPACES),
+            max_consumers: Some(MAX_CONSUMERS),
+            queue_url: Some(Arc::new(move |id| config.queue_url(&config.queue_name(id)))),
+        };
+        let stores = Stores {
+            capabilities,
             ledger: Arc::new(self.ledger()),
             topic: Arc::new(self.topic()),
             queues: Arc::new(queues),
@@ -53,6 +70,9 @@ impl Aws {
             connections,
             audit: Arc::new(self.audit()),
             memos: Arc::new(self.memos(clock.clone())),
+        };
+        Ports {
+            stores,
             rates: Arc::new(self.rates()),
             keys: Arc::new(self.public_keys()),
             hasher,

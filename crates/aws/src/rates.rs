@@ -7,6 +7,7 @@
 use async_trait::async_trait;
 use storybus_core::domain::connection::Rate;
 use storybus_core::domain::time::Millis;
+use storybus_core::domain::token_bucket::TokenBucket;
 use storybus_core::ports::{Rates, StoreError};
 
 use crate::Aws;
@@ -31,46 +32,10 @@ impl Aws {
     }
 }
 
-/// A rate in microseconds.
-struct Bucket {
-    now: i64,
-    /// How long one takes to come back.
-    interval: i64,
-    /// How long an empty bucket takes to be full.
-    size: i64,
-}
-
-impl Bucket {
-    fn new(rate: Rate, now: Millis) -> Self {
-        let interval = 1_000_000 / i64::from(rate.per_second.max(1));
-        Self {
-            now: now.0.saturating_mul(1000),
-            interval,
-            size: interval * i64::from(rate.burst.max(1)),
-        }
-    }
-
-    /// The last time at which the bucket may be full again if there is to be one in it now.
-    fn limit(&self) -> i64 {
-        self.now.saturating_add(self.size - self.interval)
-    }
-
-    /// When there will be one; none: now.
-    fn wait(&self, full_at: i64) -> Option<Millis> {
-        let over = full_at.max(self.now) - self.limit();
-        (over > 0).then(|| Millis((self.now + over + 999).div_euclid(1000)))
-    }
-
-    /// Not before the bucket is full.
-    fn expires_at(&self) -> Millis {
-        Millis(self.now.saturating_add(self.size) / 1000 + 1000)
-    }
-}
-
 #[async_trait]
 impl Rates for DynamoRates {
     async fn take(&self, bucket: &str, rate: Rate, now: Millis) -> Result<Option<Millis>, StoreError> {
-        let (key, rate) = (keys::rate(bucket), Bucket::new(rate, now));
+        let (key, rate) = (keys::rate(bucket), TokenBucket::new(rate, now));
         for _ in 0..RIVALS {
             let from_full = Action::update(key.clone(), "SET full_at = :full_at, expires_at = :expires_at")
                 .when("attribute_not_exists(pk) OR full_at <= :now")
@@ -79,7 +44,7 @@ impl Rates for DynamoRates {
             let Some(full_at) = self.write(from_full, &rate).await? else {
                 return Ok(None);
             };
-            if let Some(at) = rate.wait(full_at) {
+            if let Err(at) = rate.take(full_at) {
                 return Ok(Some(at));
             }
             let from_part = Action::update(
@@ -100,7 +65,7 @@ impl Rates for DynamoRates {
     }
 
     async fn give_back(&self, bucket: &str, rate: Rate, now: Millis) -> Result<(), StoreError> {
-        let rate = Bucket::new(rate, now);
+        let rate = TokenBucket::new(rate, now);
         let set = "SET full_at = full_at - :interval, expires_at = :expires_at";
         let back = Action::update(keys::rate(bucket), set)
             .when("full_at > :now")
@@ -113,7 +78,7 @@ impl Rates for DynamoRates {
 
 impl DynamoRates {
     /// Writes; when the condition failed, when the bucket is full again.
-    async fn write(&self, action: Action, rate: &Bucket) -> Result<Option<i64>, StoreError> {
+    async fn write(&self, action: Action, rate: &TokenBucket) -> Result<Option<i64>, StoreError> {
         let action = action.value(":expires_at", expiry(rate.expires_at()));
         Ok(match self.aws.write_one(&self.aws.config.table, action).await? {
             Committed::Done => None,

@@ -79,10 +79,7 @@ impl Header<'_> {
 
     /// On AWS every refresh costs money, and SQS's counts lag anyway.
     fn refresh_seconds(&self) -> u32 {
-        match (
-            self.v.page.as_str(),
-            self.v.bus.ports().queue_control.sees_waiting(),
-        ) {
+        match (self.v.page.as_str(), self.v.bus.ports().capabilities.sees_waiting) {
             ("job", _) => 2,
             (_, true) => 5,
             (_, false) => 20,

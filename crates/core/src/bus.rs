@@ -1,6 +1,7 @@
 //! The bus: its ports and its settings.
 
 use std::collections::HashMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,54 +10,37 @@ use crate::domain::networks::Networks;
 use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
-use crate::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Endpoints, Eraser, Jobs, Ledger, Memos,
-    QueueControl, Queues, Random, Rates, SecretHasher, SigningKeys, Snapshots, Stories, Topic, Workspaces,
-};
+use crate::ports::{BusEvent, Clock, Endpoints, Observer, Random, Rates, SecretHasher, SigningKeys, Stores};
 
-/// What the bus runs on.
+/// What the bus runs on: an engine, to which it dereferences, and the ports of the host.
 #[derive(Clone)]
 pub struct Ports {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Randomness.
     pub random: Arc<dyn Random>,
-    /// Records and stories.
-    pub ledger: Arc<dyn Ledger>,
-    /// Publication.
-    pub topic: Arc<dyn Topic>,
-    /// The consumers' queues.
-    pub queues: Arc<dyn Queues>,
-    /// The same in an operator's hands.
-    pub queue_control: Arc<dyn QueueControl>,
-    /// The consumers' dead letters.
-    pub dead_letters: Arc<dyn DeadLetters>,
-    /// What was published.
-    pub archive: Arc<dyn Archive>,
-    /// The stories.
-    pub stories: Arc<dyn Stories>,
-    /// The last snapshot of each story.
-    pub snapshots: Arc<dyn Snapshots>,
-    /// Erasure of stories.
-    pub eraser: Arc<dyn Eraser>,
-    /// Replays and redrives.
-    pub jobs: Arc<dyn Jobs>,
-    /// What was refused.
-    pub activity: Arc<dyn ActivityLog>,
-    /// The registry of workspaces.
-    pub workspaces: Arc<dyn Workspaces>,
-    /// The registry of connections.
-    pub connections: Arc<dyn Connections>,
-    /// The audit.
-    pub audit: Arc<dyn AuditLog>,
-    /// Small values that expire.
-    pub memos: Arc<dyn Memos>,
+    /// The engine.
+    pub stores: Stores,
     /// Token buckets.
     pub rates: Arc<dyn Rates>,
     /// Hashes of secrets.
     pub hasher: Arc<dyn SecretHasher>,
     /// Keys of access tokens.
     pub keys: Arc<dyn SigningKeys>,
+}
+
+impl Deref for Ports {
+    type Target = Stores;
+
+    fn deref(&self) -> &Stores {
+        &self.stores
+    }
+}
+
+impl DerefMut for Ports {
+    fn deref_mut(&mut self) -> &mut Stores {
+        &mut self.stores
+    }
 }
 
 /// The times of the publish protocol, and who the bus says it is.
@@ -157,6 +141,7 @@ pub struct Bus {
     pub(crate) recorded_calls: Arc<Mutex<HashMap<String, Millis>>>,
     /// Where test requests go. Most functions on AWS post nothing, and are smaller without it.
     pub(crate) test_endpoints: Option<Arc<dyn Endpoints>>,
+    observer: Option<Arc<dyn Observer>>,
 }
 
 impl Bus {
@@ -169,6 +154,7 @@ impl Bus {
             tokens: Arc::default(),
             recorded_calls: Arc::default(),
             test_endpoints: None,
+            observer: None,
         }
     }
 
@@ -178,6 +164,19 @@ impl Bus {
         Self {
             test_endpoints: Some(endpoints),
             ..self
+        }
+    }
+
+    /// The same bus, reporting its events to this observer.
+    #[must_use]
+    pub fn with_observer(mut self, observer: Arc<dyn Observer>) -> Self {
+        self.observer = Some(observer);
+        self
+    }
+
+    pub(crate) fn notify(&self, event: BusEvent<'_>) {
+        if let Some(observer) = &self.observer {
+            observer.notify(event);
         }
     }
 

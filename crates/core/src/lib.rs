@@ -9,7 +9,9 @@ mod bus;
 pub mod crypto;
 pub mod domain;
 pub mod examples;
+mod memory_rates;
 pub mod ops;
 pub mod ports;
 
 pub use bus::{Bus, LogInLimits, Ports, Settings};
+pub use memory_rates::MemoryRates;

@@ -75,6 +75,7 @@ struct Counted {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Endpoints for Counted {
     async fn post(&self, request: Request<'_>, timeout: Duration) -> Reply {
         let reply = self.inner.post(request, timeout).await;

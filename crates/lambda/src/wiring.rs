@@ -31,22 +31,19 @@ fn with_cached_permissions(deployment: &Deployment) -> Ports {
     let connections = Arc::new(aws.connections(clock.clone(), random.clone()));
     let connections = Arc::new(CachedConnections::new(connections, clock.clone(), fresh_for));
     let hasher = Arc::new(InlineHasher::new(random.clone()));
-    Ports {
-        workspaces: Arc::new(CachedWorkspaces::new(workspaces, clock.clone(), fresh_for)),
-        ..aws.ports_with(connections, clock.clone(), random.clone(), hasher)
-    }
+    let mut ports = aws.ports_with(connections, clock.clone(), random.clone(), hasher);
+    ports.workspaces = Arc::new(CachedWorkspaces::new(workspaces, clock.clone(), fresh_for));
+    ports
 }
 
 /// Publishing, with the times of its steps in the metrics.
 #[must_use]
 pub fn publish(deployment: &Deployment) -> Ports {
-    let ports = with_cached_permissions(deployment);
-    let (ledger, topic) = timed(ports.ledger, ports.topic, &deployment.meter);
-    Ports {
-        ledger: Arc::new(ledger),
-        topic: Arc::new(topic),
-        ..ports
-    }
+    let mut ports = with_cached_permissions(deployment);
+    let (ledger, topic) = timed(ports.ledger.clone(), ports.topic.clone(), &deployment.meter);
+    ports.ledger = Arc::new(ledger);
+    ports.topic = Arc::new(topic);
+    ports
 }
 
 /// The pull API.

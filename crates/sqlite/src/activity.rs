@@ -42,6 +42,7 @@ impl ActivityLog for SqliteActivityLog {
     async fn list(
         &self,
         workspace: &WorkspaceId,
+        _since: Millis,
         before: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {

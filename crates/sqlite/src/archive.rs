@@ -36,9 +36,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive, StoreError};
-use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use self::block::{Block, NewBlock};
 pub(crate) use self::compact::{Compactor, channel};
@@ -141,36 +141,31 @@ impl Archive for SqliteArchive {
                 look.read(range, after, &selection, limits).map(Some)
             })
             .await?;
-        Ok(part.unwrap_or_else(read::nothing))
+        Ok(part.unwrap_or_else(|| Part::empty(true)))
     }
 
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.look(workspace, move |look| look.find(message_id)).await
     }
 
-    async fn about(
+    async fn heads(
         &self,
         workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        after: Option<&Position>,
+        query: HeadQuery,
         limit: usize,
     ) -> Result<Vec<Head>, StoreError> {
-        let (story, after) = (*story, place(after, -1)?);
-        self.look(workspace, move |look| {
-            look.about(story, correlation, after, limit)
+        let start = match &query {
+            HeadQuery::Story(_, _, Order::OldestFirst, after) => place(after.as_ref(), -1)?,
+            HeadQuery::Story(.., before) | HeadQuery::Newest(before) => place(before.as_ref(), i64::MAX)?,
+            HeadQuery::Range(..) => 0,
+        };
+        self.look(workspace, move |look| match query {
+            HeadQuery::Story(story, id, Order::OldestFirst, _) => look.about(story, id, start, limit),
+            HeadQuery::Story(story, id, Order::NewestFirst, _) => look.latest_about(story, id, start, limit),
+            HeadQuery::Newest(_) => look.latest(start, limit),
+            HeadQuery::Range(range, order) => look.between(range, order, limit),
         })
         .await
-    }
-
-    async fn latest(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let before = place(before, i64::MAX)?;
-        self.look(workspace, move |look| look.latest(before, limit)).await
     }
 
     async fn get(
@@ -180,32 +175,6 @@ impl Archive for SqliteArchive {
     ) -> Result<Option<Archived>, StoreError> {
         let seq = place(Some(position), -1)?;
         self.look(workspace, move |look| look.get(seq)).await
-    }
-
-    async fn between(
-        &self,
-        workspace: &WorkspaceId,
-        range: TimeRange,
-        order: Order,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        self.look(workspace, move |look| look.between(range, order, limit))
-            .await
-    }
-
-    async fn latest_about(
-        &self,
-        workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let (story, before) = (*story, place(before, i64::MAX)?);
-        self.look(workspace, move |look| {
-            look.latest_about(story, correlation, before, limit)
-        })
-        .await
     }
 
     fn is_position(&self, position: &Position) -> bool {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::domain::ownership::OwnershipChange;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Connections, StoreError};
@@ -71,7 +72,7 @@ impl Connections for SqliteConnections {
 }
 
 fn create(tx: &mut Tx<'_>, connection: &Connection, audit: &AuditEntry) -> Decision {
-    if version(tx, &connection.id)?.is_some() {
+    if stored(tx, &connection.id)?.is_some() {
         return Ok(Err(RegistryError::Changed));
     }
     if let Some(workspace) = &connection.workspace
@@ -79,11 +80,8 @@ fn create(tx: &mut Tx<'_>, connection: &Connection, audit: &AuditEntry) -> Decis
     {
         return Ok(Err(RegistryError::NotFound));
     }
-    if let Some(taken) = taken_system_id(tx, connection)? {
-        return Ok(Err(RegistryError::SystemIdTaken(taken)));
-    }
-    if is_role_taken(tx, connection)? {
-        return Ok(Err(RegistryError::RoleTaken));
+    if let Some(error) = conflict(tx, connection, &OwnershipChange::between(None, Some(connection)))? {
+        return Ok(Err(error));
     }
     tx.execute(
         "INSERT INTO connection (id, workspace, version, entry) VALUES (?1, ?2, ?3, ?4)",
@@ -112,21 +110,15 @@ fn create(tx: &mut Tx<'_>, connection: &Connection, audit: &AuditEntry) -> Decis
 }
 
 fn update(tx: &mut Tx<'_>, connection: &Connection, audit: &AuditEntry) -> Decision {
-    match version(tx, &connection.id)? {
-        None => return Ok(Err(RegistryError::NotFound)),
-        Some(version) if Some(version) != connection.version.checked_sub(1) => {
-            return Ok(Err(RegistryError::Changed));
-        }
-        Some(_) => {}
+    let Some(before) = stored(tx, &connection.id)? else {
+        return Ok(Err(RegistryError::NotFound));
+    };
+    if Some(before.version) != connection.version.checked_sub(1) {
+        return Ok(Err(RegistryError::Changed));
     }
-    if !connection.can_administer() && is_last_operator(tx, &connection.id)? {
-        return Ok(Err(RegistryError::LastOperator));
-    }
-    if let Some(taken) = taken_system_id(tx, connection)? {
-        return Ok(Err(RegistryError::SystemIdTaken(taken)));
-    }
-    if is_role_taken(tx, connection)? {
-        return Ok(Err(RegistryError::RoleTaken));
+    let change = OwnershipChange::between(Some(&before), Some(connection));
+    if let Some(error) = conflict(tx, connection, &change)? {
+        return Ok(Err(error));
     }
     tx.execute(
         "UPDATE connection SET version = ?2, entry = ?3 WHERE id = ?1",
@@ -148,12 +140,13 @@ fn update(tx: &mut Tx<'_>, connection: &Connection, audit: &AuditEntry) -> Decis
 }
 
 fn delete(tx: &mut Tx<'_>, id: &ConnectionId, audit: &AuditEntry) -> Decision {
-    if is_last_operator(tx, id)? {
-        return Ok(Err(RegistryError::LastOperator));
-    }
-    if tx.execute("DELETE FROM connection WHERE id = ?1", [id.as_str()])? == 0 {
+    let Some(before) = stored(tx, id)? else {
         return Ok(Err(RegistryError::NotFound));
+    };
+    if let Some(error) = conflict(tx, &before, &OwnershipChange::between(Some(&before), None))? {
+        return Ok(Err(error));
     }
+    tx.execute("DELETE FROM connection WHERE id = ?1", [id.as_str()])?;
     tx.execute("DELETE FROM system_id WHERE producer = ?1", [id.as_str()])?;
     // a queue can be long: its rows are the sweeper's
     let sql = "UPDATE queue SET closed = 1, consumer = '#' || id WHERE consumer = ?1 RETURNING id";
@@ -166,75 +159,42 @@ fn delete(tx: &mut Tx<'_>, id: &ConnectionId, audit: &AuditEntry) -> Decision {
     Ok(Ok(()))
 }
 
-fn version(tx: &Tx<'_>, id: &ConnectionId) -> Result<Option<u64>, Failure> {
-    let sql = "SELECT version FROM connection WHERE id = ?1";
-    Ok(tx
-        .find(sql, [id.as_str()], |row| row.get::<_, i64>(0))?
-        .map(i64::cast_unsigned))
+fn stored(tx: &Tx<'_>, id: &ConnectionId) -> Result<Option<Connection>, Failure> {
+    let sql = "SELECT entry FROM connection WHERE id = ?1";
+    let entry = tx.find(sql, [id.as_str()], |row| row.get::<_, String>(0))?;
+    Ok(entry.as_deref().map(serde_json::from_str).transpose()?)
 }
 
-/// Whether it is the only operator that can log in.
-fn is_last_operator(tx: &Tx<'_>, id: &ConnectionId) -> Result<bool, Failure> {
-    let sql = "SELECT workspace IS NULL FROM connection WHERE id = ?1";
-    if tx.find(sql, [id.as_str()], |row| row.get(0))? != Some(true) {
-        return Ok(false);
-    }
-    let sql = "SELECT entry FROM connection WHERE workspace IS NULL ORDER BY id";
-    let mut itself = false;
-    for entry in tx.all(sql, [], |row| row.get::<_, String>(0))? {
-        let operator: Connection = serde_json::from_str(&entry)?;
-        match operator.can_administer() {
-            true if operator.id != *id => return Ok(false),
-            true => itself = true,
-            false => {}
+/// Why the other connections do not allow this change.
+fn conflict(
+    tx: &Tx<'_>,
+    connection: &Connection,
+    OwnershipChange { taken, released }: &OwnershipChange<'_>,
+) -> Result<Option<RegistryError>, Failure> {
+    let id = connection.id.as_str();
+    let mut neighbours: Vec<Connection> = Vec::new();
+    if released.admin || taken.role.is_some() {
+        let sql = "SELECT entry FROM connection WHERE workspace IS ?1 AND id <> ?2 ORDER BY id";
+        let workspace = connection.workspace.as_ref().map(WorkspaceId::as_str);
+        for entry in tx.all(sql, (workspace, id), |row| row.get::<_, String>(0))? {
+            neighbours.push(serde_json::from_str(&entry)?);
         }
     }
-    Ok(itself)
-}
-
-fn system_ids(connection: &Connection) -> &[String] {
-    match &connection.role {
-        Role::Producer(producer) => &producer.system_ids,
-        Role::Consumer(_) | Role::Operator(_) => &[],
+    if released.admin && !neighbours.iter().any(Connection::can_administer) {
+        return Ok(Some(RegistryError::LastOperator));
     }
-}
-
-/// The first of its `system_id`s that is another's.
-fn taken_system_id(tx: &Tx<'_>, connection: &Connection) -> Result<Option<String>, Failure> {
     let sql = "SELECT 1 FROM system_id WHERE system_id = ?1 AND producer <> ?2";
-    for system_id in system_ids(connection) {
-        if tx
-            .find(sql, (system_id, connection.id.as_str()), |_| Ok(()))?
-            .is_some()
-        {
-            return Ok(Some(system_id.clone()));
+    for &system_id in &taken.system_ids {
+        if tx.find(sql, (system_id, id), |_| Ok(()))?.is_some() {
+            return Ok(Some(RegistryError::SystemIdTaken(system_id.to_owned())));
         }
     }
-    Ok(None)
-}
-
-/// Whether the AWS role that it registers is another producer's of the workspace. One that it has already stays: a bus that
-/// checked this later may have two of it.
-fn is_role_taken(tx: &Tx<'_>, connection: &Connection) -> Result<bool, Failure> {
-    let Some(wanted) = connection.producer_role() else {
-        return Ok(false);
-    };
-    let sql = "SELECT entry FROM connection WHERE workspace = ?1 ORDER BY id";
-    let workspace = connection.workspace.as_ref().map(WorkspaceId::as_str);
-    let mut taken = false;
-    for entry in tx.all(sql, [workspace], |row| row.get::<_, String>(0))? {
-        let other: Connection = serde_json::from_str(&entry)?;
-        match (other.producer_role() == Some(wanted), other.id == connection.id) {
-            (true, true) => return Ok(false),
-            (true, false) => taken = true,
-            (false, _) => {}
-        }
-    }
-    Ok(taken)
+    let is_taken = taken.role.is_some() && neighbours.iter().any(|it| it.producer_role() == taken.role);
+    Ok(is_taken.then_some(RegistryError::RoleTaken))
 }
 
 fn own_system_ids(tx: &Tx<'_>, connection: &Connection) -> Result<(), Failure> {
-    for system_id in system_ids(connection) {
+    for system_id in connection.system_ids() {
         // a list may name one twice
         let sql = "INSERT OR IGNORE INTO system_id (system_id, producer) VALUES (?1, ?2)";
         tx.execute(sql, (system_id, connection.id.as_str()))?;

@@ -11,6 +11,7 @@ use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::page::PageBudget;
 use storybus_core::ports::queues::RETENTION;
 use storybus_core::ports::{DeadLetters, StoreError};
 use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
@@ -134,7 +135,7 @@ impl DeadLetters for SqliteDeadLetters {
         &self,
         key: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError> {
@@ -143,12 +144,7 @@ impl DeadLetters for SqliteDeadLetters {
             workspace: key.workspace.clone(),
             job: turn.job.clone(),
             after: behind(after),
-            wanted: match wanted {
-                Wanted::All { until } => Choice::Until(until, None),
-                Wanted::Caused { until, cause } => Choice::Until(until, Some(cause.clone())),
-                Wanted::Messages(ids) => Choice::Messages(ids.into()),
-                Wanted::Held => Choice::Held,
-            },
+            wanted,
             limits,
         };
         loop {
@@ -309,7 +305,7 @@ fn load(
     page: impl Fn(i64) -> Result<Vec<Stone>, Failure>,
 ) -> Result<(Vec<(i64, DeadLetter)>, bool), Failure> {
     let workspace = view.known_number(workspace)?.unwrap_or_default();
-    let (mut letters, mut bytes) = (Vec::new(), 0_usize);
+    let (mut letters, mut budget) = (Vec::new(), PageBudget::new(limits.letters, limits.bytes));
     let (mut stones, mut has_skipped) = (page(after)?.into_iter(), false);
     loop {
         if stones.len() == 0 && std::mem::take(&mut has_skipped) {
@@ -318,7 +314,7 @@ fn load(
         let Some(stone) = stones.next() else {
             return Ok((letters, false));
         };
-        if letters.len() >= limits.letters.max(1) {
+        if budget.is_spent() {
             return Ok((letters, true));
         }
         after = stone.place;
@@ -327,8 +323,7 @@ fn load(
             has_skipped = true;
             continue;
         };
-        bytes = bytes.saturating_add(message.body.len());
-        if bytes > limits.bytes && !letters.is_empty() {
+        if !budget.take(message.body.len()) {
             return Ok((letters, true));
         }
         let letter = DeadLetter {
@@ -347,13 +342,6 @@ fn load(
     }
 }
 
-#[derive(Clone)]
-enum Choice {
-    Until(Millis, Option<Cause>),
-    Messages(Arc<[MessageId]>),
-    Held,
-}
-
 /// What a take looks for.
 #[derive(Clone)]
 struct Look {
@@ -361,7 +349,7 @@ struct Look {
     workspace: WorkspaceId,
     job: JobId,
     after: i64,
-    wanted: Choice,
+    wanted: Wanted,
     limits: DeadLetterLimits,
 }
 
@@ -410,9 +398,13 @@ impl Look {
     /// What no job holds.
     fn free(&self, view: &View<'_>, after: i64, cutoff: Millis) -> Result<Vec<Stone>, Failure> {
         let limit = self.limits.letters;
+        let cause = match &self.wanted {
+            Wanted::Caused { cause, .. } => Some(cause),
+            _ => None,
+        };
         match &self.wanted {
-            Choice::Held => Ok(Vec::new()),
-            Choice::Until(until, cause) => view.all(
+            Wanted::Held => Ok(Vec::new()),
+            Wanted::All { until } | Wanted::Caused { until, .. } => view.all(
                 concat!(
                     "SELECT ",
                     letter_columns!(),
@@ -420,12 +412,12 @@ impl Look {
                        AND (?6 OR reason IS ?7)
                       ORDER BY position LIMIT ?5"
                 ),
-                (self.queue, after, cutoff.0, until.0, rows::limit(limit), cause.is_none(), cause.as_ref().and_then(Cause::reason)),
+                (self.queue, after, cutoff.0, until.0, rows::limit(limit), cause.is_none(), cause.and_then(Cause::reason)),
                 Stone::read,
             ),
-            Choice::Messages(ids) => {
+            Wanted::Messages(ids) => {
                 let mut all = Vec::new();
-                for id in ids.iter() {
+                for id in ids {
                     all.extend(view.all(
                         concat!(
                             "SELECT ",

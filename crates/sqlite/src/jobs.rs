@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use rusqlite::{OptionalExtension as _, Row};
-use storybus_core::domain::job::{Job, Turn};
+use storybus_core::domain::job::{JOB_RETENTION, Job, Turn};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::jobs::JOB_RETENTION;
 use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{Jobs, StoreError};
 use storybus_protocol::id::{JobId, WorkspaceId};
@@ -111,11 +110,6 @@ fn parse(entry: &str) -> Result<Job, Failure> {
     Ok(serde_json::from_str(entry)?)
 }
 
-/// When it ended; what is over and does not say when is as old as it can be.
-fn finished_at(job: &Job) -> Option<i64> {
-    job.is_over().then(|| job.finished_at.unwrap_or(job.created_at).0)
-}
-
 fn create(tx: &Tx<'_>, job: &Job, audit: &AuditEntry) -> Result<Written, Failure> {
     let added = tx.execute(
         "INSERT INTO job (id, workspace, created_at, finished_at, version, entry) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
@@ -124,7 +118,7 @@ fn create(tx: &Tx<'_>, job: &Job, audit: &AuditEntry) -> Result<Written, Failure
             job.id.as_str(),
             job.workspace.as_str(),
             job.created_at.0,
-            finished_at(job),
+            job.ended_at().map(|at| at.0),
             job.version.cast_signed(),
             serde_json::to_string(job)?,
         ),
@@ -141,7 +135,7 @@ fn update(tx: &Tx<'_>, job: &Job, audit: Option<&AuditEntry>) -> Result<Written,
         "UPDATE job SET finished_at = ?2, version = ?3, entry = ?4 WHERE id = ?1 AND version = ?3 - 1",
         (
             job.id.as_str(),
-            finished_at(job),
+            job.ended_at().map(|at| at.0),
             job.version.cast_signed(),
             serde_json::to_string(job)?,
         ),

@@ -7,9 +7,10 @@ mod upgrade;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::StoreError;
+use storybus_core::ports::{Capabilities, StoreError, Stores};
 
 pub use self::options::StoreOptions;
 use crate::activity::SqliteActivityLog;
@@ -61,6 +62,37 @@ impl Store {
             compactor,
             retention: options.retention(),
         })
+    }
+
+    /// All its ports.
+    #[must_use]
+    pub fn stores(&self) -> Stores {
+        Stores {
+            capabilities: Capabilities {
+                sees_waiting: true,
+                snapshots_lag: false,
+                filter_settles_in: Duration::ZERO,
+                role_arn_prefix: None,
+                max_workspaces: None,
+                max_consumers: None,
+                queue_url: None,
+            },
+            ledger: Arc::new(self.ledger()),
+            topic: Arc::new(self.topic()),
+            queues: Arc::new(self.queues()),
+            queue_control: Arc::new(self.queue_control()),
+            dead_letters: Arc::new(self.dead_letters()),
+            archive: Arc::new(self.archive()),
+            stories: Arc::new(self.stories()),
+            snapshots: Arc::new(self.snapshots()),
+            eraser: Arc::new(self.eraser()),
+            jobs: Arc::new(self.jobs()),
+            activity: Arc::new(self.activity_log()),
+            workspaces: Arc::new(self.workspaces()),
+            connections: Arc::new(self.connections()),
+            audit: Arc::new(self.audit_log()),
+            memos: Arc::new(self.memos()),
+        }
     }
 
     /// Records and stories.

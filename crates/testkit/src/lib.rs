@@ -24,5 +24,6 @@ pub use hasher::PlainHasher;
 pub use keys::FixedKeys;
 pub use memory::Memory;
 pub use random::SeededRandom;
-pub use rates::{FreeRates, MemoryRates};
+pub use rates::FreeRates;
+pub use storybus_core::MemoryRates;
 pub use suite::ports;

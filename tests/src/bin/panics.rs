@@ -26,7 +26,7 @@ impl Topic for Panics {
 fn main() -> ExitCode {
     storybus_lambda::run("panics", |deployment| {
         let mut ports = wiring::publish(deployment);
-        ports.topic = Arc::new(Panics(ports.topic));
+        ports.topic = Arc::new(Panics(ports.topic.clone()));
         let bus = Bus::new(ports, deployment.settings.bus());
         Front::new(Api::new(bus), Arc::clone(&deployment.meter))
     })

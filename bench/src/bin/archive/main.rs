@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection as Database;
-use storybus_core::domain::archived::{Selection, TimeRange};
+use storybus_core::domain::archived::{Order, Selection, TimeRange};
 use storybus_core::domain::record::story_digest;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive as _, Clock as _, Stories as _};
 use storybus_testkit::suite::sample;
 
@@ -192,30 +192,28 @@ async fn history(dir: &Path, count: u64) {
     time("a story's first 50", async |n| {
         let snapshot = Snapshot::new(n % stories, stories, false);
         let (story, id) = (snapshot.about.story.unwrap(), snapshot.correlation_id);
-        archive
-            .about(&bus.workspace, &story, Some(id), None, 50)
-            .await
-            .unwrap()
-            .len()
+        let query = HeadQuery::Story(story, Some(id), Order::OldestFirst, None);
+        archive.heads(&bus.workspace, query, 50).await.unwrap().len()
     })
     .await;
     time("a story that is not there", async |n| {
         let story = story_digest(&n.to_string());
-        archive
-            .about(&bus.workspace, &story, None, None, 50)
-            .await
-            .unwrap()
-            .len()
+        let query = HeadQuery::Story(story, None, Order::OldestFirst, None);
+        archive.heads(&bus.workspace, query, 50).await.unwrap().len()
     })
     .await;
     time("the latest 100", async |_| {
-        archive.latest(&bus.workspace, None, 100).await.unwrap().len()
+        archive
+            .heads(&bus.workspace, HeadQuery::Newest(None), 100)
+            .await
+            .unwrap()
+            .len()
     })
     .await;
     time("100 before any", async |n| {
         let before = storybus_core::domain::archived::Position((n % count).to_string());
         archive
-            .latest(&bus.workspace, Some(&before), 100)
+            .heads(&bus.workspace, HeadQuery::Newest(Some(before.clone())), 100)
             .await
             .unwrap()
             .len()

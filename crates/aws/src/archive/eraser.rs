@@ -87,7 +87,7 @@ impl DynamoArchive {
         }
         let value = keys::archive_index(workspace.as_str(), &sixteen(id));
         let places = self.index(index, &value, first, Order::OldestFirst, PAGE).await?;
-        let mut heads = self.heads(workspace, &places).await?;
+        let mut heads = self.heads_at(workspace, &places).await?;
         // A damaged head cannot say whether it is of the story, and its message can never be delivered.
         for place in &places {
             if heads.iter().all(|head| head.position != place.position()) {

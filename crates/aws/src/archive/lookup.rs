@@ -33,7 +33,7 @@ impl DynamoArchive {
         message_id: MessageId,
     ) -> Result<Vec<Head>, StoreError> {
         let places = self.places_of(workspace, message_id).await?;
-        self.heads(workspace, &places).await
+        self.heads_at(workspace, &places).await
     }
 
     /// Where they lie.
@@ -86,7 +86,7 @@ impl DynamoArchive {
             places.reverse();
         }
         places.truncate(limit);
-        self.heads(workspace, &places).await
+        self.heads_at(workspace, &places).await
     }
 
     /// Up to `limit` places of an index, from a text on.
@@ -132,7 +132,7 @@ impl DynamoArchive {
     }
 
     /// The heads at these places, in their order, without damaged and deleted ones.
-    pub(super) async fn heads(
+    pub(super) async fn heads_at(
         &self,
         workspace: &WorkspaceId,
         places: &[Place],

@@ -29,7 +29,7 @@ use async_trait::async_trait;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace_context::TraceContext;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive, Clock, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
@@ -220,32 +220,29 @@ impl Archive for DynamoArchive {
         self.publications(workspace, message_id).await
     }
 
-    async fn about(
+    async fn heads(
         &self,
         workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        after: Option<&Position>,
+        query: HeadQuery,
         limit: usize,
     ) -> Result<Vec<Head>, StoreError> {
-        let after = after.map(place_of).transpose()?;
-        self.story(workspace, story, correlation, after, Order::OldestFirst, limit)
-            .await
-    }
-
-    async fn latest(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let before = before.map(place_of).transpose()?;
-        let always = TimeRange {
-            from: Millis(0),
-            to: Millis(i64::MAX),
-        };
-        self.heads_of(workspace, always, before, Order::NewestFirst, limit)
-            .await
+        match query {
+            HeadQuery::Story(story, correlation, order, after) => {
+                let after = after.as_ref().map(place_of).transpose()?;
+                self.story(workspace, &story, correlation, after, order, limit)
+                    .await
+            }
+            HeadQuery::Newest(before) => {
+                let before = before.as_ref().map(place_of).transpose()?;
+                let always = TimeRange {
+                    from: Millis(0),
+                    to: Millis(i64::MAX),
+                };
+                self.heads_of(workspace, always, before, Order::NewestFirst, limit)
+                    .await
+            }
+            HeadQuery::Range(range, order) => self.heads_of(workspace, range, None, order, limit).await,
+        }
     }
 
     async fn get(
@@ -254,29 +251,6 @@ impl Archive for DynamoArchive {
         position: &Position,
     ) -> Result<Option<Archived>, StoreError> {
         self.whole(workspace, position).await
-    }
-
-    async fn between(
-        &self,
-        workspace: &WorkspaceId,
-        range: TimeRange,
-        order: Order,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        self.heads_of(workspace, range, None, order, limit).await
-    }
-
-    async fn latest_about(
-        &self,
-        workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let before = before.map(place_of).transpose()?;
-        self.story(workspace, story, correlation, before, Order::NewestFirst, limit)
-            .await
     }
 
     fn is_position(&self, position: &Position) -> bool {

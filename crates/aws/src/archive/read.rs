@@ -4,7 +4,7 @@ use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{PartBuilder, PartLimits};
 use storybus_protocol::id::WorkspaceId;
 
 use super::buckets::Buckets;
@@ -12,18 +12,6 @@ use super::merge::{Between, Merge};
 use super::place::{Place, SHARDS, behind, hour, time};
 use super::{DynamoArchive, item_body, item_head, item_place};
 use crate::item::Item;
-
-/// The part of a range in which there is nothing.
-fn nothing(end: bool) -> Part {
-    Part {
-        has_gap: false,
-        messages: Vec::new(),
-        scanned: 0,
-        last: None,
-        last_at: None,
-        end,
-    }
-}
 
 impl DynamoArchive {
     /// The next part of a range behind a place: of what is whole, see [`watermark`](super::watermark).
@@ -38,14 +26,14 @@ impl DynamoArchive {
         let from = range.from.max(self.begin());
         let from = after.map_or(from, |after| from.max(after.at));
         if from >= range.to {
-            return Ok(nothing(true));
+            return Ok(Part::empty(true));
         }
         // what is answered after this call need not be looked at
         let whole = range.to.min(self.clock.now());
         let until = self.watermark.until(whole).await?.unwrap_or(Millis(0));
         let (to, end) = (range.to.min(until), until >= whole);
         if from >= to {
-            return Ok(nothing(end));
+            return Ok(Part::empty(end));
         }
         let between = Between {
             first: match after {
@@ -57,24 +45,20 @@ impl DynamoArchive {
             bodies: true,
         };
         let hours = (hour(from), hour(Millis(to.0 - 1)));
-        let mut reading = Reading {
-            selection,
-            limits,
-            bytes: 0,
-            part: nothing(end),
-        };
+        let mut page = PartBuilder::new(limits);
+        page.part.end = end;
         let mut buckets = Buckets::new(&self.aws, workspace.as_str(), hours, true);
         loop {
             let partitions = buckets.next(usize::from(SHARDS)).await?;
             if partitions.is_empty() {
-                return Ok(reading.part);
+                return Ok(page.part);
             }
             let wanted = limits.messages.min(limits.scanned);
             let mut merge = Merge::new(&self.aws, workspace.as_str(), &partitions, &between, wanted);
             while let Some(item) = merge.next().await? {
-                if !reading.takes(&item)? {
-                    reading.part.end = false;
-                    return Ok(reading.part);
+                if !offer(&mut page, selection, &item)? {
+                    page.part.end = false;
+                    return Ok(page.part);
                 }
             }
         }
@@ -133,39 +117,26 @@ impl DynamoArchive {
     }
 }
 
-/// A part in the making.
-struct Reading<'a> {
-    selection: &'a Selection,
-    limits: PartLimits,
-    bytes: usize,
-    part: Part,
-}
-
-impl Reading<'_> {
-    /// Looks at one more; `false`, and it is not looked at, when the part is full.
-    fn takes(&mut self, item: &Item) -> Result<bool, StoreError> {
-        let (part, limits) = (&mut self.part, self.limits);
-        if part.messages.len() >= limits.messages || part.scanned >= limits.scanned as u64 {
+/// Looks at one more item. Returns `false`, and leaves it for the next part, if this one is full.
+fn offer(page: &mut PartBuilder, selection: &Selection, item: &Item) -> Result<bool, StoreError> {
+    if page.is_full() {
+        return Ok(false);
+    }
+    let part = &mut page.part;
+    // A damaged message counts as scanned, so that a replay gets past it.
+    let wanted = item_head(item).inspect_err(|_| part.has_gap = true).ok();
+    let wanted = wanted.filter(|head| selection.matches(&head.attributes, &head.about));
+    if let Some(head) = wanted
+        && let Ok(body) = item_body(item)
+            .map(Bytes::from)
+            .inspect_err(|_| part.has_gap = true)
+    {
+        if !page.budget.take(body.len()) {
             return Ok(false);
         }
-        // A damaged message counts as scanned, so that a replay gets past it.
-        let wanted = item_head(item).inspect_err(|_| part.has_gap = true).ok();
-        let wanted = wanted.filter(|head| self.selection.matches(&head.attributes, &head.about));
-        if let Some(head) = wanted
-            && let Ok(body) = item_body(item)
-                .map(Bytes::from)
-                .inspect_err(|_| part.has_gap = true)
-        {
-            if !part.messages.is_empty() && self.bytes + body.len() > limits.bytes {
-                return Ok(false);
-            }
-            self.bytes += body.len();
-            part.messages.push(Archived { head, body });
-        }
-        let place = item_place(item)?;
-        part.scanned += 1;
-        part.last = Some(place.position());
-        part.last_at = Some(place.at);
-        Ok(true)
+        part.messages.push(Archived { head, body });
     }
+    let place = item_place(item)?;
+    page.advance(place.position(), place.at);
+    Ok(true)
 }

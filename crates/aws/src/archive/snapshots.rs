@@ -102,10 +102,6 @@ impl Snapshots for DynamoArchive {
         self.changed(workspace, after, limit).await
     }
 
-    fn lags(&self) -> bool {
-        true
-    }
-
     async fn is_complete(&self, workspace: &WorkspaceId, until: Millis) -> Result<bool, StoreError> {
         let is_filled = self
             .fill_snapshots(workspace, self.clock.now().plus(FILLING))

@@ -3,12 +3,10 @@
 mod plan;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::connection::{AwsAccount, AwsRole, Connection, Role};
+use storybus_core::domain::connection::{AwsRole, Connection, Role};
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::connections::Capacity;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Clock, Connections, Random, StoreError};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
@@ -22,9 +20,6 @@ use crate::resources::ResourceError;
 use crate::workspaces::is_unknown;
 use crate::{Aws, keys};
 
-/// How long SNS takes to use a filter policy that is new or was changed.
-/// <https://docs.aws.amazon.com/sns/latest/dg/message-filtering-apply.html>
-const FILTER_SETTLES_IN: Duration = Duration::from_secs(15 * 60);
 /// How often a deletion that finds the connection changed looks again.
 const MOST_LOOKS: usize = 8;
 
@@ -358,23 +353,5 @@ impl Connections for DynamoConnections {
         let found = self.get(&owned.need_parsed("owner")?).await?;
         // it may have been changed or deleted between the two reads
         Ok(found.filter(|c| c.workspace.as_ref() == Some(workspace) && c.producer_role() == Some(role)))
-    }
-
-    fn filter_settles_in(&self) -> Duration {
-        FILTER_SETTLES_IN
-    }
-
-    fn account_of_roles(&self) -> Option<AwsAccount<'_>> {
-        Some(AwsAccount {
-            partition: &self.aws.config.partition,
-            id: &self.aws.config.account,
-        })
-    }
-
-    fn capacity(&self) -> Option<Capacity> {
-        Some(Capacity {
-            workspaces: crate::registry::MAX_WORKSPACES,
-            consumers: crate::registry::MAX_CONSUMERS,
-        })
     }
 }

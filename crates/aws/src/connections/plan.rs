@@ -1,8 +1,7 @@
 //! What each write of a connection does, in one transaction.
 
-use std::collections::HashSet;
-
 use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::domain::ownership::OwnershipChange;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::workspaces::RegistryError;
@@ -16,19 +15,6 @@ use crate::registry::{MAX_CONSUMERS, MOST_ACTIONS, Plan, absent_or_changed};
 use crate::workspaces::overtaken;
 use crate::writes::Action;
 use crate::{audit, keys};
-
-/// The `system_id`s of a connection, each once.
-fn system_ids(connection: &Connection) -> Vec<&str> {
-    let ids: &[String] = match &connection.role {
-        Role::Producer(producer) => &producer.system_ids,
-        Role::Consumer(_) | Role::Operator(_) => &[],
-    };
-    let mut seen = HashSet::new();
-    ids.iter()
-        .map(String::as_str)
-        .filter(|id| seen.insert(*id))
-        .collect()
-}
 
 fn item(connection: &Connection) -> Result<Item, StoreError> {
     let mut item = keys::connection(connection.id.as_str());
@@ -52,9 +38,8 @@ fn own(mut item: Item, owner: &Connection) -> Action {
 
 impl Plan {
     /// Takes `system_id`s and a role that the connection did not have before.
-    fn take(&mut self, before: Option<&Connection>, connection: &Connection) {
-        let had: HashSet<&str> = before.map(system_ids).unwrap_or_default().into_iter().collect();
-        for id in system_ids(connection).into_iter().filter(|id| !had.contains(id)) {
+    fn take(&mut self, change: &OwnershipChange<'_>, connection: &Connection) {
+        for &id in &change.taken.system_ids {
             let mut item = keys::system(id);
             item.insert("system_id".to_owned(), s(id));
             let id = id.to_owned();
@@ -62,9 +47,7 @@ impl Plan {
                 RegistryError::SystemIdTaken(id.clone())
             });
         }
-        if let (Some(workspace), Some(role)) = (&connection.workspace, connection.producer_role())
-            && before.and_then(Connection::producer_role) != Some(role)
-        {
+        if let (Some(workspace), Some(role)) = (&connection.workspace, change.taken.role) {
             self.add_or(own(keys::role(workspace, role), connection), |_| {
                 RegistryError::RoleTaken
             });
@@ -72,11 +55,8 @@ impl Plan {
     }
 
     /// One operator more or less that can log in.
-    fn count_operators(&mut self, before: Option<&Connection>, after: Option<&Connection>) {
-        match (
-            before.is_some_and(Connection::can_administer),
-            after.is_some_and(Connection::can_administer),
-        ) {
+    fn count_operators(&mut self, change: &OwnershipChange<'_>) {
+        match (change.released.admin, change.taken.admin) {
             (false, true) => {
                 self.add(Action::update(keys::operators(), "ADD able :one").value(":one", one()))
             }
@@ -164,8 +144,9 @@ impl DynamoConnections {
             let is_consumer = connection.kind() == ConnectionKind::Consumer;
             plan.add_or(one_more(count(workspace, connection, 1), is_consumer), no_room);
         }
-        plan.take(None, connection);
-        plan.count_operators(None, Some(connection));
+        let change = OwnershipChange::between(None, Some(connection));
+        plan.take(&change, connection);
+        plan.count_operators(&change);
         plan.end(pending);
         plan.add(Action::put(member(connection)));
         plan.add(audit::write(audit)?);
@@ -187,18 +168,16 @@ impl DynamoConnections {
                 .value(":before", n(before.version)),
             absent_or_changed,
         );
-        plan.count_operators(Some(before), Some(connection));
-        plan.take(Some(before), connection);
+        let change = OwnershipChange::between(Some(before), Some(connection));
+        plan.count_operators(&change);
+        plan.take(&change, connection);
         plan.end(pending);
         plan.add(audit::write(audit)?);
-        if let (Some(workspace), Some(role)) = (&before.workspace, before.producer_role())
-            && connection.producer_role() != Some(role)
-        {
+        if let (Some(workspace), Some(role)) = (&before.workspace, change.released.role) {
             plan.add(Action::delete(keys::role(workspace, role)));
         }
-        let kept: HashSet<&str> = system_ids(connection).into_iter().collect();
         let mut late = Vec::new();
-        for id in system_ids(before).into_iter().filter(|id| !kept.contains(id)) {
+        for id in change.released.system_ids {
             if plan.room() > 0 {
                 plan.add(Action::delete(keys::system(id)));
             } else {
@@ -221,14 +200,15 @@ impl DynamoConnections {
                 .value(":before", n(stored.version)),
             absent_or_changed,
         );
-        plan.count_operators(Some(stored), None);
+        let change = OwnershipChange::between(Some(stored), None);
+        plan.count_operators(&change);
         if let Some(workspace) = &stored.workspace {
             plan.add(count(workspace, stored, -1));
-            if let Some(role) = stored.producer_role() {
+            if let Some(role) = change.released.role {
                 plan.add(Action::delete(keys::role(workspace, role)));
             }
         }
-        for id in system_ids(stored) {
+        for id in change.released.system_ids {
             plan.add(Action::delete(keys::system(id)));
         }
         plan.add(Action::delete(member(stored)));

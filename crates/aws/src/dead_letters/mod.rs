@@ -26,7 +26,7 @@ use storybus_core::domain::job::Turn;
 use storybus_core::domain::message::About;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::dead_letters::{DeadLetterLimits, DeadLetterPage, Wanted};
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::ports::{Clock, DeadLetters, StoreError};
 use storybus_protocol::id::{ConnectionId, JobId, MessageId, WorkspaceId};
@@ -39,7 +39,6 @@ use crate::query::Range;
 use crate::writes::{Action, client_token};
 pub(crate) use item::Letter;
 pub use mover::{Moved, Mover};
-use take::Batch;
 
 /// The consumers' dead letters.
 #[derive(Clone)]
@@ -257,7 +256,7 @@ impl DeadLetters for DynamoDeadLetters {
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<(Vec<DeadLetter>, bool), StoreError> {
-        let mut batch = Batch::new(limits);
+        let mut batch = DeadLetterPage::new(limits);
         if let Some(message) = message {
             let found = self.of_message(&queue.workspace, message).await?;
             let found = found
@@ -290,7 +289,7 @@ impl DeadLetters for DynamoDeadLetters {
         &self,
         queue: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError> {

@@ -9,7 +9,7 @@ use storybus_core::domain::dead_letter::DeadLetter;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::ports::StoreError;
-use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::dead_letters::{DeadLetterLimits, DeadLetterPage, Wanted};
 use storybus_protocol::id::JobId;
 
 use super::{DynamoDeadLetters, item};
@@ -20,46 +20,6 @@ use crate::writes::{Action, Check, Committed};
 
 /// How many items are removed or released at a time.
 const AT_ONCE: usize = 8;
-
-/// Letters up to the limits of a call; the first always has room.
-pub(super) struct Batch {
-    pub(super) letters: Vec<DeadLetter>,
-    limits: DeadLetterLimits,
-    bytes: usize,
-    full: bool,
-}
-
-impl Batch {
-    pub(super) fn new(limits: DeadLetterLimits) -> Self {
-        Self {
-            letters: Vec::new(),
-            limits,
-            bytes: 0,
-            full: false,
-        }
-    }
-
-    /// Adds a letter if it has room; if one has none, no later one has.
-    pub(super) fn add(&mut self, letter: DeadLetter) -> bool {
-        let bytes = self.bytes.saturating_add(letter.body.len());
-        let over = self.letters.len() >= self.limits.letters || bytes > self.limits.bytes;
-        self.full |= over && !self.letters.is_empty();
-        if !self.full {
-            self.bytes = bytes;
-            self.letters.push(letter);
-        }
-        !self.full
-    }
-}
-
-fn wants(wanted: Wanted<'_>, letter: &DeadLetter) -> bool {
-    match wanted {
-        Wanted::All { until } => letter.dead_at <= until,
-        Wanted::Caused { until, cause } => letter.dead_at <= until && letter.cause == *cause,
-        Wanted::Messages(ids) => ids.contains(&letter.message_id),
-        Wanted::Held => false,
-    }
-}
 
 /// What became of taking one.
 enum Took {
@@ -75,13 +35,13 @@ impl DynamoDeadLetters {
         &self,
         queue: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError> {
         let job = &turn.job;
         let mut after = after.map(|position| position.0.clone());
-        let (mut held, mut free) = (Batch::new(limits), Batch::new(limits));
+        let (mut held, mut free) = (DeadLetterPage::new(limits), DeadLetterPage::new(limits));
         loop {
             let page = self.page(&queue.consumer, after.as_deref()).await?;
             for letter in item::sound_letters(&page.items) {
@@ -89,14 +49,14 @@ impl DynamoDeadLetters {
                     Some(holder) if holder == job => {
                         held.add(letter);
                     }
-                    None if wants(wanted, &letter) => {
+                    None if wanted.matches(&letter) => {
                         free.add(letter);
                     }
                     _ => {}
                 }
             }
             // a job takes in order, so what it holds is not behind more than it could take
-            let enough = held.full || (held.letters.is_empty() && free.full);
+            let enough = held.has_more || (held.letters.is_empty() && free.has_more);
             match page.next {
                 Some(next) if !enough => after = Some(next),
                 _ => break,

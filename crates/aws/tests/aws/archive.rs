@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_aws::{Archiver, Arrived, Aws, Config, DynamoArchive};
-use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
+use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::Archive;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 use storybus_testkit::FakeClock;
 
@@ -398,7 +398,7 @@ async fn the_latest_are_read_backwards() {
         loop {
             let page = world
                 .archive
-                .latest(&world.workspace, before.as_ref(), limit)
+                .heads(&world.workspace, HeadQuery::Newest(before.clone()), limit)
                 .await
                 .unwrap();
             assert!(page.len() <= limit);
@@ -430,17 +430,13 @@ async fn a_story_is_read_by_its_id_and_its_correlation_id() {
     for limit in 1..9 {
         let (mut all, mut after) = (Vec::new(), None::<Position>);
         loop {
-            let page = world
-                .archive
-                .about(
-                    &world.workspace,
-                    &story_digest("s"),
-                    Some(correlation_id(1)),
-                    after.as_ref(),
-                    limit,
-                )
-                .await
-                .unwrap();
+            let query = HeadQuery::Story(
+                story_digest("s"),
+                Some(correlation_id(1)),
+                Order::OldestFirst,
+                after.clone(),
+            );
+            let page = world.archive.heads(&world.workspace, query, limit).await.unwrap();
             assert!(page.len() <= limit);
             let Some(last) = page.last() else { break };
             after = Some(last.position.clone());
@@ -455,7 +451,11 @@ async fn a_story_is_read_by_its_id_and_its_correlation_id() {
             head_numbers(
                 &world
                     .archive
-                    .about(workspace, &digest, None, None, 9)
+                    .heads(
+                        workspace,
+                        HeadQuery::Story(digest, None, Order::OldestFirst, None),
+                        9,
+                    )
                     .await
                     .unwrap(),
             )
@@ -478,12 +478,13 @@ async fn a_message_goes_when_its_time_is_over() {
         let expected: Vec<u64> = (5 - left - 1..5).collect();
         assert_eq!(numbers(&world.all().await), expected);
         let archive = &world.archive;
-        let about = archive
-            .about(&world.workspace, &story_digest("s"), None, None, 9)
+        let query = HeadQuery::Story(story_digest("s"), None, Order::OldestFirst, None);
+        let about = archive.heads(&world.workspace, query, 9).await.unwrap();
+        assert_eq!(head_numbers(&about), expected);
+        let latest = archive
+            .heads(&world.workspace, HeadQuery::Newest(None), 9)
             .await
             .unwrap();
-        assert_eq!(head_numbers(&about), expected);
-        let latest = archive.latest(&world.workspace, None, 9).await.unwrap();
         assert_eq!(latest.len(), expected.len());
         let found = archive.find(&world.workspace, message_id(1)).await.unwrap();
         assert_eq!(found.len(), usize::from(left == 3));

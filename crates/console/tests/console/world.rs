@@ -11,7 +11,6 @@ use storybus_console::{Console, entrances};
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::{Bus, Settings};
 use storybus_testkit::executor::run;
-use storybus_testkit::suite::Stores;
 use storybus_testkit::{FakeClock, Memory, MemoryRates, SeededRandom};
 
 use crate::provider::Provider;
@@ -171,7 +170,7 @@ impl World {
         let clock = FakeClock::automatic();
         let engine = Arc::new(Memory::new(Arc::new(clock.clone())));
         let mut ports = storybus_testkit::ports(
-            &Stores::of(&engine),
+            &engine.stores(),
             Arc::new(clock.clone()),
             Arc::new(SeededRandom::new(7)),
         );

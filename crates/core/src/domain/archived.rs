@@ -99,7 +99,7 @@ impl Selection {
 }
 
 /// The next part of a range.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Part {
     /// The selected messages, in the order of publication.
     pub messages: Vec<Archived>,
@@ -114,4 +114,15 @@ pub struct Part {
     pub end: bool,
     /// Whether messages were left out because they are damaged or were trimmed.
     pub has_gap: bool,
+}
+
+impl Part {
+    /// A part without messages.
+    #[must_use]
+    pub fn empty(end: bool) -> Self {
+        Self {
+            end,
+            ..Self::default()
+        }
+    }
 }

@@ -129,6 +129,15 @@ impl Connection {
         }
     }
 
+    /// The systems that it publishes for, if it is a producer.
+    #[must_use]
+    pub fn system_ids(&self) -> &[String] {
+        match &self.role {
+            Role::Producer(producer) => &producer.system_ids,
+            Role::Consumer(_) | Role::Operator(_) => &[],
+        }
+    }
+
     /// Its role and workspaces, if it is an operator.
     #[must_use]
     pub fn rights(&self) -> Option<&Rights> {
@@ -228,23 +237,6 @@ pub struct AwsRole<'a> {
     pub account: &'a str,
     /// The role's name, which is unique in the account whatever its path.
     pub name: &'a str,
-}
-
-/// An account of AWS.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AwsAccount<'a> {
-    /// `aws`, `aws-cn`, `aws-us-gov`.
-    pub partition: &'a str,
-    /// Twelve digits.
-    pub id: &'a str,
-}
-
-impl AwsAccount<'_> {
-    /// How the ARN of each of its roles begins.
-    #[must_use]
-    pub fn role_prefix(self) -> String {
-        format!("arn:{}:iam::{}:role/", self.partition, self.id)
-    }
 }
 
 impl<'a> AwsRole<'a> {

@@ -4,12 +4,16 @@ use serde::{Deserialize, Serialize};
 pub use storybus_protocol::admin::{JobError, JobState};
 use storybus_protocol::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
 
-use super::archived::Position;
+use super::archived::{Position, Selection};
 use super::dead_letter::DeadLetterFilter;
 use super::delivery::QueueKey;
-use super::filter::TypePattern;
+use super::filter::{Filter, TypePattern};
 use super::kill_notice::KillNotice;
+use super::record::story_digest;
 use super::time::Millis;
+
+/// How long a job is kept after its end: 30 days.
+pub const JOB_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 24 * 3600);
 
 /// A job with its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +202,51 @@ pub enum ErasureStage {
     NotifyAgain,
 }
 
+impl Work {
+    /// The messages that it selects for a consumer with this filter. Only a replay narrows the filter.
+    pub(crate) fn selection(&self, filter: Filter) -> Selection {
+        match self {
+            Self::Replay {
+                message_types,
+                story_ids,
+                correlation_ids,
+                ..
+            } => selection(message_types, story_ids, correlation_ids, filter),
+            Self::Latest(latest) => latest.selection(filter),
+            Self::Redrive { .. } | Self::Erasure(_) => selection(&[], &[], &[], filter),
+        }
+    }
+}
+
+impl Latest {
+    pub(crate) fn selection(&self, filter: Filter) -> Selection {
+        selection(&[], &self.story_ids, &self.correlation_ids, filter)
+    }
+}
+
+fn selection(types: &[TypePattern], stories: &[String], ids: &[CorrelationId], filter: Filter) -> Selection {
+    Selection {
+        types: types.to_vec(),
+        stories: stories.iter().map(|id| story_digest(id)).collect(),
+        correlations: ids.to_vec(),
+        filter,
+    }
+}
+
 impl Job {
+    /// When its retention began, if it is over.
+    #[must_use]
+    pub fn ended_at(&self) -> Option<Millis> {
+        self.is_over()
+            .then(|| self.finished_at.unwrap_or(self.created_at))
+    }
+
+    /// When engines stop returning it, if it is over.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<Millis> {
+        self.ended_at().map(|at| at.plus(JOB_RETENTION))
+    }
+
     /// Whether it has ended.
     #[must_use]
     pub fn is_over(&self) -> bool {

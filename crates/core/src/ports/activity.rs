@@ -18,24 +18,15 @@ pub trait ActivityLog: Send + Sync {
     /// Adds a refusal. Never waits; drops it if there is no room.
     fn note(&self, refusal: RefusedPublish);
 
-    /// Lists up to `limit` refusals of a workspace before `before`, with their positions.
+    /// Lists up to `limit` refusals of a workspace before `before`, with their positions. It may
+    /// leave out refusals before `since`, where that saves reads.
     async fn list(
         &self,
         workspace: &WorkspaceId,
+        since: Millis,
         before: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError>;
-
-    /// Like [`list`](Self::list), but it may leave out refusals before `since`, where that saves reads.
-    async fn list_since(
-        &self,
-        workspace: &WorkspaceId,
-        _since: Millis,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
-        self.list(workspace, before, limit).await
-    }
 
     /// A position from which [`list`](Self::list) skips entries of this time and later without
     /// reading them. `None` if the engine has none.

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::StoreError;
+use super::page::PageBudget;
 use crate::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
 use crate::domain::time::Millis;
 
@@ -20,6 +21,51 @@ pub struct PartLimits {
     pub scanned: usize,
     /// The most bytes of the selected bodies together.
     pub bytes: usize,
+}
+
+/// A part that an engine fills up to its limits.
+pub struct PartBuilder {
+    /// The part so far.
+    pub part: Part,
+    /// The room for selected messages.
+    pub budget: PageBudget,
+    max_scanned: u64,
+}
+
+impl PartBuilder {
+    /// An empty part that ends its range.
+    #[must_use]
+    pub fn new(limits: PartLimits) -> Self {
+        Self {
+            part: Part::empty(true),
+            budget: PageBudget::new(limits.messages, limits.bytes),
+            max_scanned: limits.scanned.max(1) as u64,
+        }
+    }
+
+    /// Whether the read must end before it looks at another message.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.budget.is_spent() || self.part.scanned >= self.max_scanned
+    }
+
+    /// Moves past a message, selected or not.
+    pub fn advance(&mut self, position: Position, published_at: Millis) {
+        self.part.scanned += 1;
+        self.part.last = Some(position);
+        self.part.last_at = Some(published_at);
+    }
+}
+
+/// Which messages [`Archive::heads`] lists, and in which order.
+#[derive(Debug, Clone)]
+pub enum HeadQuery {
+    /// Those that have this story digest or this correlation id, each once, following a position.
+    Story([u8; 16], Option<CorrelationId>, Order, Option<Position>),
+    /// Those before a position, the newest first.
+    Newest(Option<Position>),
+    /// The first or the last ones of a range.
+    Range(TimeRange, Order),
 }
 
 /// The published messages of each workspace.
@@ -53,48 +99,18 @@ pub trait Archive: Send + Sync {
     /// All publications of a message, the oldest first: one, or two after a late retry.
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError>;
 
-    /// Lists up to `limit` messages of a story or of a correlation id after `after`, each once, the
-    /// oldest first.
-    async fn about(
+    /// Lists up to `limit` messages without their bodies. Unlike [`read`](Self::read), it does not wait
+    /// for messages that appear late.
+    async fn heads(
         &self,
         workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        after: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError>;
-
-    /// Lists up to `limit` messages before `before`, the newest first.
-    async fn latest(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
+        query: HeadQuery,
         limit: usize,
     ) -> Result<Vec<Head>, StoreError>;
 
     /// Gets the message at a position.
     async fn get(&self, workspace: &WorkspaceId, position: &Position)
     -> Result<Option<Archived>, StoreError>;
-
-    /// Lists the first or the last `limit` messages of a range. Unlike [`read`](Self::read), it
-    /// does not wait for messages that appear late.
-    async fn between(
-        &self,
-        workspace: &WorkspaceId,
-        range: TimeRange,
-        order: Order,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError>;
-
-    /// Like [`about`](Self::about), but before `before`, the newest first.
-    async fn latest_about(
-        &self,
-        workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError>;
 
     /// Whether the text has the form of a position in this archive.
     fn is_position(&self, position: &Position) -> bool;

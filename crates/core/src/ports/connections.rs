@@ -1,7 +1,6 @@
 //! The registry of connections: producers, consumers, operators.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
@@ -9,7 +8,7 @@ use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 use super::StoreError;
 use super::audit::AuditEntry;
 use super::workspaces::RegistryError;
-use crate::domain::connection::{AwsAccount, AwsRole, Connection};
+use crate::domain::connection::{AwsRole, Connection};
 
 /// The connections. Each write is atomic with its audit entry and with the ownership of
 /// `system_id`s and AWS roles. A `system_id` belongs to one producer on the whole bus, a role to
@@ -79,30 +78,4 @@ pub trait Connections: Send + Sync {
             }
         }
     }
-
-    /// How long the former filter, or none, may still apply to new messages after a filter was
-    /// written. Zero if the new one applies as soon as `create` or `update` returns.
-    fn filter_settles_in(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    /// The AWS account that the roles of connections must belong to. `None` if roles are stored but
-    /// not used.
-    fn account_of_roles(&self) -> Option<AwsAccount<'_>> {
-        None
-    }
-
-    /// How much the registry holds. `None` if it has no limit.
-    fn capacity(&self) -> Option<Capacity> {
-        None
-    }
-}
-
-/// The limits of a registry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Capacity {
-    /// The most workspaces.
-    pub workspaces: u32,
-    /// The most consumers of a workspace.
-    pub consumers: u32,
 }

@@ -5,6 +5,7 @@ use storybus_protocol::id::{JobId, MessageId};
 
 use super::StoreError;
 use super::audit::AuditEntry;
+use super::page::PageBudget;
 use crate::domain::archived::Position;
 use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterHead};
 use crate::domain::delivery::QueueKey;
@@ -12,8 +13,8 @@ use crate::domain::job::Turn;
 use crate::domain::time::Millis;
 
 /// Which dead letters a redrive wants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted<'a> {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wanted {
     /// All that were dead letters at this time.
     All {
         /// The time, inclusive.
@@ -24,12 +25,25 @@ pub enum Wanted<'a> {
         /// The time, inclusive.
         until: Millis,
         /// The cause, with its exact reason.
-        cause: &'a Cause,
+        cause: Cause,
     },
     /// The dead letters of these messages.
-    Messages(&'a [MessageId]),
+    Messages(Vec<MessageId>),
     /// Only those that the job has taken already.
     Held,
+}
+
+impl Wanted {
+    /// Whether the redrive wants this letter, which no job has taken.
+    #[must_use]
+    pub fn matches(&self, letter: &DeadLetter) -> bool {
+        match self {
+            Self::All { until } => letter.dead_at <= *until,
+            Self::Caused { until, cause } => letter.dead_at <= *until && letter.cause == *cause,
+            Self::Messages(ids) => ids.contains(&letter.message_id),
+            Self::Held => false,
+        }
+    }
 }
 
 /// The most that one call returns. At least one dead letter is returned, if there is one.
@@ -39,6 +53,34 @@ pub struct DeadLetterLimits {
     pub letters: usize,
     /// Bytes of their bodies together.
     pub bytes: usize,
+}
+
+/// The dead letters of one call, which an engine adds in order.
+pub struct DeadLetterPage {
+    /// Those that fit.
+    pub letters: Vec<DeadLetter>,
+    /// Whether one did not fit.
+    pub has_more: bool,
+    budget: PageBudget,
+}
+
+impl DeadLetterPage {
+    /// An empty page.
+    #[must_use]
+    pub fn new(limits: DeadLetterLimits) -> Self {
+        Self {
+            letters: Vec::new(),
+            has_more: false,
+            budget: PageBudget::new(limits.letters, limits.bytes),
+        }
+    }
+
+    /// Adds a letter if it fits, and says whether it did.
+    pub fn add(&mut self, letter: DeadLetter) -> bool {
+        self.has_more = !self.budget.take(letter.body.len());
+        self.letters.extend((!self.has_more).then_some(letter));
+        !self.has_more
+    }
 }
 
 /// The dead letters of all consumers. They are kept for [`RETENTION`](super::queues::RETENTION),
@@ -92,7 +134,7 @@ pub trait DeadLetters: Send + Sync {
         &self,
         queue: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError>;

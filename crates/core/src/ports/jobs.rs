@@ -9,9 +9,6 @@ use super::ledger::Written;
 use crate::domain::job::Job;
 use crate::domain::time::Millis;
 
-/// How long a job is kept after its end: 30 days.
-pub const JOB_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 24 * 3600);
-
 /// The jobs of all workspaces. Each write is atomic, with its audit entry when it has one.
 #[async_trait]
 pub trait Jobs: Send + Sync {

@@ -2,6 +2,9 @@
 //!
 //! Each method documents what is atomic, which order holds, and what a repeated call does. The
 //! suites of the testkit check these guarantees on every engine.
+//!
+//! A wrapper of a port denies `clippy::missing_trait_methods`. Otherwise a default method would
+//! silently replace the engine's own. To count or to wake a task, use the [`Observer`].
 
 pub mod activity;
 pub mod archive;
@@ -16,12 +19,15 @@ pub mod jobs;
 pub mod keys;
 pub mod ledger;
 pub mod memos;
+pub mod observer;
+pub mod page;
 pub mod queue_control;
 pub mod queues;
 pub mod random;
 pub mod rates;
 pub mod secret_hasher;
 pub mod snapshots;
+pub mod stores;
 pub mod stories;
 pub mod topic;
 pub mod workspaces;
@@ -39,12 +45,14 @@ pub use jobs::Jobs;
 pub use keys::SigningKeys;
 pub use ledger::Ledger;
 pub use memos::Memos;
+pub use observer::{BusEvent, Observer};
 pub use queue_control::QueueControl;
 pub use queues::Queues;
 pub use random::Random;
 pub use rates::Rates;
 pub use secret_hasher::SecretHasher;
 pub use snapshots::Snapshots;
+pub use stores::{Capabilities, Stores};
 pub use stories::Stories;
 pub use topic::Topic;
 pub use workspaces::Workspaces;

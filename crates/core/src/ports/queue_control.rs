@@ -73,21 +73,9 @@ pub trait QueueControl: Send + Sync {
     /// deleted or stay.
     async fn purge(&self, queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
 
-    /// Whether [`trace`](Self::trace) sees messages that wait or are in flight. If not, a message
-    /// that was put into a queue and is not a dead letter may still be there.
-    fn sees_waiting(&self) -> bool {
-        true
-    }
-
     /// The oldest message that waits or is in flight, if the engine can look into its queues.
     async fn oldest(&self, _queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
         Ok(None)
-    }
-
-    /// The queue's address for a consumer that reads it directly in AWS. `None` where only the bus
-    /// reads it.
-    fn queue_url(&self, _queue: &QueueKey) -> Option<String> {
-        None
     }
 
     /// Looks for a message in each queue of the workspace, as far as the engine can see.

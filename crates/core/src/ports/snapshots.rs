@@ -60,7 +60,7 @@ impl SnapshotPart {
 /// some time after that. So callers check its age.
 ///
 /// [`QueueControl::redeliver`](super::QueueControl::redeliver) takes the positions of this port. An
-/// engine that does not [lag](Self::lags) skips a snapshot there that is not its story's last any more.
+/// engine that does not lag skips a snapshot there that is not its story's last any more.
 ///
 /// [`Workspace::snapshot_retention`]: crate::domain::connection::Workspace::snapshot_retention
 #[async_trait]
@@ -80,11 +80,6 @@ pub trait Snapshots: Send + Sync {
         after: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<Archived>, StoreError>;
-
-    /// Whether a snapshot is stored some time after its publication, and not in the same transaction.
-    fn lags(&self) -> bool {
-        false
-    }
 
     /// Whether this port and the archive have everything that was published until this time.
     async fn is_complete(&self, _workspace: &WorkspaceId, _until: Millis) -> Result<bool, StoreError> {

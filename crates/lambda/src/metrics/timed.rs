@@ -11,7 +11,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
 };
-use storybus_core::ports::topic::PublishError;
+use storybus_core::ports::topic::{PublishError, PublishTransaction};
 use storybus_core::ports::{Ledger, StoreError, Topic};
 
 use super::Meter;
@@ -71,6 +71,7 @@ impl TimedLedger {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Ledger for TimedLedger {
     async fn read(
         &self,
@@ -136,6 +137,7 @@ impl Ledger for TimedLedger {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Topic for TimedTopic {
     async fn publish(&self, publication: &Publication, timeout: Duration) -> Result<(), PublishError> {
         let watch = Stopwatch::start();
@@ -148,5 +150,10 @@ impl Topic for TimedTopic {
             Err(PublishError::Unknown { .. }) => self.meter.count("PublicationsUnknown", 1),
         }
         result
+    }
+
+    /// SNS and DynamoDB share no transaction.
+    fn transaction(&self) -> Option<&dyn PublishTransaction> {
+        None
     }
 }

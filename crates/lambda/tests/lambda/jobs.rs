@@ -154,7 +154,7 @@ async fn a_store_that_fails_for_some_seconds_sends_no_message_back() {
         let job = replay(&world, 2).await;
         let plan = (0..5).fold(Plan::new(), |plan, _| plan.next(call, Fault::Before));
         let mut ports = world.bus.ports().clone();
-        ports.jobs = Arc::new(Faulty::new(ports.jobs, Arc::new(plan)));
+        ports.jobs = Arc::new(Faulty::new(ports.jobs.clone(), Arc::new(plan)));
         let bus = Bus::new(ports, world.bus.settings().clone());
         let runner = JobRunner::new(bus, Arc::new(Kept::default()), Arc::clone(&world.meter));
         let deadline = Clock::now(&world.clock).plus(Duration::from_secs(60));

@@ -17,7 +17,6 @@ use storybus_core::{Bus, Ports, Settings};
 use storybus_lambda::http::Front;
 use storybus_lambda::metrics::Meter;
 use storybus_lambda::{Handler, Invocation};
-use storybus_testkit::suite::Stores;
 use storybus_testkit::{FakeClock, Memory, MemoryRates, SeededRandom, ports};
 
 /// What all secrets are.
@@ -48,7 +47,7 @@ impl World {
         let ports = Ports {
             rates: Arc::new(MemoryRates::default()),
             ..ports(
-                &Stores::of(&engine),
+                &engine.stores(),
                 Arc::new(clock.clone()),
                 Arc::new(SeededRandom::new(7)),
             )

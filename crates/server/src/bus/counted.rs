@@ -1,127 +1,43 @@
-//! Ports that count what goes through them, and receives that come back when the server stops.
+//! Counts what the bus does, wakes its tasks, and ends receives when the server stops.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
-use storybus_core::domain::job::Turn;
-use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{Story, StoryKey};
-use storybus_core::domain::trace::QueueTrace;
-use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::ledger::{NewRecord, Recorded};
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
-use storybus_core::ports::topic::{PublishError, PublishTransaction};
-use storybus_core::ports::{QueueControl, Queues, StoreError, Topic};
-use storybus_protocol::health::Oldest;
-use storybus_protocol::id::{MessageId, WorkspaceId};
-use tokio::sync::watch;
+use storybus_core::ports::{BusEvent, Observer, Queues, StoreError};
+use storybus_protocol::id::ConnectionId;
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::metrics::Metrics;
 use super::planned_faults::PlannedFaults;
 use storybus_host::listener::client_left;
 
-/// A topic that counts.
-pub(super) struct CountedTopic<T> {
-    /// The topic.
-    pub inner: T,
-    /// Where it counts.
+/// Passes the events of the bus to the metrics, the job runner and the pushers.
+pub(super) struct ServerObserver {
     pub metrics: Arc<Metrics>,
+    pub job_created: Arc<Notify>,
+    pub connection_written: mpsc::UnboundedSender<ConnectionId>,
 }
 
-#[async_trait]
-impl<T: Topic + PublishTransaction> Topic for CountedTopic<T> {
-    async fn publish(&self, publication: &Publication, limit: Duration) -> Result<(), PublishError> {
-        let result = self.inner.publish(publication, limit).await;
-        match result {
-            Ok(()) => self.metrics.publications.inc(),
-            Err(_) => self.metrics.publications_failed.inc(),
-        };
-        result
-    }
-
-    fn transaction(&self) -> Option<&dyn PublishTransaction> {
-        Some(self)
-    }
-}
-
-#[async_trait]
-impl<T: PublishTransaction> PublishTransaction for CountedTopic<T> {
-    fn guess(&self, story: &StoryKey) -> Option<Story> {
-        self.inner.guess(story)
-    }
-
-    async fn record_and_publish(
-        &self,
-        new: NewRecord,
-        publication: Publication,
-    ) -> Result<Recorded, StoreError> {
-        let result = self.inner.record_and_publish(new, publication).await;
-        match result {
-            Ok(Recorded::Done) => self.metrics.publications.inc(),
-            Ok(Recorded::Known(_) | Recorded::StoryMoved) => return result,
-            Err(_) => self.metrics.publications_failed.inc(),
-        };
-        result
-    }
-}
-
-/// Queues in an operator's hands that count.
-pub(super) struct CountedControl<Q> {
-    /// The queues.
-    pub inner: Q,
-    /// Where it counts.
-    pub metrics: Arc<Metrics>,
-    /// What queue URLs start with, if the bus speaks SQS.
-    pub sqs_origin: Option<String>,
-}
-
-#[async_trait]
-impl<Q: QueueControl> QueueControl for CountedControl<Q> {
-    fn queue_url(&self, queue: &QueueKey) -> Option<String> {
-        Some(super::sqs::queue_url(self.sqs_origin.as_ref()?, &queue.consumer))
-    }
-
-    async fn redeliver(
-        &self,
-        queue: &QueueKey,
-        turn: &Turn,
-        mark: &str,
-        messages: &[Redelivery],
-    ) -> Result<Redelivered, StoreError> {
-        let result = self.inner.redeliver(queue, turn, mark, messages).await;
-        if matches!(result, Ok(Redelivered::Done)) {
-            let moved = u64::try_from(messages.len()).unwrap_or(u64::MAX);
-            self.metrics.redelivered.inc_by(moved);
+impl Observer for ServerObserver {
+    fn notify(&self, event: BusEvent<'_>) {
+        match event {
+            BusEvent::Published => _ = self.metrics.publications.inc(),
+            BusEvent::PublicationFailed => _ = self.metrics.publications_failed.inc(),
+            BusEvent::Redelivered(count) => _ = self.metrics.redelivered.inc_by(count as u64),
+            BusEvent::JobCreated => self.job_created.notify_one(),
+            // The receiver has gone only when the bus stops.
+            BusEvent::ConnectionWritten(id) => _ = self.connection_written.send(id.clone()),
         }
-        result
-    }
-
-    async fn purge(&self, queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError> {
-        self.inner.purge(queue, audit).await
-    }
-
-    async fn oldest(&self, queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
-        self.inner.oldest(queue).await
-    }
-
-    async fn trace(
-        &self,
-        workspace: &WorkspaceId,
-        message_id: MessageId,
-        publications: &[Position],
-    ) -> Result<Vec<QueueTrace>, StoreError> {
-        self.inner.trace(workspace, message_id, publications).await
     }
 }
 
-/// Queues that count.
-pub(super) struct CountedQueues<Q> {
+/// Queues that count, end long polls early, and deliver twice for tests.
+pub(super) struct CountedQueues {
     /// The queues.
-    pub inner: Q,
+    pub inner: Arc<dyn Queues>,
     /// Where it counts.
     pub metrics: Arc<Metrics>,
     /// Becomes true when the server stops.
@@ -136,7 +52,8 @@ fn done(settled: &Result<Vec<Settled>, StoreError>) -> u64 {
 }
 
 #[async_trait]
-impl<Q: Queues> Queues for CountedQueues<Q> {
+#[deny(clippy::missing_trait_methods)]
+impl Queues for CountedQueues {
     async fn receive(&self, queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError> {
         // What is there is received in any case: a client that has stopped sending may still read.
         let there = Receive {
@@ -198,5 +115,9 @@ impl<Q: Queues> Queues for CountedQueues<Q> {
 
     async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
         self.inner.counts(queue).await
+    }
+
+    async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
+        self.inner.depth(queue).await
     }
 }

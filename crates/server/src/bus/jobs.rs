@@ -8,15 +8,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use storybus_core::Bus;
-use storybus_core::domain::job::Job;
-use storybus_core::domain::time::Millis;
 use storybus_core::ops::jobs::Stepped;
-use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::ledger::Written;
-use storybus_core::ports::{Jobs, StoreError};
-use storybus_protocol::id::{JobId, WorkspaceId};
+use storybus_protocol::id::JobId;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -28,44 +22,6 @@ const LONGEST_REST: Duration = Duration::from_millis(500);
 /// The first pause of a job whose step failed, doubled each time, and the longest.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-
-/// Jobs that wake the runner when one is made or changed.
-pub(super) struct WakingJobs<J> {
-    /// The jobs.
-    pub inner: J,
-    /// Wakes the runner.
-    pub wake: Arc<Notify>,
-}
-
-#[async_trait]
-impl<J: Jobs> Jobs for WakingJobs<J> {
-    async fn create(&self, job: &Job, audit: &AuditEntry) -> Result<Written, StoreError> {
-        let written = self.inner.create(job, audit).await;
-        self.wake.notify_one();
-        written
-    }
-
-    async fn get(&self, id: &JobId) -> Result<Option<Job>, StoreError> {
-        self.inner.get(id).await
-    }
-
-    async fn list(
-        &self,
-        workspace: &WorkspaceId,
-        after: Option<(Millis, &JobId)>,
-        limit: usize,
-    ) -> Result<Vec<Job>, StoreError> {
-        self.inner.list(workspace, after, limit).await
-    }
-
-    async fn update(&self, job: &Job, audit: Option<&AuditEntry>) -> Result<Written, StoreError> {
-        self.inner.update(job, audit).await
-    }
-
-    async fn unfinished(&self, workspace: Option<&WorkspaceId>) -> Result<Vec<JobId>, StoreError> {
-        self.inner.unfinished(workspace).await
-    }
-}
 
 /// Starts the runner. It ends after the step that is under way once `stopping` is true.
 pub(super) fn start(bus: Bus, wake: Arc<Notify>, stopping: watch::Receiver<bool>) -> JoinHandle<()> {

@@ -42,15 +42,13 @@ use storybus_webhook::HttpEndpoints;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc, watch};
 
-use self::counted::{CountedControl, CountedQueues, CountedTopic};
+use self::counted::{CountedQueues, ServerObserver};
 pub use self::first_start::DEMO_SYSTEM;
 use self::first_start::FirstStart;
-use self::jobs::WakingJobs;
 use self::metrics::Metrics;
 use self::monitoring::Monitoring;
 use self::planned_faults::PlannedFaults;
 use self::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
-use self::push::ReportingConnections;
 use self::running::EarlierStart;
 pub use self::running::Running;
 use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS};
@@ -242,18 +240,32 @@ async fn prepare_after(
 
     let (metrics, stopping) = (Arc::new(Metrics::default()), watch::Sender::new(false));
     let wake = Arc::new(Notify::new());
-    let sqs_origin = options.sqs.then(|| origin(&base_url));
     let planned = options.allow_faults.then(Arc::<PlannedFaults>::default);
-    let queues = Arc::new(CountedQueues {
-        inner: store.queues(),
+    let mut stores = store.stores();
+    stores.queues = Arc::new(CountedQueues {
+        inner: stores.queues,
         metrics: metrics.clone(),
         stopping: stopping.subscribe(),
         planned: planned.clone(),
     });
-    let mut ports = ports(&store, clock, keys, &metrics, queues, &wake, sqs_origin);
-    let (written, changed_clients) = mpsc::unbounded_channel();
-    let inner = store.connections();
-    ports.connections = Arc::new(ReportingConnections { inner, written });
+    if options.sqs {
+        let origin = origin(&base_url);
+        stores.capabilities.queue_url = Some(Arc::new(move |id| sqs::queue_url(&origin, id)));
+    }
+    let ports = Ports {
+        stores,
+        clock,
+        random: Arc::new(OsRandom),
+        rates: Arc::new(MemoryRates::default()),
+        hasher: Arc::new(Argon2Hasher::new(Arc::new(OsRandom))),
+        keys: Arc::new(keys),
+    };
+    let (connection_written, changed_clients) = mpsc::unbounded_channel();
+    let observer = ServerObserver {
+        metrics: metrics.clone(),
+        job_created: wake.clone(),
+        connection_written,
+    };
     let settings = Settings {
         issuer: options.public_url.clone(),
         push_networks: options.push_networks.clone(),
@@ -261,7 +273,9 @@ async fn prepare_after(
         ..Settings::with_window(options.in_flight)
     };
     let http = Arc::new(HttpEndpoints::new(options.push_networks.clone()).with_connections(for_pushes));
-    let bus = Bus::new(ports, settings).with_test_endpoints(http.clone());
+    let bus = Bus::new(ports, settings)
+        .with_observer(Arc::new(observer))
+        .with_test_endpoints(http.clone());
 
     let mut first = FirstStart::open(&bus, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
@@ -391,50 +405,6 @@ fn routes_for_tests(bus: &Bus, store: &Store, options: &Options) -> Router {
 /// A base URL without its `/v1/`.
 fn origin(base_url: &str) -> String {
     base_url.trim_end_matches('/').trim_end_matches("/v1").to_owned()
-}
-
-fn ports(
-    store: &Store,
-    clock: Arc<SystemClock>,
-    keys: FileKeys,
-    metrics: &Arc<Metrics>,
-    queues: Arc<dyn storybus_core::ports::Queues>,
-    wake: &Arc<Notify>,
-    sqs_origin: Option<String>,
-) -> Ports {
-    let random = Arc::new(OsRandom);
-    Ports {
-        clock,
-        random: random.clone(),
-        ledger: Arc::new(store.ledger()),
-        topic: Arc::new(CountedTopic {
-            inner: store.topic(),
-            metrics: metrics.clone(),
-        }),
-        queues,
-        queue_control: Arc::new(CountedControl {
-            inner: store.queue_control(),
-            sqs_origin,
-            metrics: metrics.clone(),
-        }),
-        dead_letters: Arc::new(store.dead_letters()),
-        archive: Arc::new(store.archive()),
-        stories: Arc::new(store.stories()),
-        snapshots: Arc::new(store.snapshots()),
-        eraser: Arc::new(store.eraser()),
-        jobs: Arc::new(WakingJobs {
-            inner: store.jobs(),
-            wake: wake.clone(),
-        }),
-        activity: Arc::new(store.activity_log()),
-        workspaces: Arc::new(store.workspaces()),
-        connections: Arc::new(store.connections()),
-        audit: Arc::new(store.audit_log()),
-        memos: Arc::new(store.memos()),
-        rates: Arc::new(MemoryRates::default()),
-        hasher: Arc::new(Argon2Hasher::new(random)),
-        keys: Arc::new(keys),
-    }
 }
 
 fn hand_over(

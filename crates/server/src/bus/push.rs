@@ -10,10 +10,8 @@ use storybus_core::domain::connection::Connection;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::webhook::{Reply, Request};
 use storybus_core::ops::push::{Budget, Pusher};
-use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::workspaces::RegistryError;
-use storybus_core::ports::{Connections, Endpoints, StoreError};
-use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
+use storybus_core::ports::Endpoints;
+use storybus_protocol::id::ConnectionId;
 use storybus_webhook::HttpEndpoints;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -31,53 +29,6 @@ const BYTES: usize = 32 * 1024 * 1024;
 /// The pause after the consumers could not be listed.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A registry that reports the id of each client that it has written.
-pub(super) struct ReportingConnections<C> {
-    pub(super) inner: C,
-    pub(super) written: mpsc::UnboundedSender<ConnectionId>,
-}
-
-impl<C> ReportingConnections<C> {
-    fn report<T>(&self, id: &ConnectionId, result: T) -> T {
-        // The receiver has gone only when the bus stops.
-        let _ = self.written.send(id.clone());
-        result
-    }
-}
-
-#[async_trait]
-impl<C: Connections> Connections for ReportingConnections<C> {
-    async fn create(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
-        self.report(&connection.id, self.inner.create(connection, audit).await)
-    }
-
-    async fn get(&self, id: &ConnectionId) -> Result<Option<Connection>, StoreError> {
-        self.inner.get(id).await
-    }
-
-    async fn get_shared(&self, id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError> {
-        self.inner.get_shared(id).await
-    }
-
-    async fn list(
-        &self,
-        workspace: Option<&WorkspaceId>,
-        kind: ConnectionKind,
-        after: Option<&ConnectionId>,
-        limit: usize,
-    ) -> Result<Vec<Connection>, StoreError> {
-        self.inner.list(workspace, kind, after, limit).await
-    }
-
-    async fn update(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
-        self.report(&connection.id, self.inner.update(connection, audit).await)
-    }
-
-    async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
-        self.report(id, self.inner.delete(id, audit).await)
-    }
-}
-
 /// Counts the results of posts.
 struct CountedEndpoints {
     shared: Shared,
@@ -94,6 +45,7 @@ pub(super) struct Shared {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Endpoints for CountedEndpoints {
     async fn post(&self, request: Request<'_>, limit: Duration) -> Reply {
         let (Shared { http, metrics, .. }, began) = (&self.shared, Instant::now());

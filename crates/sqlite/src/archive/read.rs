@@ -5,24 +5,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Head, Part, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{PartBuilder, PartLimits};
 
 use super::Look;
 use super::block::Block;
 use crate::error::Failure;
 use crate::rows::{self, Rows as _, load_row, select_message};
-
-/// The part of a range in which there is nothing.
-pub(super) fn nothing() -> Part {
-    Part {
-        has_gap: false,
-        messages: Vec::new(),
-        scanned: 0,
-        last: None,
-        last_at: None,
-        end: true,
-    }
-}
 
 impl Look<'_> {
     /// The next part of a range behind a place.
@@ -40,22 +28,20 @@ impl Look<'_> {
             },
             after,
             selection,
-            limits,
-            bytes: 0,
-            part: nothing(),
+            page: PartBuilder::new(limits),
         };
         let sql =
             "SELECT 1 FROM workspace_number WHERE number = ?1 AND trimmed_seq > ?2 AND trimmed_at >= ?3";
         let trimmed = self
             .view
             .find(sql, [self.workspace, after, reading.range.from.0], |_| Ok(()))?;
-        reading.part.has_gap = trimmed.is_some();
+        reading.page.part.has_gap = trimmed.is_some();
         if let ControlFlow::Break(end) = self.read_blocks(&mut reading)? {
-            reading.part.end = end;
+            reading.page.part.end = end;
         } else if let ControlFlow::Break(end) = self.read_rows(&mut reading)? {
-            reading.part.end = end;
+            reading.page.part.end = end;
         }
-        Ok(reading.part)
+        Ok(reading.page.part)
     }
 
     /// Breaks with whether that was the end of the range.
@@ -147,16 +133,14 @@ struct Reading<'s> {
     range: TimeRange,
     after: i64,
     selection: &'s Selection,
-    limits: PartLimits,
-    bytes: usize,
-    part: Part,
+    page: PartBuilder,
 }
 
 impl Reading<'_> {
     /// Goes on behind damage.
     fn pass(&mut self, seq: i64) {
-        self.part.last = Some(rows::position(seq));
-        self.part.has_gap = true;
+        self.page.part.last = Some(rows::position(seq));
+        self.page.part.has_gap = true;
     }
 
     /// Looks at the next message. Breaks before one that is behind the range, or does not fit.
@@ -173,23 +157,18 @@ impl Reading<'_> {
         if at >= self.range.to {
             return Ok(ControlFlow::Break(true));
         }
-        let scanned = usize::try_from(self.part.scanned).unwrap_or(usize::MAX);
-        let taken = self.part.messages.len();
-        if scanned >= self.limits.scanned.max(1) || taken >= self.limits.messages.max(1) {
+        if self.page.is_full() {
             return Ok(ControlFlow::Break(false));
         }
         let head = head()?;
         let position = head.position.clone();
         if self.selection.matches(&head.attributes, &head.about) {
-            if taken > 0 && self.bytes.saturating_add(body_len) > self.limits.bytes {
+            if !self.page.budget.take(body_len) {
                 return Ok(ControlFlow::Break(false));
             }
-            self.bytes += body_len;
-            self.part.messages.push(Archived { head, body: body()? });
+            self.page.part.messages.push(Archived { head, body: body()? });
         }
-        self.part.scanned += 1;
-        self.part.last = Some(position);
-        self.part.last_at = Some(at);
+        self.page.advance(position, at);
         Ok(ControlFlow::Continue(()))
     }
 }

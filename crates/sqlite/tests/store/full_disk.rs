@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::engine::{database, open, options, world};
 use storybus_core::domain::delivery::{QueueKey, Settled};
 use storybus_core::domain::filter::Filter;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::ledger::Recorded;
 use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::{Ledger as _, StoreError};
@@ -54,7 +55,7 @@ async fn check(directory: &Path, world: &World, queue: &QueueKey, published: u64
     // A read waits until the database has everything.
     let archived = world
         .archive()
-        .latest(&queue.workspace, None, usize::MAX)
+        .heads(&queue.workspace, HeadQuery::Newest(None), usize::MAX)
         .await
         .unwrap();
     assert_eq!(u64::try_from(archived.len()).unwrap(), published);

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{open, stores, world};
+use crate::engine::{open, world};
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::{Job, JobState, Work};
@@ -47,7 +47,7 @@ fn runners_at_work() {
             let (store, clock) = (&store, &clock);
             scope.spawn(move || {
                 let random = Arc::new(SeededRandom::new(runner));
-                let ports = ports(&stores(store), Arc::new(clock.clone()), random);
+                let ports = ports(&store.stores(), Arc::new(clock.clone()), random);
                 let bus = Bus::new(ports, Settings::with_window(Duration::from_secs(30)));
                 run(async {
                     loop {

@@ -75,7 +75,7 @@ impl Pair {
         let ([memory, sqlite], workspace, letter) =
             (&self.worlds, &self.queue.workspace, Letter::new(n, group));
         memory.send(workspace, &letter).await;
-        let topic = sqlite.ports().topic;
+        let topic = sqlite.ports().stores.topic;
         match topic.transaction().filter(|_| !n.is_multiple_of(3)) {
             Some(topic) => {
                 let new = sqlite.record_of(workspace, &letter);

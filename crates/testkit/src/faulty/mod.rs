@@ -5,10 +5,8 @@
 //! killed. [`Plan`] is the director for tests that know what they want; the explorations have their own, which stops at
 //! every call and tries everything; [`FaultSwitch`] brings the faults of a running bus that was started for tests.
 
-mod history;
 mod plan;
 mod ports;
-mod snapshots;
 mod switch;
 
 use std::convert::Infallible;
@@ -81,8 +79,7 @@ pub enum Call {
     LetterRelease,
     ArchiveRead,
     ArchiveFind,
-    ArchiveAbout,
-    ArchiveLatest,
+    ArchiveHeads,
     StoryList,
     StoryGet,
     /// `Stories::replace`.
@@ -122,8 +119,7 @@ impl Call {
             | Self::LetterList
             | Self::ArchiveRead
             | Self::ArchiveFind
-            | Self::ArchiveAbout
-            | Self::ArchiveLatest
+            | Self::ArchiveHeads
             | Self::SnapshotRead
             | Self::StoryList
             | Self::StoryGet
@@ -252,7 +248,11 @@ pub fn stores(stores: &Stores, director: &Arc<dyn Director>) -> Stores {
     macro_rules! wrapped {
         ($($field:ident: $port:ident),* $(,)?) => {
             // No guarantee depends on memos.
-            Stores { memos: stores.memos.clone(), $($field: Arc::new(Faulty::<dyn $port>::new(stores.$field.clone(), director.clone()))),* }
+            Stores {
+                capabilities: stores.capabilities.clone(),
+                memos: stores.memos.clone(),
+                $($field: Arc::new(Faulty::<dyn $port>::new(stores.$field.clone(), director.clone()))),*
+            }
         };
     }
     wrapped! {

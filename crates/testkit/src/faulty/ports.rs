@@ -4,20 +4,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use storybus_core::domain::activity::RefusedPublish;
+use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
 use storybus_core::domain::connection::{Connection, Workspace};
+use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::job::{Job, Turn};
 use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{RecordKey, Story, StoryKey};
+use storybus_core::domain::record::{RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
+use storybus_core::domain::trace::QueueTrace;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::audit::{AuditCursor, AuditEntry};
+use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::eraser::{ErasedPart, ErasureScope};
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
 };
+use storybus_core::ports::queue_control::{Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
+use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
+use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::topic::{PublishError, PublishTransaction};
 use storybus_core::ports::workspaces::RegistryError;
-use storybus_core::ports::{AuditLog, Connections, Ledger, Queues, StoreError, Topic, Workspaces};
-use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
+use storybus_core::ports::{
+    ActivityLog, Archive, AuditLog, Connections, DeadLetters, Eraser, Jobs, Ledger, QueueControl, Queues,
+    Snapshots, StoreError, Stories, Topic, Workspaces,
+};
+use storybus_protocol::health::Oldest;
+use storybus_protocol::id::{ConnectionId, ConnectionKind, JobId, MessageId, WorkspaceId};
 
 use super::{Call, Faulty, Outcome};
 
@@ -26,65 +41,250 @@ impl Outcome for Reading {}
 impl Outcome for QueueCounts {}
 impl<T> Outcome for Vec<T> {}
 impl<T> Outcome for Option<T> {}
+impl<T> Outcome for (Vec<T>, bool) {}
+impl Outcome for Part {}
+impl Outcome for SnapshotPart {}
+impl Outcome for ErasedPart {}
+impl Outcome for bool {}
+impl Outcome for u64 {}
 
-/// Does a call through the director; the call must not borrow, since it may arrive after its caller is gone.
-macro_rules! through {
-    ($self:ident, $call:ident, |$inner:ident $(, $name:ident)*| $work:expr) => {{
-        let $inner = Arc::clone(&$self.inner);
-        $(let $name = $name.to_owned();)*
-        $self.around(Call::$call, async move { $work.await }).await
-    }};
-}
-pub(super) use through;
-
-#[async_trait]
-impl<P: Ledger + ?Sized + 'static> Ledger for Faulty<P> {
-    async fn read(
-        &self,
-        key: &RecordKey,
-        story: Option<&StoryKey>,
-        now: Millis,
-    ) -> Result<Reading, StoreError> {
-        let story = story.cloned();
-        through!(self, Read, |inner, key| inner.read(&key, story.as_ref(), now))
-    }
-
-    async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {
-        through!(self, Record, |inner, new| inner.record(&new))
-    }
-
-    async fn claim(&self, claim: &NewClaim) -> Result<Written, StoreError> {
-        through!(self, Claim, |inner, claim| inner.claim(&claim))
-    }
-
-    async fn supersede(&self, supersession: &Supersession) -> Result<Written, StoreError> {
-        through!(self, Supersede, |inner, supersession| inner
-            .supersede(&supersession))
-    }
-
-    async fn remove(&self, removal: &Removal) -> Result<Written, StoreError> {
-        through!(self, Remove, |inner, removal| inner.remove(&removal))
-    }
-
-    async fn give_back(&self, give_back: &GiveBack) -> Result<Written, StoreError> {
-        through!(self, GiveBack, |inner, give_back| inner.give_back(&give_back))
-    }
-
-    async fn mark(&self, marking: &Marking) -> Result<Written, StoreError> {
-        through!(self, Mark, |inner, marking| inner.mark(&marking))
+impl Outcome for Redelivered {
+    fn done(&self) -> bool {
+        matches!(self, Self::Done)
     }
 }
 
-/// It offers no transaction, so a publish takes the separate steps, each of which can meet a fault.
-#[async_trait]
-impl<P: Topic + ?Sized + 'static> Topic for Faulty<P> {
-    async fn publish(&self, publication: &Publication, timeout: Duration) -> Result<(), PublishError> {
-        through!(self, Publish, |inner, publication| inner
-            .publish(&publication, timeout))
+/// An argument of a port's method. A call keeps a copy, since it may arrive after its caller is gone.
+trait CallArgument<'a> {
+    type Owned;
+    fn keep(self) -> Self::Owned;
+    fn lend(kept: &'a Self::Owned) -> Self;
+}
+
+impl<'a, T: ToOwned + ?Sized> CallArgument<'a> for &'a T {
+    type Owned = T::Owned;
+    fn keep(self) -> T::Owned {
+        self.to_owned()
+    }
+    fn lend(kept: &'a T::Owned) -> Self {
+        std::borrow::Borrow::borrow(kept)
     }
 }
 
+impl<'a, T: CallArgument<'a>> CallArgument<'a> for Option<T> {
+    type Owned = Option<T::Owned>;
+    fn keep(self) -> Self::Owned {
+        self.map(T::keep)
+    }
+    fn lend(kept: &'a Self::Owned) -> Self {
+        kept.as_ref().map(T::lend)
+    }
+}
+
+impl<'a> CallArgument<'a> for (Millis, &'a JobId) {
+    type Owned = (Millis, JobId);
+    fn keep(self) -> Self::Owned {
+        (self.0, self.1.clone())
+    }
+    fn lend(kept: &'a Self::Owned) -> Self {
+        (kept.0, &kept.1)
+    }
+}
+
+macro_rules! by_value {
+    ($($type:ty),*) => {$(
+        impl CallArgument<'_> for $type {
+            type Owned = Self;
+            fn keep(self) -> Self {
+                self
+            }
+            fn lend(kept: &Self) -> Self {
+                kept.clone()
+            }
+        }
+    )*};
+}
+by_value!(usize, Duration, Millis, MessageId, Token, ConnectionKind);
+by_value!(TimeRange, PartLimits, HeadQuery, DeadLetterLimits, Wanted);
+
+/// Implements a port for [`Faulty`]. Each method goes through the director as the [`Call`] before it.
+macro_rules! faulty {
+    (
+        $port:ident { $($call:ident: $method:ident($($name:ident: $type:ty),*) -> $result:ty;)* }
+        $(without_faults { $($other:tt)* })?
+    ) => {
+        #[async_trait]
+        #[deny(clippy::missing_trait_methods)]
+        impl<P: $port + ?Sized + 'static> $port for Faulty<P> {
+            $(async fn $method(&self, $($name: $type),*) -> $result {
+                let inner = Arc::clone(&self.inner);
+                $(let $name = <$type as CallArgument>::keep($name);)*
+                let work = async move { inner.$method($(<$type as CallArgument>::lend(&$name)),*).await };
+                self.around(Call::$call, work).await
+            })*
+            $($($other)*)?
+        }
+    };
+}
+
+faulty!(Ledger {
+    Read: read(key: &RecordKey, story: Option<&StoryKey>, now: Millis) -> Result<Reading, StoreError>;
+    Read: read_story(key: &RecordKey, story: &StoryKey, now: Millis) -> Result<Option<Story>, StoreError>;
+    Record: record(new: &NewRecord) -> Result<Recorded, StoreError>;
+    Claim: claim(claim: &NewClaim) -> Result<Written, StoreError>;
+    Supersede: supersede(supersession: &Supersession) -> Result<Written, StoreError>;
+    Remove: remove(removal: &Removal) -> Result<Written, StoreError>;
+    GiveBack: give_back(give_back: &GiveBack) -> Result<Written, StoreError>;
+    Mark: mark(marking: &Marking) -> Result<Written, StoreError>;
+});
+
+faulty!(Topic {
+    Publish: publish(publication: &Publication, timeout: Duration) -> Result<(), PublishError>;
+} without_faults {
+    /// A publish takes the separate steps, so that each of them can meet a fault.
+    fn transaction(&self) -> Option<&dyn PublishTransaction> {
+        None
+    }
+});
+
+faulty!(Queues {
+    Receive: receive(queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError>;
+    Acknowledge: acknowledge(queue: &QueueKey, handles: &[String]) -> Result<Vec<Settled>, StoreError>;
+    Release: release(queue: &QueueKey, handles: &[String], delay: Duration)
+        -> Result<Vec<Settled>, StoreError>;
+    Reject: reject(queue: &QueueKey, handles: &[String], reason: &str) -> Result<Vec<Settled>, StoreError>;
+    Counts: counts(queue: &QueueKey) -> Result<QueueCounts, StoreError>;
+    Counts: depth(queue: &QueueKey) -> Result<u64, StoreError>;
+});
+
+faulty!(QueueControl {
+    Redeliver: redeliver(queue: &QueueKey, turn: &Turn, mark: &str, messages: &[Redelivery])
+        -> Result<Redelivered, StoreError>;
+    Purge: purge(queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
+    Trace: oldest(queue: &QueueKey) -> Result<Option<Oldest>, StoreError>;
+    Trace: trace(workspace: &WorkspaceId, message_id: MessageId, publications: &[Position])
+        -> Result<Vec<QueueTrace>, StoreError>;
+});
+
+faulty!(DeadLetters {
+    LetterList: list(
+        queue: &QueueKey, message: Option<MessageId>, after: Option<&Position>, limits: DeadLetterLimits
+    ) -> Result<(Vec<DeadLetter>, bool), StoreError>;
+    LetterList: heads(queue: &QueueKey, after: Option<&Position>, limit: usize)
+        -> Result<(Vec<DeadLetterHead>, bool), StoreError>;
+    LetterRemove: delete(queue: &QueueKey, positions: &[Position], audit: Option<&AuditEntry>)
+        -> Result<Vec<Position>, StoreError>;
+    LetterTake: take(
+        queue: &QueueKey, turn: &Turn, wanted: Wanted, after: Option<&Position>, limits: DeadLetterLimits
+    ) -> Result<Option<Vec<DeadLetter>>, StoreError>;
+    LetterRemove: remove(queue: &QueueKey, job: &JobId, positions: &[Position]) -> Result<(), StoreError>;
+    LetterRelease: release(queue: &QueueKey, job: &JobId) -> Result<(), StoreError>;
+} without_faults {
+    fn is_position(&self, position: &Position) -> bool {
+        self.inner.is_position(position)
+    }
+});
+
+faulty!(Archive {
+    ArchiveRead: read(
+        workspace: &WorkspaceId, range: TimeRange, after: Option<&Position>, selection: &Selection,
+        limits: PartLimits
+    ) -> Result<Part, StoreError>;
+    ArchiveFind: find(workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError>;
+    ArchiveHeads: heads(workspace: &WorkspaceId, query: HeadQuery, limit: usize)
+        -> Result<Vec<Head>, StoreError>;
+    ArchiveFind: get(workspace: &WorkspaceId, position: &Position) -> Result<Option<Archived>, StoreError>;
+} without_faults {
+    fn retention(&self) -> Duration {
+        self.inner.retention()
+    }
+
+    async fn expired_before(&self) -> Result<Option<Millis>, StoreError> {
+        self.inner.expired_before().await
+    }
+
+    fn is_position(&self, position: &Position) -> bool {
+        self.inner.is_position(position)
+    }
+});
+
+faulty!(Stories {
+    StoryList: list(workspace: &WorkspaceId, after: Option<&Position>, limit: usize)
+        -> Result<Vec<NamedStory>, StoreError>;
+    StoryGet: get(key: &StoryKey) -> Result<Option<NamedStory>, StoreError>;
+    StoryReplace: replace(key: &StoryKey, read: Token, story: Option<&Story>, audit: Option<&AuditEntry>)
+        -> Result<Written, StoreError>;
+} without_faults {
+    fn is_position(&self, position: &Position) -> bool {
+        self.inner.is_position(position)
+    }
+});
+
+faulty!(Snapshots {
+    SnapshotRead: get(story: &StoryKey) -> Result<Option<Archived>, StoreError>;
+    SnapshotRead: read(workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError>;
+    SnapshotRead: newest_first(workspace: &WorkspaceId, after: Option<&Position>, limit: usize)
+        -> Result<Vec<Archived>, StoreError>;
+    SnapshotRead: is_complete(workspace: &WorkspaceId, until: Millis) -> Result<bool, StoreError>;
+});
+
+faulty!(Eraser {
+    Erase: erase(scope: &ErasureScope, after: Option<&Position>) -> Result<ErasedPart, StoreError>;
+});
+
+faulty!(Jobs {
+    JobCreate: create(job: &Job, audit: &AuditEntry) -> Result<Written, StoreError>;
+    JobGet: get(id: &JobId) -> Result<Option<Job>, StoreError>;
+    JobList: list(workspace: &WorkspaceId, after: Option<(Millis, &JobId)>, limit: usize)
+        -> Result<Vec<Job>, StoreError>;
+    JobUpdate: update(job: &Job, audit: Option<&AuditEntry>) -> Result<Written, StoreError>;
+    JobUnfinished: unfinished(workspace: Option<&WorkspaceId>) -> Result<Vec<JobId>, StoreError>;
+});
+
+faulty!(ActivityLog {
+    RefusalList: list(workspace: &WorkspaceId, since: Millis, before: Option<&Position>, limit: usize)
+        -> Result<Vec<(Position, RefusedPublish)>, StoreError>;
+    RefusalList: seek(time: Millis) -> Result<Option<Position>, StoreError>;
+} without_faults {
+    fn note(&self, refusal: RefusedPublish) {
+        self.inner.note(refusal);
+    }
+
+    fn is_position(&self, position: &Position) -> bool {
+        self.inner.is_position(position)
+    }
+});
+
+faulty!(Workspaces {
+    WorkspaceCreate: create(workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError>;
+    WorkspaceGet: get(id: &WorkspaceId) -> Result<Option<Workspace>, StoreError>;
+    WorkspaceGet: get_shared(id: &WorkspaceId) -> Result<Option<Arc<Workspace>>, StoreError>;
+    WorkspaceList: list(after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError>;
+    WorkspaceUpdate: update(workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError>;
+    WorkspaceDelete: delete(id: &WorkspaceId, audit: &AuditEntry) -> Result<(), RegistryError>;
+});
+
+faulty!(Connections {
+    ConnectionCreate: create(connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError>;
+    ConnectionGet: get(id: &ConnectionId) -> Result<Option<Connection>, StoreError>;
+    ConnectionGet: get_shared(id: &ConnectionId) -> Result<Option<Arc<Connection>>, StoreError>;
+    ConnectionList: list(
+        workspace: Option<&WorkspaceId>, kind: ConnectionKind, after: Option<&ConnectionId>, limit: usize
+    ) -> Result<Vec<Connection>, StoreError>;
+    ConnectionUpdate: update(connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError>;
+    ConnectionDelete: delete(id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError>;
+    ConnectionGet: producer_of_role(workspace: &WorkspaceId, account: &str, role_name: &str)
+        -> Result<Option<Connection>, StoreError>;
+});
+
+faulty!(AuditLog {
+    AuditAppend: append(entry: &AuditEntry) -> Result<(), StoreError>;
+    AuditList: list(before: Option<&AuditCursor>, limit: usize)
+        -> Result<Option<(Vec<AuditEntry>, Option<AuditCursor>)>, StoreError>;
+});
+
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl<P: Topic + ?Sized + 'static> PublishTransaction for Faulty<P> {
     fn guess(&self, story: &StoryKey) -> Option<Story> {
         self.inner.transaction()?.guess(story)
@@ -102,138 +302,5 @@ impl<P: Topic + ?Sized + 'static> PublishTransaction for Faulty<P> {
             engine.record_and_publish(new, publication).await
         };
         self.around(Call::RecordAndPublish, work).await
-    }
-}
-
-#[async_trait]
-impl<P: Queues + ?Sized + 'static> Queues for Faulty<P> {
-    async fn receive(&self, queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError> {
-        through!(self, Receive, |inner, queue, receive| inner
-            .receive(&queue, &receive))
-    }
-
-    async fn acknowledge(&self, queue: &QueueKey, handles: &[String]) -> Result<Vec<Settled>, StoreError> {
-        through!(self, Acknowledge, |inner, queue, handles| inner
-            .acknowledge(&queue, &handles))
-    }
-
-    async fn release(
-        &self,
-        queue: &QueueKey,
-        handles: &[String],
-        delay: Duration,
-    ) -> Result<Vec<Settled>, StoreError> {
-        through!(self, Release, |inner, queue, handles| inner
-            .release(&queue, &handles, delay))
-    }
-
-    async fn reject(
-        &self,
-        queue: &QueueKey,
-        handles: &[String],
-        reason: &str,
-    ) -> Result<Vec<Settled>, StoreError> {
-        through!(self, Reject, |inner, queue, handles, reason| inner
-            .reject(&queue, &handles, &reason))
-    }
-
-    async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
-        through!(self, Counts, |inner, queue| inner.counts(&queue))
-    }
-}
-
-#[async_trait]
-impl<P: Workspaces + ?Sized + 'static> Workspaces for Faulty<P> {
-    async fn create(&self, workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, WorkspaceCreate, |inner, workspace, audit| inner
-            .create(&workspace, &audit))
-    }
-
-    async fn get(&self, id: &WorkspaceId) -> Result<Option<Workspace>, StoreError> {
-        through!(self, WorkspaceGet, |inner, id| inner.get(&id))
-    }
-
-    async fn list(&self, after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError> {
-        let after = after.cloned();
-        through!(self, WorkspaceList, |inner| inner.list(after.as_ref(), limit))
-    }
-
-    async fn update(&self, workspace: &Workspace, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, WorkspaceUpdate, |inner, workspace, audit| inner
-            .update(&workspace, &audit))
-    }
-
-    async fn delete(&self, id: &WorkspaceId, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, WorkspaceDelete, |inner, id, audit| inner
-            .delete(&id, &audit))
-    }
-}
-
-#[async_trait]
-impl<P: Connections + ?Sized + 'static> Connections for Faulty<P> {
-    async fn create(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, ConnectionCreate, |inner, connection, audit| inner
-            .create(&connection, &audit))
-    }
-
-    async fn get(&self, id: &ConnectionId) -> Result<Option<Connection>, StoreError> {
-        through!(self, ConnectionGet, |inner, id| inner.get(&id))
-    }
-
-    async fn list(
-        &self,
-        workspace: Option<&WorkspaceId>,
-        kind: ConnectionKind,
-        after: Option<&ConnectionId>,
-        limit: usize,
-    ) -> Result<Vec<Connection>, StoreError> {
-        let (workspace, after) = (workspace.cloned(), after.cloned());
-        through!(self, ConnectionList, |inner| inner.list(
-            workspace.as_ref(),
-            kind,
-            after.as_ref(),
-            limit
-        ))
-    }
-
-    async fn update(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, ConnectionUpdate, |inner, connection, audit| inner
-            .update(&connection, &audit))
-    }
-
-    async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
-        through!(self, ConnectionDelete, |inner, id, audit| inner
-            .delete(&id, &audit))
-    }
-
-    async fn producer_of_role(
-        &self,
-        workspace: &WorkspaceId,
-        account: &str,
-        role_name: &str,
-    ) -> Result<Option<Connection>, StoreError> {
-        through!(self, ConnectionGet, |inner, workspace, account, role_name| inner
-            .producer_of_role(&workspace, &account, &role_name))
-    }
-
-    fn filter_settles_in(&self) -> Duration {
-        self.inner.filter_settles_in()
-    }
-}
-
-#[async_trait]
-impl<P: AuditLog + ?Sized + 'static> AuditLog for Faulty<P> {
-    async fn append(&self, entry: &AuditEntry) -> Result<(), StoreError> {
-        let entry = entry.clone();
-        through!(self, AuditAppend, |inner| inner.append(&entry))
-    }
-
-    async fn list(
-        &self,
-        before: Option<&AuditCursor>,
-        limit: usize,
-    ) -> Result<Option<(Vec<AuditEntry>, Option<AuditCursor>)>, StoreError> {
-        let before = before.cloned();
-        through!(self, AuditList, |inner| inner.list(before.as_ref(), limit))
     }
 }

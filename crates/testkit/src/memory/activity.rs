@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::Position;
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::activity::ACTIVITY_RETENTION;
 use storybus_core::ports::{ActivityLog, StoreError};
 use storybus_protocol::id::WorkspaceId;
@@ -20,6 +21,7 @@ impl ActivityLog for Memory {
     async fn list(
         &self,
         workspace: &WorkspaceId,
+        _since: Millis,
         before: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {

@@ -7,9 +7,9 @@ use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Sel
 use storybus_core::domain::message::Publication;
 use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartBuilder, PartLimits};
 use storybus_core::ports::{Archive, StoreError};
-use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::{Memory, State, number, position};
 
@@ -81,15 +81,7 @@ impl Archive for Memory {
         limits: PartLimits,
     ) -> Result<Part, StoreError> {
         let state = self.lock();
-        let mut part = Part {
-            has_gap: false,
-            messages: Vec::new(),
-            scanned: 0,
-            last: None,
-            last_at: None,
-            end: true,
-        };
-        let mut bytes = 0;
+        let mut page = PartBuilder::new(limits);
         for stored in state
             .archived(workspace, self.clock.now())
             .filter(|s| (range.from..range.to).contains(&s.message.head.published_at))
@@ -97,21 +89,16 @@ impl Archive for Memory {
         {
             let Archived { head, body } = &stored.message;
             let selected = selection.matches(&head.attributes, &head.about);
-            let too_large = selected && !part.messages.is_empty() && bytes + body.len() > limits.bytes;
-            let full = part.messages.len() >= limits.messages || part.scanned >= limits.scanned as u64;
-            if full || too_large {
-                part.end = false;
+            if page.is_full() || (selected && !page.budget.take(body.len())) {
+                page.part.end = false;
                 break;
             }
-            part.scanned += 1;
-            part.last = Some(head.position.clone());
-            part.last_at = Some(head.published_at);
+            page.advance(head.position.clone(), head.published_at);
             if selected {
-                bytes += body.len();
-                part.messages.push(stored.message.clone());
+                page.part.messages.push(stored.message.clone());
             }
         }
-        Ok(part)
+        Ok(page.part)
     }
 
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
@@ -122,41 +109,37 @@ impl Archive for Memory {
         Ok(heads.filter(|h| h.message_id == message_id).cloned().collect())
     }
 
-    async fn about(
+    async fn heads(
         &self,
         workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        after: Option<&Position>,
+        query: HeadQuery,
         limit: usize,
     ) -> Result<Vec<Head>, StoreError> {
-        let correlated =
-            |head: &Head| correlation.is_some_and(|id| head.attributes.correlation_id.parse() == Ok(id));
+        let (order, start) = match &query {
+            HeadQuery::Story(_, _, order, start) => (*order, start.as_ref()),
+            HeadQuery::Newest(before) => (Order::NewestFirst, before.as_ref()),
+            HeadQuery::Range(_, order) => (*order, None),
+        };
+        let is_selected = |head: &&Head| match &query {
+            HeadQuery::Story(story, correlation, ..) => {
+                head.about.story == Some(*story)
+                    || correlation.is_some_and(|id| head.attributes.correlation_id.parse() == Ok(id))
+            }
+            HeadQuery::Newest(_) => true,
+            HeadQuery::Range(range, _) => (range.from..range.to).contains(&head.published_at),
+        };
         let state = self.lock();
-        Ok(state
+        let following = state
             .archived(workspace, self.clock.now())
-            .filter(|s| is_behind(s, after))
-            .map(|s| &s.message.head)
-            .filter(|head| head.about.story.as_ref() == Some(story) || correlated(head))
-            .take(limit)
-            .cloned()
-            .collect())
-    }
-
-    async fn latest(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let state = self.lock();
-        Ok(state
-            .archived(workspace, self.clock.now())
-            .rev()
-            .filter(|s| before.is_none_or(|before| Some(s.number) < number(before)))
-            .take(limit)
-            .map(|s| s.message.head.clone())
-            .collect())
+            .filter(|s| match order {
+                Order::OldestFirst => is_behind(s, start),
+                Order::NewestFirst => start.is_none_or(|before| Some(s.number) < number(before)),
+            });
+        let heads = following.map(|s| &s.message.head).filter(is_selected);
+        Ok(match order {
+            Order::OldestFirst => heads.take(limit).cloned().collect(),
+            Order::NewestFirst => heads.rev().take(limit).cloned().collect(),
+        })
     }
 
     async fn get(
@@ -169,37 +152,6 @@ impl Archive for Memory {
         Ok(messages
             .find(|message| message.head.position == *position)
             .cloned())
-    }
-
-    async fn between(
-        &self,
-        workspace: &WorkspaceId,
-        range: TimeRange,
-        order: Order,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let mut heads = self.latest(workspace, None, usize::MAX).await?;
-        heads.retain(|head| (range.from..range.to).contains(&head.published_at));
-        if order == Order::OldestFirst {
-            heads.reverse();
-        }
-        heads.truncate(limit);
-        Ok(heads)
-    }
-
-    async fn latest_about(
-        &self,
-        workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        let mut heads = self
-            .about(workspace, story, correlation, None, usize::MAX)
-            .await?;
-        heads.retain(|head| before.is_none_or(|before| number(&head.position) < number(before)));
-        Ok(heads.into_iter().rev().take(limit).collect())
     }
 
     fn is_position(&self, position: &Position) -> bool {

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::ownership::OwnershipChange;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Connections, StoreError};
@@ -22,54 +23,22 @@ fn queue_of(connection: &Connection) -> Option<QueueKey> {
     }
 }
 
-fn system_ids(connection: &Connection) -> &[String] {
-    match &connection.role {
-        Role::Producer(producer) => &producer.system_ids,
-        Role::Consumer(_) | Role::Operator(_) => &[],
-    }
-}
-
 impl State {
-    /// Each `system_id` belongs to one producer on the whole bus.
-    fn check_system_ids(&self, connection: &Connection) -> Result<(), RegistryError> {
-        for wanted in system_ids(connection) {
-            let others = self
-                .connections
-                .values()
-                .filter(|other| other.id != connection.id);
-            if others.flat_map(system_ids).any(|taken| taken == wanted) {
-                return Err(RegistryError::SystemIdTaken(wanted.clone()));
+    /// Checks a write of this connection against all others.
+    fn check(&self, id: &ConnectionId, after: Option<&Connection>) -> Result<(), RegistryError> {
+        let OwnershipChange { taken, released } = OwnershipChange::between(self.connections.get(id), after);
+        let others = || self.connections.values().filter(|other| other.id != *id);
+        if released.admin && !others().any(Connection::can_administer) {
+            return Err(RegistryError::LastOperator);
+        }
+        for wanted in taken.system_ids {
+            if others().flat_map(Connection::system_ids).any(|id| id == wanted) {
+                return Err(RegistryError::SystemIdTaken(wanted.to_owned()));
             }
         }
-        Ok(())
-    }
-}
-
-impl State {
-    /// Each AWS role belongs to one producer of a workspace.
-    fn check_role(&self, connection: &Connection) -> Result<(), RegistryError> {
-        let Some(wanted) = connection.producer_role() else {
-            return Ok(());
-        };
-        let taken = self.connections.values().any(|other| {
-            other.id != connection.id
-                && other.workspace == connection.workspace
-                && other.producer_role() == Some(wanted)
-        });
-        if taken {
+        let mut neighbours = others().filter(|other| after.is_some_and(|it| it.workspace == other.workspace));
+        if taken.role.is_some() && neighbours.any(|other| other.producer_role() == taken.role) {
             return Err(RegistryError::RoleTaken);
-        }
-        Ok(())
-    }
-}
-
-impl State {
-    /// Some operator can log in, always, once one could: `after` is what becomes of this connection.
-    fn check_operators(&self, stored: &Connection, after: Option<&Connection>) -> Result<(), RegistryError> {
-        let can_administer = Connection::can_administer;
-        let mut others = self.connections.values().filter(|c| c.id != stored.id);
-        if can_administer(stored) && !after.is_some_and(can_administer) && !others.any(can_administer) {
-            return Err(RegistryError::LastOperator);
         }
         Ok(())
     }
@@ -89,8 +58,7 @@ impl Connections for Memory {
         {
             return Err(RegistryError::NotFound);
         }
-        state.check_system_ids(connection)?;
-        state.check_role(connection)?;
+        state.check(&connection.id, Some(connection))?;
         if let Some(queue) = queue_of(connection) {
             state.queues.insert(queue, super::Queue::default());
         }
@@ -134,9 +102,7 @@ impl Connections for Memory {
             if stored.version.checked_add(1) != Some(connection.version) {
                 return Err(RegistryError::Changed);
             }
-            state.check_operators(stored, Some(connection))?;
-            state.check_system_ids(connection)?;
-            state.check_role(connection)?;
+            state.check(&connection.id, Some(connection))?;
             state
                 .connections
                 .insert(connection.id.clone(), connection.clone());
@@ -150,8 +116,7 @@ impl Connections for Memory {
     async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
         {
             let mut state = self.lock();
-            let connection = state.connections.get(id).ok_or(RegistryError::NotFound)?;
-            state.check_operators(connection, None)?;
+            state.check(id, None)?;
             let connection = state.connections.remove(id).ok_or(RegistryError::NotFound)?;
             if let Some(queue) = queue_of(&connection) {
                 state.queues.remove(&queue);

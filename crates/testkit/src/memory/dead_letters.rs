@@ -6,7 +6,8 @@ use storybus_core::domain::dead_letter::DeadLetter;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::dead_letters::{DeadLetterLimits, DeadLetterPage, Wanted};
+use storybus_core::ports::page::PageBudget;
 use storybus_core::ports::{DeadLetters, StoreError};
 use storybus_protocol::id::{JobId, MessageId};
 
@@ -18,32 +19,6 @@ impl State {
         self.jobs
             .get(&turn.job)
             .is_some_and(|job| job.version == turn.version)
-    }
-}
-
-/// The first of these, up to the limits.
-fn within<'a>(
-    letters: impl Iterator<Item = (u64, &'a DeadLetter)>,
-    limits: DeadLetterLimits,
-) -> (Vec<u64>, bool) {
-    let mut numbers = Vec::new();
-    let mut bytes = 0;
-    for (number, letter) in letters {
-        bytes += letter.body.len();
-        if numbers.len() >= limits.letters || (bytes > limits.bytes && !numbers.is_empty()) {
-            return (numbers, true);
-        }
-        numbers.push(number);
-    }
-    (numbers, false)
-}
-
-fn is_wanted(letter: &DeadLetter, wanted: Wanted<'_>) -> bool {
-    match wanted {
-        Wanted::All { until } => letter.dead_at <= until,
-        Wanted::Caused { until, cause } => letter.dead_at <= until && letter.cause == *cause,
-        Wanted::Messages(ids) => ids.contains(&letter.message_id),
-        Wanted::Held => false,
     }
 }
 
@@ -61,23 +36,21 @@ impl DeadLetters for Memory {
         let Some(queue) = state.queues.get_mut(queue) else {
             return Ok((Vec::new(), false));
         };
-        let dead = queue.dead_letters(now);
-        let (numbers, more) = within(
-            dead.iter()
-                .filter(|(n, _)| after.is_none_or(|after| number(after) < Some(**n)))
-                .filter(|(_, letter)| message.is_none_or(|message| letter.message_id == message))
-                .map(|(n, letter)| (*n, letter)),
-            limits,
-        );
-        let letters = numbers.iter().filter_map(|n| dead.get(n)).cloned().collect();
-        Ok((letters, more))
+        let mut page = DeadLetterPage::new(limits);
+        let all_fit = queue
+            .dead_letters(now)
+            .iter()
+            .filter(|(n, _)| after.is_none_or(|after| number(after) < Some(**n)))
+            .filter(|(_, letter)| message.is_none_or(|message| letter.message_id == message))
+            .all(|(_, letter)| page.add(letter.clone()));
+        Ok((page.letters, !all_fit))
     }
 
     async fn take(
         &self,
         queue: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError> {
@@ -89,24 +62,16 @@ impl DeadLetters for Memory {
         let Some(queue) = state.queues.get_mut(queue) else {
             return Ok(Some(Vec::new()));
         };
-        let dead = queue.dead_letters(now);
-        let behind = || {
-            dead.iter()
-                .filter(|(n, _)| after.is_none_or(|after| number(after) < Some(**n)))
-                .map(|(n, letter)| (*n, letter))
-        };
-        let held = || behind().filter(|(_, letter)| letter.taken_by.as_ref() == Some(&turn.job));
-        let (numbers, _) = if held().next().is_some() {
-            within(held(), limits)
-        } else {
-            within(
-                behind().filter(|(_, letter)| letter.taken_by.is_none() && is_wanted(letter, wanted)),
-                limits,
-            )
-        };
-        let mut taken = Vec::new();
-        for number in numbers {
-            if let Some(letter) = dead.get_mut(&number) {
+        let (held, mut free): (Vec<_>, Vec<_>) = queue
+            .dead_letters(now)
+            .iter_mut()
+            .filter(|(n, _)| after.is_none_or(|after| number(after) < Some(**n)))
+            .map(|(_, letter)| letter)
+            .partition(|letter| letter.taken_by.as_ref() == Some(&turn.job));
+        free.retain(|letter| letter.taken_by.is_none() && wanted.matches(letter));
+        let (mut taken, mut budget) = (Vec::new(), PageBudget::new(limits.letters, limits.bytes));
+        for letter in if held.is_empty() { free } else { held } {
+            if budget.take(letter.body.len()) {
                 letter.taken_by = Some(turn.job.clone());
                 taken.push(letter.clone());
             }

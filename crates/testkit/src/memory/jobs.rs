@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::jobs::JOB_RETENTION;
 use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{Jobs, StoreError};
 use storybus_protocol::id::{JobId, WorkspaceId};
@@ -19,7 +18,7 @@ impl State {
         let mut jobs: Vec<&Job> = self
             .jobs
             .values()
-            .filter(|job| job.finished_at.is_none_or(|at| now < at.plus(JOB_RETENTION)))
+            .filter(|job| job.expires_at().is_none_or(|at| now < at))
             .collect();
         jobs.sort_by_key(|job| (job.created_at, &job.id));
         jobs

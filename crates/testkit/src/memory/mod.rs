@@ -34,8 +34,8 @@ use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::Clock;
 use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::{Capabilities, Clock, Stores};
 use storybus_protocol::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
 
 use archive::Stored;
@@ -146,6 +146,38 @@ impl Memory {
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self::with_claims(clock, Claims::Checked)
+    }
+
+    /// All its ports.
+    #[must_use]
+    pub fn stores(&self) -> Stores {
+        let engine = Arc::new(self.clone());
+        Stores {
+            capabilities: Capabilities {
+                sees_waiting: true,
+                snapshots_lag: self.lock().snapshot_lag.is_some(),
+                filter_settles_in: Duration::ZERO,
+                role_arn_prefix: None,
+                max_workspaces: None,
+                max_consumers: None,
+                queue_url: None,
+            },
+            ledger: engine.clone(),
+            topic: engine.clone(),
+            queues: engine.clone(),
+            queue_control: engine.clone(),
+            dead_letters: engine.clone(),
+            archive: engine.clone(),
+            stories: engine.clone(),
+            snapshots: engine.clone(),
+            eraser: engine.clone(),
+            jobs: engine.clone(),
+            activity: engine.clone(),
+            workspaces: engine.clone(),
+            connections: engine.clone(),
+            audit: engine.clone(),
+            memos: engine,
+        }
     }
 
     /// An empty engine.

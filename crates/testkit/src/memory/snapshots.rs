@@ -84,10 +84,6 @@ impl Snapshots for Memory {
         Ok(all)
     }
 
-    fn lags(&self) -> bool {
-        self.lock().snapshot_lag.is_some()
-    }
-
     async fn is_complete(&self, _: &WorkspaceId, until: Millis) -> Result<bool, StoreError> {
         Ok(self
             .lock()

@@ -168,6 +168,7 @@ pub(super) struct Punctual {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Topic for Punctual {
     async fn publish(&self, publication: &Publication, timeout: Duration) -> Result<(), PublishError> {
         let end = NodeClock(self.breakpoint.clone()).now().plus(timeout);

@@ -54,7 +54,7 @@ impl Fixture {
     pub fn in_memory(claims: Claims) -> Self {
         let clock = FakeClock::new();
         let memory = Memory::with_claims(Arc::new(clock.clone()), claims);
-        let stores = Stores::of(&Arc::new(memory.clone()));
+        let stores = memory.stores();
         run(Self::set_up(&stores, &clock));
         Self::assemble(
             clock,
@@ -82,7 +82,7 @@ impl Fixture {
     /// The same bus on other stores: its own engine's, once that was closed and opened again, or none.
     pub(super) fn restock(&mut self, stores: Option<Stores>) {
         let (clock, random) = (self.clock.clone(), self.random.clone());
-        let stores = stores.unwrap_or_else(|| Stores::of(&Arc::new(Memory::new(Arc::new(clock.clone())))));
+        let stores = stores.unwrap_or_else(|| Memory::new(Arc::new(clock.clone())).stores());
         let (checker, claims) = (std::mem::take(&mut self.checker), self.claims);
         let (trace, attempts) = (std::mem::take(&mut self.trace), self.attempts);
         *self = Self::assemble(clock, stores, None, claims, random, checker);
@@ -147,7 +147,7 @@ impl Fixture {
     pub fn fork(&self) -> Option<Self> {
         let clock = FakeClock::at(self.clock.now());
         let memory = self.memory.as_ref()?.fork(Arc::new(clock.clone()));
-        let stores = Stores::of(&Arc::new(memory.clone()));
+        let stores = memory.stores();
         let random = Arc::new(self.random.fork());
         let checker = self.checker.clone();
         let mut fixture = Self::assemble(clock, stores, Some(memory), self.claims, random, checker);

@@ -11,7 +11,7 @@ use storybus_core::domain::record::{Record, RecordKey, RecordState, StoryKey, To
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::publish::Published;
-use storybus_core::ports::topic::PublishError;
+use storybus_core::ports::topic::{PublishError, PublishTransaction};
 use storybus_core::ports::{Ledger, Topic};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
@@ -164,6 +164,7 @@ pub(super) struct Spy {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Topic for Spy {
     async fn publish(&self, publication: &Publication, timeout: Duration) -> Result<(), PublishError> {
         let at = self.clock.now();
@@ -189,6 +190,11 @@ impl Topic for Spy {
         };
         lock(&self.observations).push(observation);
         Ok(())
+    }
+
+    /// It observes the separate steps.
+    fn transaction(&self) -> Option<&dyn PublishTransaction> {
+        None
     }
 }
 

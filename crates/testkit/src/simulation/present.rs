@@ -21,6 +21,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
 use storybus_core::ops::jobs::{ReplayMembers, Stepped};
 use storybus_core::ops::publish::PublishRequest;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{Connections, Jobs, Queues, Workspaces};
 use storybus_core::{Bus, Settings};
@@ -29,7 +30,7 @@ use super::{Choices, Message};
 use crate::faulty::{self, Call, Director, Fault, Plan};
 use crate::memory::{Claims, Memory};
 use crate::suite::world::handles;
-use crate::suite::{Stores, ports, sample};
+use crate::suite::{ports, sample};
 use crate::{FakeClock, SeededRandom};
 
 const STORIES: u64 = 3;
@@ -158,7 +159,7 @@ impl Newsroom {
     }
 
     fn bus(&self, director: Arc<dyn Director>) -> Bus {
-        let stores = faulty::stores(&Stores::of(&self.memory), &director);
+        let stores = faulty::stores(&self.memory.stores(), &director);
         Bus::new(
             ports(&stores, Arc::new(self.clock.clone()), self.random.clone()),
             Settings::default(),
@@ -316,7 +317,7 @@ pub async fn erase(storage: Storage, seed: u64) {
     let archived = bus
         .ports()
         .archive
-        .latest(&workspace.id, None, usize::MAX)
+        .heads(&workspace.id, HeadQuery::Newest(None), usize::MAX)
         .await
         .unwrap();
     let mut others = newsroom.memory.taken();

@@ -58,7 +58,11 @@ async fn listed(
     before: Option<&Position>,
     limit: usize,
 ) -> Vec<(Position, RefusedPublish)> {
-    world.activity().list(workspace, before, limit).await.unwrap()
+    world
+        .activity()
+        .list(workspace, Millis(0), before, limit)
+        .await
+        .unwrap()
 }
 
 fn rules(entries: &[(Position, RefusedPublish)]) -> Vec<usize> {

@@ -5,91 +5,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use storybus_core::Ports;
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::{
-    ActivityLog, Archive, AuditLog, Clock, Connections, DeadLetters, Eraser, Jobs, Ledger, Memos,
-    QueueControl, Queues, Random, Snapshots, Stories, Topic, Workspaces,
-};
+use storybus_core::ports::{Clock, Random, Stores};
 
 use crate::clock::{FakeClock, START};
 use crate::hasher::PlainHasher;
 use crate::keys::FixedKeys;
 use crate::rates::FreeRates;
-
-/// The ports that an engine implements.
-#[derive(Clone)]
-pub struct Stores {
-    /// Records and stories.
-    pub ledger: Arc<dyn Ledger>,
-    /// Publication.
-    pub topic: Arc<dyn Topic>,
-    /// The consumers' queues.
-    pub queues: Arc<dyn Queues>,
-    /// The same in an operator's hands.
-    pub queue_control: Arc<dyn QueueControl>,
-    /// The consumers' dead letters.
-    pub dead_letters: Arc<dyn DeadLetters>,
-    /// What was published.
-    pub archive: Arc<dyn Archive>,
-    /// The stories.
-    pub stories: Arc<dyn Stories>,
-    /// The last snapshot of each story.
-    pub snapshots: Arc<dyn Snapshots>,
-    /// Erasure of stories.
-    pub eraser: Arc<dyn Eraser>,
-    /// Replays and redrives.
-    pub jobs: Arc<dyn Jobs>,
-    /// What was refused.
-    pub activity: Arc<dyn ActivityLog>,
-    /// The registry of workspaces.
-    pub workspaces: Arc<dyn Workspaces>,
-    /// The registry of connections.
-    pub connections: Arc<dyn Connections>,
-    /// The audit.
-    pub audit: Arc<dyn AuditLog>,
-    /// Small values that expire.
-    pub memos: Arc<dyn Memos>,
-}
-
-impl Stores {
-    /// All ports on one engine.
-    pub fn of<E>(engine: &Arc<E>) -> Self
-    where
-        E: Ledger
-            + Topic
-            + Queues
-            + QueueControl
-            + DeadLetters
-            + Archive
-            + Stories
-            + Snapshots
-            + Eraser
-            + Jobs
-            + ActivityLog
-            + Workspaces
-            + Connections
-            + AuditLog
-            + Memos
-            + 'static,
-    {
-        Self {
-            ledger: engine.clone(),
-            topic: engine.clone(),
-            queues: engine.clone(),
-            queue_control: engine.clone(),
-            dead_letters: engine.clone(),
-            archive: engine.clone(),
-            stories: engine.clone(),
-            snapshots: engine.clone(),
-            eraser: engine.clone(),
-            jobs: engine.clone(),
-            activity: engine.clone(),
-            workspaces: engine.clone(),
-            connections: engine.clone(),
-            audit: engine.clone(),
-            memos: engine.clone(),
-        }
-    }
-}
 
 /// All ports of a bus on these stores: hashing a secret costs nothing, no rate is limited, the signing key is public.
 #[must_use]
@@ -97,21 +18,7 @@ pub fn ports(stores: &Stores, clock: Arc<dyn Clock>, random: Arc<dyn Random>) ->
     Ports {
         clock,
         random,
-        ledger: Arc::clone(&stores.ledger),
-        topic: Arc::clone(&stores.topic),
-        queues: Arc::clone(&stores.queues),
-        queue_control: Arc::clone(&stores.queue_control),
-        dead_letters: Arc::clone(&stores.dead_letters),
-        archive: Arc::clone(&stores.archive),
-        stories: Arc::clone(&stores.stories),
-        snapshots: Arc::clone(&stores.snapshots),
-        eraser: Arc::clone(&stores.eraser),
-        jobs: Arc::clone(&stores.jobs),
-        activity: Arc::clone(&stores.activity),
-        workspaces: Arc::clone(&stores.workspaces),
-        connections: Arc::clone(&stores.connections),
-        audit: Arc::clone(&stores.audit),
-        memos: Arc::clone(&stores.memos),
+        stores: stores.clone(),
         rates: Arc::new(FreeRates),
         hasher: Arc::new(PlainHasher),
         keys: Arc::new(FixedKeys::default()),

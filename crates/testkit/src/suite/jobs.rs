@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
-use storybus_core::domain::job::{Job, JobError, JobState, Work};
+use storybus_core::domain::job::{JOB_RETENTION, Job, JobError, JobState, Work};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::jobs::JOB_RETENTION;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::ledger::Written;
 use storybus_protocol::id::{JobId, WorkspaceId};
 
@@ -353,7 +353,11 @@ async fn a_range_that_ended_before_a_job_is_closed(world: &mut World) {
         create(world, &job).await;
         world.send_to(&queue, n, 1).await;
         world.file().await;
-        let latest = world.archive().latest(&queue.workspace, None, 100).await.unwrap();
+        let latest = world
+            .archive()
+            .heads(&queue.workspace, HeadQuery::Newest(None), 100)
+            .await
+            .unwrap();
         let inside = latest.iter().filter(|head| head.published_at < at).count();
         assert!(inside <= published, "nothing came into a range that was closed");
         assert!(latest[0].published_at >= at);

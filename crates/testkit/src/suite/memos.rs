@@ -18,7 +18,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Values come in the order of the keys, also beyond the 100 of one DynamoDB request.
 async fn a_memo_is_replaced_and_expires(world: &mut World) {
-    let memos = world.ports().memos;
+    let memos = world.ports().stores.memos;
     let keys: Vec<String> = (0..110).map(|n| format!("key/{n}")).collect();
     memos
         .put(&keys[107..109], "old", world.now().plus(MINUTE))
@@ -40,7 +40,7 @@ async fn a_memo_is_replaced_and_expires(world: &mut World) {
 
 /// A ticket signs in once.
 async fn only_one_caller_takes_a_memo(world: &mut World) {
-    let (memos, keys) = (world.ports().memos, ["ticket".to_owned()]);
+    let (memos, keys) = (world.ports().stores.memos, ["ticket".to_owned()]);
     memos.put(&keys, "once", world.now().plus(MINUTE)).await.unwrap();
     let taken = join_all((0..5).map(|_| memos.take("ticket"))).await;
     assert_eq!(
@@ -52,7 +52,7 @@ async fn only_one_caller_takes_a_memo(world: &mut World) {
 
 /// A form acts once. A memo that was taken or has expired can be added again.
 async fn only_one_caller_adds_a_memo(world: &mut World) {
-    let (memos, until) = (world.ports().memos, world.now().plus(MINUTE));
+    let (memos, until) = (world.ports().stores.memos, world.now().plus(MINUTE));
     let added = join_all((0..5).map(|_| memos.add("form", "", until))).await;
     assert_eq!(
         added.into_iter().filter(|added| *added.as_ref().unwrap()).count(),

@@ -37,9 +37,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::FutureExt;
 
-pub use engine::{Ability, Engine, Factory, Stores, ports};
+pub use engine::{Ability, Engine, Factory, ports};
 pub use list::{Behaviour, SUITES, find};
 pub(crate) use list::{behaviours, behaviours_both_ways};
+pub use storybus_core::ports::Stores;
 pub use world::World;
 
 use crate::clock::FakeClock;
@@ -134,7 +135,7 @@ struct MemoryEngine {
 #[async_trait]
 impl Engine for MemoryEngine {
     fn stores(&self) -> Stores {
-        Stores::of(&self.memory)
+        self.memory.stores()
     }
 
     async fn reopen(&mut self) {

@@ -55,7 +55,7 @@ async fn they_are_listed_by_their_last_change(world: &mut World) {
         world.file().await;
         world.clock.advance(Duration::from_secs(1));
     }
-    let (snapshots, mut after, mut pages) = (world.ports().snapshots, None, Vec::new());
+    let (snapshots, mut after, mut pages) = (world.ports().stores.snapshots, None, Vec::new());
     for _ in 0..3 {
         let page = snapshots
             .newest_first(&workspace, after.as_ref(), 3)
@@ -127,7 +127,7 @@ async fn the_last_one_is_kept_with_its_bytes_and_attributes(world: &mut World) {
         );
     }
     let published_at = last(world, &workspace, "s").await.unwrap().head.published_at;
-    let snapshots = world.ports().snapshots;
+    let snapshots = world.ports().stores.snapshots;
     assert!(snapshots.is_complete(&workspace, published_at).await.unwrap());
 }
 

@@ -18,11 +18,11 @@ use storybus_core::ports::queues::Receive;
 use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::{
     ActivityLog, Archive, AuditLog, Connections, DeadLetters, Jobs, Ledger, QueueControl, Queues, Random,
-    Stories, Workspaces,
+    Stores, Stories, Workspaces,
 };
 use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
 
-use super::engine::{Engine, MANY, Stores, ports};
+use super::engine::{Engine, MANY, ports};
 use super::sample::{self, Letter};
 use crate::clock::FakeClock;
 use crate::random::SeededRandom;
@@ -144,7 +144,7 @@ impl World {
     /// Closes the engine and opens it again.
     pub async fn reopen(&mut self) {
         // nothing may hold the closed one
-        self.stores = Stores::of(&Arc::new(crate::Memory::new(Arc::new(self.clock.clone()))));
+        self.stores = crate::Memory::new(Arc::new(self.clock.clone())).stores();
         self.engine.reopen().await;
         self.stores = self.engine.stores();
     }

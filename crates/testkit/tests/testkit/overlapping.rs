@@ -10,7 +10,7 @@ use storybus_core::{Bus, Settings};
 use storybus_testkit::executor::{run_alone, yield_now};
 use storybus_testkit::faulty::{Call, Fault, Faulty, Plan};
 use storybus_testkit::simulation::{Message, Reply};
-use storybus_testkit::suite::{Stores, sample};
+use storybus_testkit::suite::sample;
 use storybus_testkit::{FakeClock, Memory, SeededRandom};
 
 const WINDOW: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ impl World {
 
     fn on(clock: FakeClock) -> Self {
         let memory = Memory::new(Arc::new(clock.clone()));
-        let stores = Stores::of(&Arc::new(memory.clone()));
+        let stores = memory.stores();
         let ports = storybus_testkit::ports(
             &stores,
             Arc::new(clock.clone()),

@@ -82,10 +82,6 @@ impl Connections for Rival {
     async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
         Connections::delete(&self.memory, id, audit).await
     }
-
-    fn filter_settles_in(&self) -> Duration {
-        Duration::from_secs(900)
-    }
 }
 
 fn against(world: &World, times: usize, does: fn(&mut Connection)) -> Api {
@@ -130,7 +126,7 @@ fn both_changes_stay() {
 #[test]
 fn a_filter_that_settles_says_until_when() {
     let world = World::new();
-    let api = against(&world, 0, |_| ());
+    let api = world.with(|ports| ports.capabilities.filter_settles_in = Duration::from_secs(900));
     let until = json!(world.clock.now().plus(Duration::from_secs(900)).to_rfc3339());
     let list = format!("/v1/admin/tenants/{}/consumers", world.tenant());
     let made = send(&world, &api, "POST", &list, &json!({"name": "x"}));

@@ -74,25 +74,10 @@ impl World {
 
     pub(crate) fn on(clock: FakeClock) -> Self {
         let memory = Memory::new(Arc::new(clock.clone()));
-        let engine = Arc::new(memory.clone());
         let ports = Ports {
             clock: Arc::new(clock.clone()),
             random: Arc::new(SeededRandom::new(7)),
-            ledger: engine.clone(),
-            topic: engine.clone(),
-            queues: engine.clone(),
-            queue_control: engine.clone(),
-            dead_letters: engine.clone(),
-            archive: engine.clone(),
-            stories: engine.clone(),
-            snapshots: engine.clone(),
-            eraser: engine.clone(),
-            jobs: engine.clone(),
-            activity: engine.clone(),
-            workspaces: engine.clone(),
-            connections: engine.clone(),
-            memos: engine.clone(),
-            audit: engine,
+            stores: memory.stores(),
             rates: Arc::new(MemoryRates::default()),
             hasher: Arc::new(PlainHasher),
             keys: Arc::new(FixedKeys::default()),

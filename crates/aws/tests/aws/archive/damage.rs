@@ -6,6 +6,7 @@ use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::types::AttributeValue;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::record::StoryKey;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::snapshots::SnapshotQuery;
@@ -122,7 +123,11 @@ async fn replays_and_lists_go_on_behind_a_damaged_message() {
             ..PLENTY
         };
         assert_eq!(numbers(&world.read(world.ever(), one_by_one).await), [1, 3]);
-        let heads = world.archive.latest(workspace, None, 10).await.unwrap();
+        let heads = world
+            .archive
+            .heads(workspace, HeadQuery::Newest(None), 10)
+            .await
+            .unwrap();
         assert_eq!(head_numbers(&heads).contains(&2), name == "b");
 
         let story = StoryKey {

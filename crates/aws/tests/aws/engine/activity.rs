@@ -8,6 +8,7 @@ use storybus_aws::DynamoActivity;
 use storybus_aws::activity::{LogEvents, TARGET};
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::Position;
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::{ActivityLog, StoreError};
 use storybus_protocol::id::WorkspaceId;
 
@@ -48,6 +49,7 @@ impl Followed {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl ActivityLog for Followed {
     fn note(&self, refusal: RefusedPublish) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,13 +66,18 @@ impl ActivityLog for Followed {
     async fn list(
         &self,
         workspace: &WorkspaceId,
+        since: Millis,
         before: Option<&Position>,
         limit: usize,
     ) -> Result<Vec<(Position, RefusedPublish)>, StoreError> {
-        self.inner.list(workspace, before, limit).await
+        self.inner.list(workspace, since, before, limit).await
     }
 
     fn is_position(&self, position: &Position) -> bool {
         self.inner.is_position(position)
+    }
+
+    async fn seek(&self, time: Millis) -> Result<Option<Position>, StoreError> {
+        self.inner.seek(time).await
     }
 }

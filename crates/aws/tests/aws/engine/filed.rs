@@ -9,11 +9,11 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::MessageSystemAttributeName as System;
 use futures::future::join_all;
 use storybus_aws::{Archiver, Arrived, Config, DynamoArchive};
-use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
+use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive, StoreError};
-use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 /// The way from the archive's queue into the table.
 pub(crate) struct Filing {
@@ -76,6 +76,7 @@ impl Filed {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Archive for Filed {
     fn retention(&self) -> Duration {
         self.archive.retention()
@@ -101,25 +102,13 @@ impl Archive for Filed {
         self.archive().await.find(workspace, message_id).await
     }
 
-    async fn about(
+    async fn heads(
         &self,
         workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        after: Option<&Position>,
+        query: HeadQuery,
         limit: usize,
     ) -> Result<Vec<Head>, StoreError> {
-        let archive = self.archive().await;
-        archive.about(workspace, story, correlation, after, limit).await
-    }
-
-    async fn latest(
-        &self,
-        workspace: &WorkspaceId,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        self.archive().await.latest(workspace, before, limit).await
+        self.archive().await.heads(workspace, query, limit).await
     }
 
     async fn get(
@@ -128,30 +117,6 @@ impl Archive for Filed {
         position: &Position,
     ) -> Result<Option<Archived>, StoreError> {
         self.archive().await.get(workspace, position).await
-    }
-
-    async fn between(
-        &self,
-        workspace: &WorkspaceId,
-        range: TimeRange,
-        order: Order,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        self.archive().await.between(workspace, range, order, limit).await
-    }
-
-    async fn latest_about(
-        &self,
-        workspace: &WorkspaceId,
-        story: &[u8; 16],
-        correlation: Option<CorrelationId>,
-        before: Option<&Position>,
-        limit: usize,
-    ) -> Result<Vec<Head>, StoreError> {
-        self.archive()
-            .await
-            .latest_about(workspace, story, correlation, before, limit)
-            .await
     }
 
     fn is_position(&self, position: &Position) -> bool {

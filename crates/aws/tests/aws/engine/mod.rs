@@ -18,7 +18,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Random};
 use storybus_testaws::{Emulator, tables};
 use storybus_testkit::suite::{Ability, Engine, Factory, Stores, World};
-use storybus_testkit::{FakeClock, SeededRandom};
+use storybus_testkit::{FakeClock, PlainHasher, SeededRandom};
 
 use activity::Followed;
 use filed::{Filed, Filing};
@@ -142,16 +142,9 @@ impl Engine for AwsEngine {
             clock.clone(),
             random.clone(),
         );
+        let ports = aws.ports(clock.clone(), random.clone(), Arc::new(PlainHasher));
         Stores {
-            workspaces: Arc::new(aws.workspaces(clock.clone(), random.clone())),
-            connections,
-            audit: Arc::new(aws.audit()),
-            memos: Arc::new(aws.memos(clock.clone())),
-            jobs: Arc::new(aws.jobs(clock.clone(), random.clone())),
             activity: self.activity.clone(),
-            ledger: Arc::new(aws.ledger()),
-            stories: Arc::new(aws.stories()),
-            topic: Arc::new(aws.topic()),
             queues: Arc::new(Moved {
                 port: queues,
                 moving: moving.clone(),
@@ -173,6 +166,7 @@ impl Engine for AwsEngine {
                 archive,
                 filing: self.filing.clone(),
             }),
+            ..ports.stores
         }
     }
 

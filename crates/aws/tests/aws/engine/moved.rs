@@ -9,7 +9,7 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::MessageSystemAttributeName as System;
 use storybus_aws::{Arrived, Config, DynamoDeadLetters, Mover, SqsQueueControl, SqsQueues};
 use storybus_core::domain::archived::Position;
-use storybus_core::domain::dead_letter::DeadLetter;
+use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::trace::QueueTrace;
@@ -18,6 +18,7 @@ use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
 use storybus_core::ports::queue_control::{Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{DeadLetters, QueueControl, Queues, StoreError};
+use storybus_protocol::health::Oldest;
 use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
 
 use super::filed::Filing;
@@ -82,6 +83,7 @@ impl<P> Moved<P> {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl Queues for Moved<SqsQueues> {
     async fn receive(&self, queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError> {
         self.port.receive(queue, receive).await
@@ -113,12 +115,17 @@ impl Queues for Moved<SqsQueues> {
     async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
         self.port().await.counts(queue).await
     }
+
+    async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
+        self.port().await.depth(queue).await
+    }
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl QueueControl for Moved<SqsQueueControl> {
-    fn queue_url(&self, queue: &QueueKey) -> Option<String> {
-        self.port.queue_url(queue)
+    async fn oldest(&self, queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
+        self.port.oldest(queue).await
     }
 
     async fn redeliver(
@@ -146,6 +153,7 @@ impl QueueControl for Moved<SqsQueueControl> {
 }
 
 #[async_trait]
+#[deny(clippy::missing_trait_methods)]
 impl DeadLetters for Moved<DynamoDeadLetters> {
     async fn list(
         &self,
@@ -161,7 +169,7 @@ impl DeadLetters for Moved<DynamoDeadLetters> {
         &self,
         queue: &QueueKey,
         turn: &Turn,
-        wanted: Wanted<'_>,
+        wanted: Wanted,
         after: Option<&Position>,
         limits: DeadLetterLimits,
     ) -> Result<Option<Vec<DeadLetter>>, StoreError> {
@@ -187,5 +195,14 @@ impl DeadLetters for Moved<DynamoDeadLetters> {
 
     fn is_position(&self, position: &Position) -> bool {
         self.port.is_position(position)
+    }
+
+    async fn heads(
+        &self,
+        queue: &QueueKey,
+        after: Option<&Position>,
+        limit: usize,
+    ) -> Result<(Vec<DeadLetterHead>, bool), StoreError> {
+        self.port().await.heads(queue, after, limit).await
     }
 }

@@ -29,7 +29,7 @@ impl Engine for Half {
     fn stores(&self) -> Stores {
         Stores {
             ledger: Arc::new(self.aws.ledger()),
-            ..Stores::of(&self.memory)
+            ..self.memory.stores()
         }
     }
 

@@ -50,7 +50,7 @@ async fn world() -> (World, QueueKey) {
     let world = World::new(AwsFactory.engine(clock.clone()).await, clock);
     let workspace = world.workspace("w1").await;
     let queue = world.consumer("c1", &workspace, Filter::default()).await;
-    let url = world.queue_control().queue_url(&queue).unwrap();
+    let url = world.ports().stores.capabilities.queue_url.unwrap()(&queue.consumer);
     send(&url, "x", "x", false).await;
     send(&url, "w1.y", "{}", true).await;
     (world, queue)

@@ -29,7 +29,7 @@ impl Producer {
         let stores = Stores {
             ledger: Arc::new(wire.aws.ledger()),
             topic: Arc::new(wire.aws.topic()),
-            ..Stores::of(&memory)
+            ..memory.stores()
         };
         let ports = storybus_testkit::ports(&stores, shared, Arc::new(SeededRandom::default()));
         let workspace = sample::workspace("w1", clock.now());

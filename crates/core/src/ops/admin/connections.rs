@@ -17,6 +17,7 @@ use crate::domain::connection::{Connection, Role};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
+use crate::ports::BusEvent;
 use crate::ports::workspaces::RegistryError;
 
 /// Which connection: as a path of the operator API names it.
@@ -156,7 +157,9 @@ impl Bus {
         for _ in 0..MAX_ATTEMPTS {
             let action = format!("{}.create", noun(connection.kind()));
             let entry = self.audit_entry(actor, &action, subject(&connection), details.clone());
-            match self.ports.connections.create(&connection, &entry).await {
+            let written = self.ports.connections.create(&connection, &entry).await;
+            self.notify(BusEvent::ConnectionWritten(&connection.id));
+            match written {
                 Ok(()) => {
                     return Ok(Issued {
                         connection,
@@ -231,7 +234,9 @@ impl Bus {
             subject.extend(write.part.clone());
             let mut entry = self.audit_entry(actor, &write.action, subject, write.details.clone());
             entry.previous = previous(settings_of(&read)?, &settings_of(&changed)?);
-            match self.ports.connections.update(&changed, &entry).await {
+            let written = self.ports.connections.update(&changed, &entry).await;
+            self.notify(BusEvent::ConnectionWritten(&changed.id));
+            match written {
                 Ok(()) => return Ok(changed),
                 Err(RegistryError::Changed) => {}
                 Err(error) => return Err(refused_connection("connection_change", &changed, &error)),
@@ -251,6 +256,7 @@ impl Bus {
         let mut entry = self.audit_entry(actor, &action, subject(&connection), serde_json::json!({}));
         entry.previous = previous(settings_of(&connection)?, &Map::new());
         let deleted = self.ports.connections.delete(&connection.id, &entry).await;
+        self.notify(BusEvent::ConnectionWritten(&connection.id));
         deleted.map_err(|e| refused_connection("connection_delete", &connection, &e))
     }
 }

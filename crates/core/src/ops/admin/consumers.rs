@@ -306,7 +306,7 @@ impl Bus {
 
     /// When a filter that was written just now has settled, if that takes time.
     fn filter_settled_by(&self) -> Option<Millis> {
-        let span = self.ports.connections.filter_settles_in();
+        let span = self.ports.capabilities.filter_settles_in;
         (!span.is_zero()).then(|| self.ports.clock.now().plus(span))
     }
 

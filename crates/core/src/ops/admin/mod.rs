@@ -39,7 +39,7 @@ use storybus_protocol::{Violation, rule};
 
 use super::refused_by_store;
 use crate::bus::Bus;
-use crate::domain::connection::{AwsAccount, Connection};
+use crate::domain::connection::Connection;
 use crate::domain::dead_letter::reason_digest;
 use crate::domain::push_header::PushHeader;
 use crate::domain::refusal::{Refusal, RefusalKind};
@@ -238,11 +238,11 @@ impl Bus {
     /// The limits that this bus has from its engine and its settings.
     #[must_use]
     pub fn limits(&self) -> Limits {
-        let (registry, mut limits) = (&self.ports.connections, Limits::default());
+        let (engine, mut limits) = (&self.ports.capabilities, Limits::default());
         limits.push_networks = self.settings.push_networks.list();
-        limits.role_arn_prefix = registry.account_of_roles().map(AwsAccount::role_prefix);
-        limits.max_tenants = registry.capacity().map(|most| most.workspaces);
-        limits.max_consumers = registry.capacity().map(|most| most.consumers);
+        limits.role_arn_prefix = engine.role_arn_prefix.clone();
+        limits.max_tenants = engine.max_workspaces;
+        limits.max_consumers = engine.max_consumers;
         limits
     }
 

@@ -99,7 +99,7 @@ impl Bus {
             in_flight: counts.in_flight,
             dead_lettered: counts.dead_lettered,
             oldest_age: counts.oldest_at.map(|at| at.until(now)),
-            url: self.ports.queue_control.queue_url(key),
+            url: (self.ports.capabilities.queue_url.as_ref()).map(|url| url(&key.consumer)),
         })
     }
 }

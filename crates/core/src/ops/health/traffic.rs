@@ -17,6 +17,7 @@ use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
 use crate::ports::StoreError;
+use crate::ports::archive::HeadQuery;
 
 /// How far back messages are counted.
 pub const TRAFFIC_HISTORY: Duration = Duration::from_secs(3 * 3600);
@@ -209,7 +210,7 @@ impl Bus {
     ) -> Result<bool, StoreError> {
         let (archive, mut sent) = (&self.ports.archive, Vec::new());
         let mut heads = archive
-            .between(workspace, range, Order::NewestFirst, CHUNK)
+            .heads(workspace, HeadQuery::Range(range, Order::NewestFirst), CHUNK)
             .await?;
         loop {
             heads.retain(|head| head.published_at >= range.from);
@@ -226,7 +227,9 @@ impl Bus {
                 traffic.uncounted_until = traffic.uncounted_until.max(Some(at));
                 break;
             }
-            heads = archive.latest(workspace, Some(&position), CHUNK).await?;
+            heads = archive
+                .heads(workspace, HeadQuery::Newest(Some(position.clone())), CHUNK)
+                .await?;
         }
         let (any, uncounted_until) = (!sent.is_empty(), traffic.uncounted_until);
         for (at, producer) in sent.into_iter().rev() {
@@ -250,9 +253,7 @@ impl Bus {
         let (log, mut any) = (&self.ports.activity, false);
         let mut before = log.seek(range.to).await?;
         loop {
-            let listed = log
-                .list_since(workspace, range.from, before.as_ref(), CHUNK)
-                .await?;
+            let listed = log.list(workspace, range.from, before.as_ref(), CHUNK).await?;
             let last = listed
                 .get(CHUNK - 1)
                 .map(|(position, refused)| (position.clone(), refused.at));

@@ -10,6 +10,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
+use crate::ports::archive::HeadQuery;
 
 /// Which part of the activity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -207,10 +208,14 @@ impl Bus {
                     (None, Some(to)) => {
                         let range = TimeRange { from: Millis(0), to };
                         archive
-                            .between(&workspace, range, Order::NewestFirst, wanted)
+                            .heads(&workspace, HeadQuery::Range(range, Order::NewestFirst), wanted)
                             .await
                     }
-                    (before, _) => archive.latest(&workspace, before.as_ref(), wanted).await,
+                    (before, _) => {
+                        archive
+                            .heads(&workspace, HeadQuery::Newest(before.clone()), wanted)
+                            .await
+                    }
                 };
                 let heads = heads
                     .map_err(failed)?
@@ -221,9 +226,7 @@ impl Bus {
             }
             if refused.is_dry() {
                 let since = query.from.unwrap_or_default();
-                let listed = log
-                    .list_since(&workspace, since, cursor.refused.as_ref(), wanted)
-                    .await;
+                let listed = log.list(&workspace, since, cursor.refused.as_ref(), wanted).await;
                 let listed = listed
                     .map_err(failed)?
                     .into_iter()

@@ -8,10 +8,11 @@ use storybus_som::story::has_ended;
 use super::story_index::StoryIndex;
 use super::trace::{Audience, Delivery, DeliveryState};
 use crate::Bus;
-use crate::domain::archived::{Archived, Head, Selection};
+use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Role};
+use crate::domain::filter::Filter;
 use crate::domain::job::{Job, JobState, Work};
-use crate::domain::record::{StoryKey, story_digest};
+use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
@@ -82,30 +83,16 @@ fn replay_selects(job: &Job, snapshot: &Archived, replaced_at: Option<Millis>) -
     let head = &snapshot.head;
     let is_ended =
         || Document::parse(&snapshot.body).is_ok_and(|it| it.root().get("payload").is_some_and(has_ended));
-    let (types, stories, correlations) = match &job.work {
-        Work::Replay {
-            from,
-            to,
-            message_types,
-            story_ids,
-            correlation_ids,
-        } if (*from..*to).contains(&head.published_at) => (message_types.clone(), story_ids, correlation_ids),
-        Work::Latest(latest)
-            if head.published_at <= job.created_at
+    let is_in_time = match &job.work {
+        Work::Replay { from, to, .. } => (*from..*to).contains(&head.published_at),
+        Work::Latest(latest) => {
+            head.published_at <= job.created_at
                 && replaced_at.is_none_or(|at| job.finished_at.is_some_and(|end| end <= at))
-                && !(latest.skip_ended && is_ended()) =>
-        {
-            (Vec::new(), &latest.story_ids, &latest.correlation_ids)
+                && !(latest.skip_ended && is_ended())
         }
-        _ => return false,
+        _ => false,
     };
-    let selection = Selection {
-        types,
-        stories: stories.iter().map(|id| story_digest(id)).collect(),
-        correlations: correlations.clone(),
-        ..Selection::default()
-    };
-    selection.matches(&head.attributes, &head.about)
+    is_in_time && (job.work.selection(Filter::default())).matches(&head.attributes, &head.about)
 }
 
 /// `outcomes` begin with the last snapshot. `may_have_earlier` is about those before all of them.

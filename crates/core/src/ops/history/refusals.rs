@@ -52,7 +52,11 @@ impl Bus {
         let workspace = self.tenant_get(tenant).await?.id;
         let (mut rules, mut before, mut scan) = (BTreeMap::new(), None, Scan::begin(&*self.ports.clock));
         let complete = loop {
-            let listed = self.ports.activity.list(&workspace, before.as_ref(), CHUNK).await;
+            let listed = self
+                .ports
+                .activity
+                .list(&workspace, Millis(0), before.as_ref(), CHUNK)
+                .await;
             let listed = listed.map_err(|e| refused_by_store("refusal_counts", &e))?;
             let complete = listed.len() < CHUNK;
             for (position, refused) in listed {

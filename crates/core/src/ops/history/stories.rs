@@ -7,7 +7,7 @@ use storybus_som::story::Title;
 
 use super::StoryDetail;
 use crate::bus::Bus;
-use crate::domain::archived::{Head, Position};
+use crate::domain::archived::{Head, Order, Position};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::{Page, PageBuilder, not_a_place};
@@ -15,6 +15,7 @@ use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
 use crate::ops::search::Words;
 use crate::ops::story::story_not_found;
+use crate::ports::archive::HeadQuery;
 use crate::ports::stories::NamedStory;
 
 /// A story and what was published about it.
@@ -189,16 +190,11 @@ impl Bus {
         let correlation = story
             .as_ref()
             .and_then(|named| named.story.state.correlation_id().parse().ok());
+        let query = HeadQuery::Story(key.digest, correlation, Order::OldestFirst, after.clone());
         let heads = self
             .ports
             .archive
-            .about(
-                &key.workspace,
-                &key.digest,
-                correlation,
-                after.as_ref(),
-                limit.saturating_add(1),
-            )
+            .heads(&key.workspace, query, limit.saturating_add(1))
             .await
             .map_err(|e| refused_by_store("story_timeline", &e))?;
         if story.is_none() && heads.is_empty() && after.is_none() {

@@ -11,12 +11,13 @@ use super::message::difference;
 use super::stories::TitledStory;
 use super::trace::ConsumerTrace;
 use crate::bus::Bus;
-use crate::domain::archived::{Archived, Head, Position};
+use crate::domain::archived::{Archived, Head, Order, Position};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
 use crate::ops::refused_by_store;
 use crate::ops::story::story_not_found;
+use crate::ports::archive::HeadQuery;
 
 /// The messages of a page. Each costs a trace and a read.
 const PAGE: usize = 20;
@@ -146,14 +147,9 @@ impl Bus {
         let correlation = story
             .as_ref()
             .and_then(|s| s.named.story.state.correlation_id().parse().ok());
+        let query = HeadQuery::Story(key.digest, correlation, Order::NewestFirst, before.clone());
         let heads = archive
-            .latest_about(
-                &key.workspace,
-                &key.digest,
-                correlation,
-                before.as_ref(),
-                PAGE + LOOK_BACK,
-            )
+            .heads(&key.workspace, query, PAGE + LOOK_BACK)
             .await
             .map_err(refused)?;
         if story.is_none() && heads.is_empty() && before.is_none() {
@@ -253,9 +249,8 @@ impl Bus {
         limit: usize,
     ) -> Result<Vec<Head>, Refusal> {
         let (archive, no_story) = (&self.ports.archive, [0; 16]);
-        let found = archive
-            .latest_about(workspace, &no_story, Some(correlation), None, limit)
-            .await;
+        let query = HeadQuery::Story(no_story, Some(correlation), Order::NewestFirst, None);
+        let found = archive.heads(workspace, query, limit).await;
         found.map_err(|e| refused_by_store("messages_correlated", &e))
     }
 
@@ -274,13 +269,15 @@ impl Bus {
         });
         let story = head.about.story.unwrap_or_default();
         let (correlation, position) = (head.attributes.correlation_id.parse().ok(), Some(&head.position));
+        let query = HeadQuery::Story(story, correlation, Order::NewestFirst, position.cloned());
         let mut before = archive
-            .latest_about(workspace, &story, correlation, position, NEIGHBOURS)
+            .heads(workspace, query, NEIGHBOURS)
             .await
             .map_err(refused)?;
         before.reverse();
+        let query = HeadQuery::Story(story, correlation, Order::OldestFirst, position.cloned());
         let after = archive
-            .about(workspace, &story, correlation, position, NEIGHBOURS)
+            .heads(workspace, query, NEIGHBOURS)
             .await
             .map_err(refused)?;
         Ok(Neighbours { before, after })

@@ -12,10 +12,11 @@ use storybus_json::{Document, Value};
 use storybus_protocol::id::{CorrelationId, MessageId};
 
 use crate::Bus;
-use crate::domain::archived::{Archived, Head, Position};
+use crate::domain::archived::{Archived, Head, Order, Position};
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
+use crate::ports::archive::HeadQuery;
 use crate::ports::stories::NamedStory;
 
 const HEADS_PER_READ: usize = 1000;
@@ -135,7 +136,7 @@ impl Bus {
         let (archive, clock, lags) = (
             &self.ports.archive,
             &self.ports.clock,
-            self.ports.snapshots.lags(),
+            self.ports.capabilities.snapshots_lag,
         );
         // A story that is erased and begun again gets another memo.
         let memo = Vec::from_iter(story.map(|named| {
@@ -152,15 +153,13 @@ impl Bus {
         let (stored_messages, now, mut settled) = (index.messages, clock.now(), None);
         let stored_through = index.through.clone();
         'read: while !index.is_complete {
-            let heads = archive
-                .about(
-                    &key.workspace,
-                    &key.digest,
-                    first_correlation(story),
-                    index.through.as_ref(),
-                    HEADS_PER_READ,
-                )
-                .await?;
+            let query = HeadQuery::Story(
+                key.digest,
+                first_correlation(story),
+                Order::OldestFirst,
+                index.through.clone(),
+            );
+            let heads = archive.heads(&key.workspace, query, HEADS_PER_READ).await?;
             for (n, part) in heads.chunks(BODIES_AT_ONCE).enumerate() {
                 if n > 0 && part.iter().any(may_be_open) && clock.now() >= deadline {
                     break 'read;
@@ -207,16 +206,11 @@ impl Bus {
         key: &StoryKey,
         story: Option<&NamedStory>,
     ) -> Result<(), StoreError> {
+        let query = HeadQuery::Story(key.digest, first_correlation(story), Order::NewestFirst, None);
         let mut heads = self
             .ports
             .archive
-            .latest_about(
-                &key.workspace,
-                &key.digest,
-                first_correlation(story),
-                None,
-                BODIES_AT_ONCE,
-            )
+            .heads(&key.workspace, query, BODIES_AT_ONCE)
             .await?;
         heads.reverse();
         (index.snapshots, index.has_earlier_snapshots) = (Vec::new(), true);

@@ -18,6 +18,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::story::story_key;
+use crate::ports::archive::HeadQuery;
 use crate::ports::dead_letters::DeadLetterLimits;
 
 /// The most open events that are read for a page.
@@ -94,7 +95,11 @@ struct TroubleSearch {
 impl Bus {
     /// How long a page reads stories' messages. Each read of a remote archive takes some milliseconds.
     fn reading_time(&self) -> Duration {
-        Duration::from_millis(if self.ports.snapshots.lags() { 1500 } else { 120 })
+        Duration::from_millis(if self.ports.capabilities.snapshots_lag {
+            1500
+        } else {
+            120
+        })
     }
 
     pub(crate) async fn story_status(
@@ -163,8 +168,12 @@ impl Bus {
         let (workspace, began) = (self.tenant_get(tenant).await?.id, self.ports.clock.now());
         let audience = self.audience(workspace.clone()).await?;
         let mut archive_end = None;
-        if !self.ports.snapshots.lags() {
-            let newest = self.ports.archive.latest(&workspace, None, 1).await;
+        if !self.ports.capabilities.snapshots_lag {
+            let newest = self
+                .ports
+                .archive
+                .heads(&workspace, HeadQuery::Newest(None), 1)
+                .await;
             archive_end = newest.map_err(|e| refused_by_store("story_troubles", &e))?.pop();
         }
         let search = TroubleSearch {

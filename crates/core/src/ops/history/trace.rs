@@ -186,7 +186,7 @@ impl Bus {
         caller: &Caller,
         trace: &MessageTrace,
     ) -> Result<bool, Refusal> {
-        let (client, settles_in) = (&caller.connection, self.ports.connections.filter_settles_in());
+        let (client, settles_in) = (&caller.connection, self.ports.capabilities.filter_settles_in);
         let own = trace.consumers.iter().filter(|it| it.consumer == client.id);
         let is_seen = own
             .flat_map(|it| &it.deliveries)
@@ -281,9 +281,9 @@ impl Bus {
         head: Option<&Head>,
     ) -> ConsumerTrace {
         let QueueStates { traces, deleted } = queues;
-        let (now, settles_in) = (self.ports.clock.now(), self.ports.connections.filter_settles_in());
+        let (now, settles_in) = (self.ports.clock.now(), self.ports.capabilities.filter_settles_in);
 
-        let left_as = match self.ports.queue_control.sees_waiting() {
+        let left_as = match self.ports.capabilities.sees_waiting {
             _ if deleted.contains(&consumer.id) => DeliveryState::Gone,
             true => DeliveryState::Acknowledged,
             false => DeliveryState::Delivered,

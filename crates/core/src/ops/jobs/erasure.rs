@@ -156,7 +156,7 @@ impl Bus {
         let mut consumers = self.read_consumers(&key.workspace).await?;
         consumers.retain(|consumer| survey.may_have_reached(consumer));
         erasure.recipients = consumers.into_iter().map(|consumer| consumer.id).collect();
-        erasure.may_be_overtaken = self.ports.snapshots.lags()
+        erasure.may_be_overtaken = self.ports.capabilities.snapshots_lag
             || survey.correlations.len() > 1
             || self.has_delivering_job(key).await?;
         Ok(())
@@ -213,12 +213,7 @@ impl Bus {
                 workspace: job.workspace.clone(),
                 consumer,
             };
-            match self
-                .ports
-                .queue_control
-                .redeliver(&queue, &job.turn(), &mark, &message)
-                .await?
-            {
+            match self.append_to_queue(&queue, job, &mark, &message).await? {
                 Redelivered::Done if is_first => erasure.told.push(queue.consumer),
                 Redelivered::Done | Redelivered::NoQueue => {}
                 Redelivered::Overtaken => return Ok(Redelivered::Overtaken),
@@ -231,7 +226,7 @@ impl Bus {
     async fn erase_messages(&self, scope: &ErasureScope, erasure: &mut Erasure) -> Result<u64, StoreError> {
         erasure.may_be_overtaken = erasure.may_be_overtaken || self.has_delivering_job(&scope.story).await?;
         let part = self.ports.eraser.erase(scope, erasure.after.as_ref()).await?;
-        if part.next.is_none() && (erasure.is_repeating || !self.ports.snapshots.lags()) {
+        if part.next.is_none() && (erasure.is_repeating || !self.ports.capabilities.snapshots_lag) {
             erasure.stage = ErasureStage::NotifyAgain;
             if erasure.may_be_overtaken {
                 erasure.recipients.clone_from(&erasure.told);

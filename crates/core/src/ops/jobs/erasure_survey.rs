@@ -7,6 +7,7 @@ use storybus_protocol::admin::ErasurePreview;
 use storybus_protocol::id::CorrelationId;
 
 use crate::Bus;
+use crate::domain::archived::Order;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::filter::Filter;
 use crate::domain::message::Attributes;
@@ -17,6 +18,7 @@ use crate::ops::refused_by_store;
 use crate::ops::scan::Scan;
 use crate::ops::story::{story_key, story_not_found};
 use crate::ports::StoreError;
+use crate::ports::archive::HeadQuery;
 use crate::ports::stories::NamedStory;
 
 const MAX_MESSAGES: usize = 100_000;
@@ -133,15 +135,8 @@ impl Bus {
         survey.correlations.extend(first_correlation);
         last_number.inspect(|number| survey.add_number(number));
         loop {
-            let heads = archive
-                .latest_about(
-                    &key.workspace,
-                    &key.digest,
-                    first_correlation,
-                    before.as_ref(),
-                    MESSAGES_PER_READ,
-                )
-                .await?;
+            let query = HeadQuery::Story(key.digest, first_correlation, Order::NewestFirst, before.clone());
+            let heads = archive.heads(&key.workspace, query, MESSAGES_PER_READ).await?;
             survey.is_complete = heads.len() < MESSAGES_PER_READ;
             before = heads.last().map(|head| head.position.clone());
             for head in heads

@@ -25,7 +25,7 @@ use crate::domain::archived::{Archived, Selection};
 use crate::domain::connection::Workspace;
 use crate::domain::filter::Filter;
 use crate::domain::job::{Doubtful, Job, JobState, Latest, Walk, Work};
-use crate::domain::record::{StoryKey, story_digest};
+use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
 use crate::ports::queue_control::MAX_REDELIVERIES;
 use crate::ports::snapshots::SnapshotQuery;
@@ -47,12 +47,7 @@ pub(super) struct WantedSnapshots<'a> {
 
 impl<'a> WantedSnapshots<'a> {
     pub(super) fn new(workspace: &'a Workspace, filter: &Filter, latest: &'a Latest, began: Millis) -> Self {
-        let selection = Selection {
-            types: Vec::new(),
-            stories: latest.story_ids.iter().map(|id| story_digest(id)).collect(),
-            correlations: latest.correlation_ids.clone(),
-            filter: filter.clone(),
-        };
+        let selection = latest.selection(filter.clone());
         Self {
             workspace,
             latest,
@@ -77,7 +72,7 @@ impl<'a> WantedSnapshots<'a> {
             let document = Document::parse(&snapshot.body);
             document.is_ok_and(|document| document.root().get("payload").is_some_and(has_ended))
         };
-        let is_wanted = match (self.latest.walk, bus.ports.snapshots.lags()) {
+        let is_wanted = match (self.latest.walk, bus.ports.capabilities.snapshots_lag) {
             (Walk::Missed, _) => head.published_at.plus(SKEW) >= self.began,
             // It came live. (On an engine that lags, a step that was not saved may have delivered its
             // predecessor behind it. So there it is delivered, even if it ends the story.)
@@ -133,7 +128,7 @@ impl Bus {
             ended => return Ok(ended),
         };
 
-        if self.ports.snapshots.lags() {
+        if self.ports.capabilities.snapshots_lag {
             let (at, stories) = (self.ports.clock.now(), delivered.iter().map(|(story, _)| *story));
             let heads = self.story_heads(&job.workspace, stories.collect()).await;
             let heads = heads.map_err(failed("stories.get"))?;

@@ -23,6 +23,7 @@ use crate::bus::Bus;
 use crate::domain::job::{Job, JobState, Work};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
+use crate::ports::BusEvent;
 use crate::ports::ledger::Written;
 
 pub use preview::ReplayPreview;
@@ -220,7 +221,9 @@ impl Bus {
         for _ in 0..MAX_ATTEMPTS {
             let action = format!("{}.create", job.kind());
             let entry = self.audit_entry(actor, &action, job.subject(), details.clone());
-            match self.ports.jobs.create(&job, &entry).await {
+            let written = self.ports.jobs.create(&job, &entry).await;
+            self.notify(BusEvent::JobCreated);
+            match written {
                 Ok(Written::Done) => return Ok(job),
                 Ok(Written::Lost) => job.id = self.fresh_id('j')?,
                 Err(error) => return Err(super::admin::refused_by_registry("job_start", &error)),

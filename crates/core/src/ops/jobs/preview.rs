@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use super::ReplayMembers;
 use super::latest::WantedSnapshots;
 use crate::bus::Bus;
-use crate::domain::archived::{Head, Order, Selection, TimeRange};
+use crate::domain::archived::{Head, Order, TimeRange};
 use crate::domain::connection::{Role, Workspace};
 use crate::domain::filter::Filter;
 use crate::domain::job::{Latest, Work};
-use crate::domain::record::story_digest;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Actor;
 use crate::ops::refused_by_store;
 use crate::ops::scan::CHUNK;
+use crate::ports::archive::HeadQuery;
 
 /// How many messages from the start of the range a preview counts.
 const COUNTED: usize = 10_000;
@@ -62,32 +62,22 @@ impl Bus {
                 .latest_preview(&self.tenant_get(tenant).await?, &role.filter, latest)
                 .await;
         }
-        let (
-            Role::Consumer(role),
-            Some(workspace),
-            Work::Replay {
-                from,
-                to,
-                message_types,
-                story_ids,
-                correlation_ids,
-            },
-        ) = (consumer.role, consumer.workspace, work)
+        let (Role::Consumer(role), Some(workspace), &Work::Replay { from, to, .. }) =
+            (consumer.role, consumer.workspace, &work)
         else {
             return Err(Refusal::internal());
         };
-        let selection = Selection {
-            types: message_types,
-            stories: story_ids.iter().map(|id| story_digest(id)).collect(),
-            correlations: correlation_ids,
-            filter: role.filter,
-        };
+        let selection = work.selection(role.filter);
         let selected = |head: &Head| selection.matches(&head.attributes, &head.about);
         let (range, archive) = (TimeRange { from, to }, &self.ports.archive);
         let refused = |e| refused_by_store("replay_preview", &e);
 
         let mut heads = archive
-            .between(&workspace, range, Order::OldestFirst, COUNTED + 1)
+            .heads(
+                &workspace,
+                HeadQuery::Range(range, Order::OldestFirst),
+                COUNTED + 1,
+            )
             .await
             .map_err(refused)?;
         let complete = heads.len() <= COUNTED;
@@ -102,7 +92,7 @@ impl Bus {
         let mut last = heads.split_off(SHOWN.min(count));
         if !complete {
             last = archive
-                .between(&workspace, range, Order::NewestFirst, CHUNK)
+                .heads(&workspace, HeadQuery::Range(range, Order::NewestFirst), CHUNK)
                 .await
                 .map_err(refused)?;
             last.retain(|head| selected(head) && !heads.contains(head));

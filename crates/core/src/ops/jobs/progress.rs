@@ -6,11 +6,12 @@ use storybus_protocol::rule;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Position};
 use crate::domain::dead_letter::DeadLetter;
+use crate::domain::delivery::QueueKey;
 use crate::domain::job::{Job, JobError, JobState, Work};
 use crate::domain::message::Attributes;
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
 use crate::ports::queue_control::{Redelivered, Redelivery};
+use crate::ports::{BusEvent, StoreError};
 
 /// The most bytes of bodies in one step, unless a single message has more.
 pub(super) const STEP_BYTES: usize = 4 * 1024 * 1024;
@@ -113,6 +114,22 @@ impl Progress {
 }
 
 impl Bus {
+    /// Appends a job's messages to a queue, and reports their number.
+    pub(super) async fn append_to_queue(
+        &self,
+        queue: &QueueKey,
+        job: &Job,
+        mark: &str,
+        messages: &[Redelivery],
+    ) -> Result<Redelivered, StoreError> {
+        let control = &self.ports.queue_control;
+        let outcome = control.redeliver(queue, &job.turn(), mark, messages).await?;
+        if outcome == Redelivered::Done {
+            self.notify(BusEvent::Redelivered(messages.len()));
+        }
+        Ok(outcome)
+    }
+
     /// Puts messages into the queue, and returns the progress that this makes.
     pub(super) async fn redeliver(
         &self,
@@ -123,11 +140,7 @@ impl Bus {
         let Some(queue) = job.queue().filter(|_| !messages.is_empty()) else {
             return Ok(Some(progress));
         };
-        let redelivered = self
-            .ports
-            .queue_control
-            .redeliver(&queue, &job.turn(), &mark(job), &messages)
-            .await;
+        let redelivered = self.append_to_queue(&queue, job, &mark(job), &messages).await;
         Ok(match redelivered.map_err(failed("queue_control.redeliver"))? {
             Redelivered::Done => Some(progress),
             Redelivered::NoQueue => Some(Progress::no_queue(job)),

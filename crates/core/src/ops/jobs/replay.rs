@@ -188,6 +188,6 @@ impl Bus {
         };
         let changed_at = role.former_filters.last().map(|former| former.until);
         let set_at = changed_at.or((role.filter != Filter::default()).then_some(consumer.created_at))?;
-        Some(set_at.plus(self.ports.connections.filter_settles_in()))
+        Some(set_at.plus(self.ports.capabilities.filter_settles_in))
     }
 }

@@ -30,7 +30,6 @@ use crate::domain::dead_letter::DeadLetterFilter;
 use crate::domain::dead_letter::{Cause, reason_digest};
 use crate::domain::delivery::QueueKey;
 use crate::domain::job::{Job, JobState, Work};
-use crate::domain::record::story_digest;
 use crate::ops::scan::CHUNK;
 use crate::ports::archive::PartLimits;
 use crate::ports::dead_letters::{DeadLetterLimits, Wanted};
@@ -122,19 +121,8 @@ impl Bus {
             }
             Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
             Work::Erasure(_) => Ok(None),
-            Work::Replay {
-                from,
-                to,
-                message_types,
-                story_ids,
-                correlation_ids,
-            } => {
-                let selection = Selection {
-                    types: message_types.clone(),
-                    stories: story_ids.iter().map(|id| story_digest(id)).collect(),
-                    correlations: correlation_ids.clone(),
-                    filter: consumer.filter,
-                };
+            Work::Replay { from, to, .. } => {
+                let selection = job.work.selection(consumer.filter);
                 let range = TimeRange { from: *from, to: *to };
                 self.replay(job, range, &selection).await
             }
@@ -177,9 +165,9 @@ impl Bus {
         let until = filter
             .until
             .map_or(job.created_at, |until| until.min(job.created_at));
-        let wanted = match (chosen, &filter.cause) {
+        let wanted = match (chosen, filter.cause.clone()) {
             _ if ending => Wanted::Held,
-            (Some(chosen), _) => Wanted::Messages(chosen),
+            (Some(chosen), _) => Wanted::Messages(chosen.to_vec()),
             (None, Some(cause)) => Wanted::Caused { until, cause },
             (None, None) => Wanted::All { until },
         };

@@ -21,12 +21,12 @@ use crate::domain::record::{RECORD_LIFETIME, Record, RecordState, Story, StoryKe
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
-use crate::ports::StoreError;
 use crate::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, PutBack, Reading, Recorded, Removal, StoryMove, Supersession,
     Written,
 };
 use crate::ports::topic::{DEDUPLICATION, PublishError, PublishTransaction};
+use crate::ports::{BusEvent, StoreError};
 
 /// The first pause when something is in the way; doubled each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -273,8 +273,12 @@ impl Bus {
             attempt: new.record.attempt,
             until: new.now.plus(self.settings.publish_limit).min(deadline),
         };
-        match engine.record_and_publish(new, message.publication(claim)).await {
-            Ok(Recorded::Done) => Ok(Outcome::Published),
+        let recorded = engine.record_and_publish(new, message.publication(claim)).await;
+        match recorded.inspect_err(|_| self.notify(BusEvent::PublicationFailed)) {
+            Ok(Recorded::Done) => {
+                self.notify(BusEvent::Published);
+                Ok(Outcome::Published)
+            }
             Ok(Recorded::Known(record)) => Ok(Outcome::Known(record)),
             Ok(Recorded::StoryMoved) => Ok(Outcome::StoryMoved),
             Err(StoreError::Unknown { reason }) => {
@@ -388,8 +392,10 @@ impl Bus {
                 None => self.settings.publish_timeout.min(FIRST_CALL),
                 Some(_) => self.settings.publish_timeout,
             };
-            match self.ports.topic.publish(&publication, timeout).await {
+            let published = self.ports.topic.publish(&publication, timeout).await;
+            match published.inspect_err(|_| self.notify(BusEvent::PublicationFailed)) {
                 Ok(()) => {
+                    self.notify(BusEvent::Published);
                     let published_at = held.published_at(may_be_published.unwrap_or(began));
                     self.mark(message, &held, published_at).await;
                     return Ok(accepted(message, tolerated, false));

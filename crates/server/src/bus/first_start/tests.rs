@@ -2,38 +2,17 @@
 
 use std::sync::Arc;
 
+use storybus_core::Settings;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::token::TokenRequest;
-use storybus_core::{Ports, Settings};
-use storybus_testkit::{FakeClock, FixedKeys, FreeRates, Memory, PlainHasher, SeededRandom};
+use storybus_testkit::{FakeClock, Memory, SeededRandom};
 
 use super::*;
 
 fn bus() -> Bus {
     let clock = Arc::new(FakeClock::at(Millis(1_800_000_000_000)));
-    let memory = Arc::new(Memory::new(clock.clone()));
-    let ports = Ports {
-        clock,
-        random: Arc::new(SeededRandom::new(7)),
-        ledger: memory.clone(),
-        topic: memory.clone(),
-        queues: memory.clone(),
-        queue_control: memory.clone(),
-        dead_letters: memory.clone(),
-        archive: memory.clone(),
-        stories: memory.clone(),
-        snapshots: memory.clone(),
-        eraser: memory.clone(),
-        jobs: memory.clone(),
-        activity: memory.clone(),
-        workspaces: memory.clone(),
-        connections: memory.clone(),
-        memos: memory.clone(),
-        audit: memory,
-        rates: Arc::new(FreeRates),
-        hasher: Arc::new(PlainHasher),
-        keys: Arc::new(FixedKeys::default()),
-    };
+    let stores = Memory::new(clock.clone()).stores();
+    let ports = storybus_testkit::ports(&stores, clock, Arc::new(SeededRandom::new(7)));
     Bus::new(ports, Settings::default())
 }
 

@@ -3,10 +3,9 @@
 mod clock;
 mod hasher;
 mod keys;
-mod rates;
 
 pub use clock::SystemClock;
 pub use hasher::Argon2Hasher;
 pub use keys::{FileKeys, KeysError};
-pub use rates::MemoryRates;
+pub use storybus_core::MemoryRates;
 pub use storybus_core::crypto::OsRandom;

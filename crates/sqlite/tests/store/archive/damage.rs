@@ -1,6 +1,7 @@
 //! Something in the archive is broken: the error says what, and everything else goes on.
 
 use storybus_core::domain::archived::Position;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::{Archive as _, StoreError};
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::sample;
@@ -45,7 +46,14 @@ fn damaged_bodies_hide_no_other_block() {
         assert!(found[0].what.contains("archive block 2 "), "{found:?}");
         // its heads are whole
         let archive = place.store.archive();
-        assert_eq!(archive.latest(&workspace, None, 100).await.unwrap().len(), 40);
+        assert_eq!(
+            archive
+                .heads(&workspace, HeadQuery::Newest(None), 100)
+                .await
+                .unwrap()
+                .len(),
+            40
+        );
         let whole = place.number("SELECT sum(count) FROM archive_block WHERE id <> 2");
         assert_eq!(
             everything(&place.store, &workspace).await.len(),
@@ -87,10 +95,17 @@ fn damaged_heads_hide_no_other_block() {
         place.store.compact().await.unwrap();
         let archive = place.store.archive();
         let found = place.store.damage_found();
-        let listed = archive.latest(&workspace, None, 100).await.unwrap().len();
+        let listed = archive
+            .heads(&workspace, HeadQuery::Newest(None), 100)
+            .await
+            .unwrap()
+            .len();
         assert_eq!(i64::try_from(41 - listed), Ok(last - first + 1));
         assert_eq!(place.store.damage_found(), found + 1);
-        let newest = archive.latest(&workspace, None, 4).await.unwrap();
+        let newest = archive
+            .heads(&workspace, HeadQuery::Newest(None), 4)
+            .await
+            .unwrap();
         assert_eq!(number(newest[0].message_id), 100);
         // what the index did not have to ask the damaged block for
         for n in [0, 39, 100] {

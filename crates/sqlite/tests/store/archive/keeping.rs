@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use storybus_core::ports::Archive as _;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::queues::RETENTION;
 use storybus_testkit::executor::run;
 
@@ -30,7 +31,7 @@ fn a_queue_keeps_its_messages_for_longer_than_a_short_archive() {
             place
                 .store
                 .archive()
-                .latest(&queue.workspace, None, 9)
+                .heads(&queue.workspace, HeadQuery::Newest(None), 9)
                 .await
                 .unwrap()
                 .is_empty()

@@ -1,9 +1,11 @@
 //! A directory that the first release left.
 
 use rusqlite::Connection;
+use storybus_core::domain::archived::Order;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::record::{StoryKey, story_digest};
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::{Archive as _, Stories as _};
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
@@ -104,7 +106,8 @@ fn a_directory_of_version_1_is_taken_over_with_all_it_has() {
                     .all(|(message, n)| message.body == format!("body {n}"))
             );
             let story = story_digest("one");
-            let about = archive.about(&queue.workspace, &story, None, None, 99);
+            let query = HeadQuery::Story(story, None, Order::OldestFirst, None);
+            let about = archive.heads(&queue.workspace, query, 99);
             assert_eq!(about.await.unwrap().len(), 10);
             let found = archive
                 .find(&queue.workspace, sample::message_id(17))

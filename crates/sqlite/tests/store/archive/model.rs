@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use storybus_core::domain::archived::{Archived, Position, Selection, TimeRange};
+use storybus_core::domain::archived::{Archived, Order, Position, Selection, TimeRange};
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::Archive as _;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_protocol::id::{CorrelationId, WorkspaceId};
 use storybus_testkit::SeededRandom;
 use storybus_testkit::executor::run;
@@ -154,10 +154,8 @@ impl History {
         let (mut got, mut after): (Vec<usize>, Option<Position>) = (Vec::new(), None);
         loop {
             let archive = self.place.store.archive();
-            let heads = archive
-                .about(&workspace, &story, correlation, after.as_ref(), limit)
-                .await
-                .unwrap();
+            let query = HeadQuery::Story(story, correlation, Order::OldestFirst, after.clone());
+            let heads = archive.heads(&workspace, query, limit).await.unwrap();
             got.extend(heads.iter().map(|head| self.n_of(head.message_id)));
             let Some(last) = heads.last() else { break };
             after = Some(last.position.clone());
@@ -174,7 +172,10 @@ impl History {
         let (mut got, mut before): (Vec<usize>, Option<Position>) = (Vec::new(), None);
         loop {
             let archive = self.place.store.archive();
-            let heads = archive.latest(&workspace, before.as_ref(), limit).await.unwrap();
+            let heads = archive
+                .heads(&workspace, HeadQuery::Newest(before.clone()), limit)
+                .await
+                .unwrap();
             got.extend(heads.iter().map(|head| self.n_of(head.message_id)));
             let Some(last) = heads.last() else { break };
             before = Some(last.position.clone());

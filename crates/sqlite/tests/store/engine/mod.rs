@@ -127,7 +127,7 @@ pub(crate) fn world(store: &Store, clock: &FakeClock) -> World {
     #[async_trait]
     impl Engine for Borrowed {
         fn stores(&self) -> Stores {
-            stores(&self.0)
+            self.0.stores()
         }
 
         async fn reopen(&mut self) {
@@ -142,31 +142,10 @@ pub(crate) fn world(store: &Store, clock: &FakeClock) -> World {
     World::new(Box::new(Borrowed(store.clone())), clock.clone())
 }
 
-/// Its ports.
-pub(crate) fn stores(store: &Store) -> Stores {
-    Stores {
-        ledger: Arc::new(store.ledger()),
-        topic: Arc::new(store.topic()),
-        queues: Arc::new(store.queues()),
-        queue_control: Arc::new(store.queue_control()),
-        dead_letters: Arc::new(store.dead_letters()),
-        archive: Arc::new(store.archive()),
-        stories: Arc::new(store.stories()),
-        snapshots: Arc::new(store.snapshots()),
-        eraser: Arc::new(store.eraser()),
-        jobs: Arc::new(store.jobs()),
-        activity: Arc::new(store.activity_log()),
-        workspaces: Arc::new(store.workspaces()),
-        connections: Arc::new(store.connections()),
-        audit: Arc::new(store.audit_log()),
-        memos: Arc::new(store.memos()),
-    }
-}
-
 #[async_trait]
 impl Engine for SqliteEngine {
     fn stores(&self) -> Stores {
-        stores(&self.store)
+        self.store.stores()
     }
 
     async fn reopen(&mut self) {

@@ -23,7 +23,7 @@ use crate::simulation::breakpoint::{Breakpoint, Late, Place};
 use crate::simulation::stepped::{Progress, run_to_stop};
 use crate::suite::sample::{self, Letter};
 use crate::suite::world::{handles, number};
-use crate::suite::{Engine, Stores, World};
+use crate::suite::{Engine, World};
 
 /// The time between two publications.
 const TICK: Duration = Duration::from_millis(1);
@@ -273,7 +273,7 @@ impl Simulation {
         self.trace.push("the process ends, and starts again".to_owned());
         self.late.clear();
         // nothing may hold the closed engine
-        let nothing = Stores::of(&Arc::new(Memory::new(Arc::new(self.world.clock.clone()))));
+        let nothing = Memory::new(Arc::new(self.world.clock.clone())).stores();
         let random = Arc::new(SeededRandom::default());
         let ports = crate::ports(&nothing, Arc::new(self.world.clock.clone()), random);
         self.bus = Bus::new(ports, Settings::default());

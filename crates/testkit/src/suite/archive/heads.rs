@@ -1,7 +1,8 @@
 //! Messages without their bodies: by id, by story, the latest.
 
-use storybus_core::domain::archived::{Head, Position};
+use storybus_core::domain::archived::{Head, Order, Position};
 use storybus_core::domain::record::story_digest;
+use storybus_core::ports::archive::HeadQuery;
 
 use super::{archived, everything, head_numbers, send};
 use crate::suite::behaviours_both_ways;
@@ -48,11 +49,12 @@ async fn heads_are_those_of_the_archive(world: &mut World) {
     let head = everything(world, &workspace).await.remove(0).head;
     let archive = world.archive();
     let found = archive.find(&workspace, head.message_id).await.unwrap();
-    let about = archive
-        .about(&workspace, &story_digest("s"), None, None, 9)
+    let query = HeadQuery::Story(story_digest("s"), None, Order::OldestFirst, None);
+    let about = archive.heads(&workspace, query, 9).await.unwrap();
+    let latest = archive
+        .heads(&workspace, HeadQuery::Newest(None), 9)
         .await
         .unwrap();
-    let latest = archive.latest(&workspace, None, 9).await.unwrap();
     assert_eq!(
         [found, about, latest],
         [vec![head.clone()], vec![head.clone()], vec![head]]
@@ -67,11 +69,8 @@ async fn about(
     limit: usize,
 ) -> Vec<Head> {
     let correlation = group.map(sample::correlation_id);
-    world
-        .archive()
-        .about(workspace, &story_digest("s"), correlation, after, limit)
-        .await
-        .unwrap()
+    let query = HeadQuery::Story(story_digest("s"), correlation, Order::OldestFirst, after.cloned());
+    world.archive().heads(workspace, query, limit).await.unwrap()
 }
 
 /// What names the story or bears the correlation id, each once, oldest first.
@@ -95,11 +94,8 @@ async fn a_story_has_its_messages_and_those_of_its_correlation_id(world: &mut Wo
     assert_eq!(head_numbers(&story), [1, 3, 7]);
     let neither = about(world, &workspace, Some(9), None, 9).await;
     assert_eq!(head_numbers(&neither), [1, 3, 7]);
-    let nothing = world
-        .archive()
-        .about(&workspace, &story_digest("u"), None, None, 9)
-        .await
-        .unwrap();
+    let query = HeadQuery::Story(story_digest("u"), None, Order::OldestFirst, None);
+    let nothing = world.archive().heads(&workspace, query, 9).await.unwrap();
     assert!(nothing.is_empty());
 }
 
@@ -133,7 +129,11 @@ async fn a_story_is_read_page_by_page(world: &mut World) {
 /// The newest is the first.
 async fn the_latest_come_newest_first(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
-    let latest = world.archive().latest(&workspace, None, 2).await.unwrap();
+    let latest = world
+        .archive()
+        .heads(&workspace, HeadQuery::Newest(None), 2)
+        .await
+        .unwrap();
     assert_eq!(head_numbers(&latest), [3, 2]);
 }
 
@@ -147,7 +147,7 @@ async fn the_latest_are_read_page_by_page(world: &mut World) {
             let before = all.last().map(|head: &Head| head.position.clone());
             let page = world
                 .archive()
-                .latest(&workspace, before.as_ref(), limit)
+                .heads(&workspace, HeadQuery::Newest(before.clone()), limit)
                 .await
                 .unwrap();
             assert!(page.len() <= limit);
@@ -163,11 +163,15 @@ async fn the_latest_are_read_page_by_page(world: &mut World) {
 /// Older pages are the same whatever was published since.
 async fn a_page_stays_when_newer_messages_come(world: &mut World) {
     let workspace = archived(world, &[(1, 1), (2, 2), (3, 1)]).await;
-    let first = world.archive().latest(&workspace, None, 1).await.unwrap();
+    let first = world
+        .archive()
+        .heads(&workspace, HeadQuery::Newest(None), 1)
+        .await
+        .unwrap();
     send(world, &workspace, &[Letter::new(4, 1)]).await;
     let second = world
         .archive()
-        .latest(&workspace, Some(&first[0].position), 9)
+        .heads(&workspace, HeadQuery::Newest(Some(first[0].position.clone())), 9)
         .await
         .unwrap();
     assert_eq!(head_numbers(&second), [2, 1]);

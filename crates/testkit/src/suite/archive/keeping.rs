@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use storybus_core::domain::archived::Selection;
+use storybus_core::domain::archived::{Order, Selection};
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::record::story_digest;
+use storybus_core::ports::archive::HeadQuery;
 
 use super::{PLENTY, everything, head_numbers, numbers, part, send};
 use crate::suite::behaviours_both_ways;
@@ -28,12 +29,13 @@ const MS: Duration = Duration::from_millis(1);
 async fn seen(world: &World, workspace: &storybus_protocol::id::WorkspaceId) -> Vec<u64> {
     let archive = world.archive();
     let all = numbers(&everything(world, workspace).await);
-    let about = archive
-        .about(workspace, &story_digest("s"), None, None, 100)
+    let query = HeadQuery::Story(story_digest("s"), None, Order::OldestFirst, None);
+    let about = archive.heads(workspace, query, 100).await.unwrap();
+    assert_eq!(head_numbers(&about), all);
+    let mut latest = archive
+        .heads(workspace, HeadQuery::Newest(None), 100)
         .await
         .unwrap();
-    assert_eq!(head_numbers(&about), all);
-    let mut latest = archive.latest(workspace, None, 100).await.unwrap();
     latest.reverse();
     assert_eq!(head_numbers(&latest), all);
     for n in 1..10 {
@@ -76,7 +78,11 @@ async fn a_position_outlives_its_message(world: &mut World) {
     for n in 1..=4 {
         send(world, &workspace, &[Letter::new(n, 1).about("s")]).await;
         places.push(
-            world.archive().latest(&workspace, None, 1).await.unwrap()[0]
+            world
+                .archive()
+                .heads(&workspace, HeadQuery::Newest(None), 1)
+                .await
+                .unwrap()[0]
                 .position
                 .clone(),
         );
@@ -88,12 +94,18 @@ async fn a_position_outlives_its_message(world: &mut World) {
     let behind = part(world, &workspace, Some(&places[0]), &Selection::default(), PLENTY).await;
     assert_eq!(numbers(&behind.messages), [3, 4]);
     assert!(archive.is_position(&places[0]));
-    let about = archive
-        .about(&workspace, &story_digest("s"), None, Some(&places[0]), 9)
+    let query = HeadQuery::Story(
+        story_digest("s"),
+        None,
+        Order::OldestFirst,
+        Some(places[0].clone()),
+    );
+    let about = archive.heads(&workspace, query, 9).await.unwrap();
+    assert_eq!(head_numbers(&about), [3, 4]);
+    let older = archive
+        .heads(&workspace, HeadQuery::Newest(Some(places[1].clone())), 9)
         .await
         .unwrap();
-    assert_eq!(head_numbers(&about), [3, 4]);
-    let older = archive.latest(&workspace, Some(&places[1]), 9).await.unwrap();
     assert!(older.is_empty());
 }
 

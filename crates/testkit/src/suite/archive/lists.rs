@@ -5,6 +5,7 @@ use std::time::Duration;
 use storybus_core::domain::archived::{Archived, Order, TimeRange};
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_protocol::id::WorkspaceId;
 
 use super::{archived, everything, head_numbers, send};
@@ -74,7 +75,7 @@ async fn every_range_is_listed_from_both_ends(world: &mut World) {
         for order in [Order::OldestFirst, Order::NewestFirst] {
             let listed = world
                 .archive()
-                .between(&workspace, TimeRange { from, to }, order, 3)
+                .heads(&workspace, HeadQuery::Range(TimeRange { from, to }, order), 3)
                 .await;
             assert_eq!(
                 listed.unwrap(),
@@ -98,10 +99,8 @@ async fn a_story_is_listed_backwards(world: &mut World) {
         (group, Some(0), &[]),
     ] {
         let before = before.map(|n: usize| &all[n].head.position);
-        let listed = world
-            .archive()
-            .latest_about(&workspace, &story, correlation, before, 3)
-            .await;
+        let query = HeadQuery::Story(story, correlation, Order::NewestFirst, before.cloned());
+        let listed = world.archive().heads(&workspace, query, 3).await;
         assert_eq!(head_numbers(&listed.unwrap()), expected);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use storybus_core::domain::archived::{Archived, Selection, TimeRange};
+use storybus_core::domain::archived::{Archived, Order, Selection, TimeRange};
 use storybus_core::domain::message::MAX_BODY;
 use storybus_core::domain::record::story_digest;
-use storybus_core::ports::archive::PartLimits;
+use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_protocol::id::WorkspaceId;
 
 use super::{PLENTY, ever, head_numbers, numbers, read, send};
@@ -75,7 +75,11 @@ async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
         assert_eq!(numbers(&all), (0..world.many).collect::<Vec<_>>());
         all.iter().for_each(assert_same);
     }
-    let latest = world.archive().latest(&workspace, None, 300).await.unwrap();
+    let latest = world
+        .archive()
+        .heads(&workspace, HeadQuery::Newest(None), 300)
+        .await
+        .unwrap();
     assert_eq!(
         head_numbers(&latest),
         (world.many - 300..world.many).rev().collect::<Vec<_>>()
@@ -110,11 +114,8 @@ async fn few_of_thousands_are_selected(world: &mut World) {
         assert_eq!(numbers(&found), rare);
         found.iter().for_each(assert_same);
     }
-    let about = world
-        .archive()
-        .about(&workspace, &story_digest("rare"), None, None, 100)
-        .await
-        .unwrap();
+    let query = HeadQuery::Story(story_digest("rare"), None, Order::OldestFirst, None);
+    let about = world.archive().heads(&workspace, query, 100).await.unwrap();
     assert_eq!(head_numbers(&about), rare);
     for n in [0, 1, 777, world.many / 2, world.many / 2 + 1, world.many - 1] {
         let found = world

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use storybus_core::domain::archived::{Head, Selection};
+use storybus_core::domain::archived::{Head, Order, Selection};
 use storybus_core::domain::filter::Filter;
+use storybus_core::ports::archive::HeadQuery;
 
 use super::{PLENTY, archived, everything, numbers, part, send};
 use crate::suite::behaviours_both_ways;
@@ -184,12 +185,13 @@ async fn workspaces_are_apart(world: &mut World) {
     for (workspace, sent) in [(&one, [1, 3, 5]), (&two, [2, 4, 6])] {
         let all = everything(world, workspace).await;
         assert_eq!(numbers(&all), sent);
-        let heads = archive
-            .about(workspace, &story, Some(sample::correlation_id(1)), None, 9)
+        let query = HeadQuery::Story(story, Some(sample::correlation_id(1)), Order::OldestFirst, None);
+        let heads = archive.heads(workspace, query, 9).await.unwrap();
+        assert_eq!(super::head_numbers(&heads), sent);
+        let mut heads = archive
+            .heads(workspace, HeadQuery::Newest(None), 9)
             .await
             .unwrap();
-        assert_eq!(super::head_numbers(&heads), sent);
-        let mut heads = archive.latest(workspace, None, 9).await.unwrap();
         heads.reverse();
         assert_eq!(super::head_numbers(&heads), sent);
         for n in 1..=6 {

@@ -51,7 +51,7 @@ async fn a_job_takes_one_cause_and_leaves_the_others(world: &mut World) {
         let turn = world.job(&queue, job).await;
         let wanted = Wanted::Caused {
             until: world.now(),
-            cause: &cause,
+            cause,
         };
         assert_eq!(numbers(&take(world, &queue, &turn, wanted, None).await), expected);
     }
@@ -66,7 +66,7 @@ async fn a_deletion_spares_what_a_job_has_taken(world: &mut World) {
         world,
         &queue,
         &turn,
-        Wanted::Messages(&[letters[1].message_id]),
+        Wanted::Messages(vec![letters[1].message_id]),
         None,
     )
     .await;

@@ -46,7 +46,7 @@ async fn a_taken_one_is_kept_longer(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let turn = world.job(&queue, "j1").await;
     let chosen = [crate::suite::sample::message_id(2)];
-    take(world, &queue, &turn, Wanted::Messages(&chosen), None).await;
+    take(world, &queue, &turn, Wanted::Messages(chosen.to_vec()), None).await;
     world.clock.advance(RETENTION * 2);
     assert_eq!(numbers(&world.dead_letters(&queue).await), [2]);
     let held = take(world, &queue, &turn, Wanted::Held, None).await;

@@ -47,7 +47,7 @@ pub(super) async fn take(
     world: &World,
     queue: &QueueKey,
     turn: &Turn,
-    wanted: Wanted<'_>,
+    wanted: Wanted,
     after: Option<&Position>,
 ) -> Vec<DeadLetter> {
     let taken = world.letters().take(queue, turn, wanted, after, PLENTY).await;
@@ -55,7 +55,7 @@ pub(super) async fn take(
 }
 
 /// All that were dead by now.
-pub(super) fn all(world: &World) -> Wanted<'static> {
+pub(super) fn all(world: &World) -> Wanted {
     Wanted::All { until: world.now() }
 }
 

@@ -49,7 +49,7 @@ async fn what_is_taken_stays_and_says_by_whom(world: &mut World) {
     let queue = dead(world, &[1, 2]).await;
     let turn = world.job(&queue, "j1").await;
     let chosen = [sample::message_id(2)];
-    take(world, &queue, &turn, Wanted::Messages(&chosen), None).await;
+    take(world, &queue, &turn, Wanted::Messages(chosen.to_vec()), None).await;
     let letters = world.dead_letters(&queue).await;
     let holders: Vec<_> = letters.iter().map(|l| l.taken_by.clone()).collect();
     assert_eq!(holders, [None, Some(turn.job)]);
@@ -61,13 +61,13 @@ async fn two_jobs_never_take_the_same(world: &mut World) {
     let queue = dead(world, &[1, 2, 3]).await;
     let (one, two) = (world.job(&queue, "j1").await, world.job(&queue, "j2").await);
     let chosen = [sample::message_id(2)];
-    let taken = take(world, &queue, &one, Wanted::Messages(&chosen), None).await;
+    let taken = take(world, &queue, &one, Wanted::Messages(chosen.to_vec()), None).await;
     assert_eq!(numbers(&taken), [2]);
     let others = take(world, &queue, &two, all(world), None).await;
     assert_eq!(numbers(&others), [1, 3]);
     let ids = [1, 2, 3].map(sample::message_id);
     assert_eq!(
-        numbers(&take(world, &queue, &one, Wanted::Messages(&ids), None).await),
+        numbers(&take(world, &queue, &one, Wanted::Messages(ids.to_vec()), None).await),
         [2]
     );
     let three = world.job(&queue, "j3").await;
@@ -83,13 +83,13 @@ async fn taking_again_gives_the_same_and_no_more(world: &mut World) {
     kill(world, &queue, 2).await;
     let turn = world.job(&queue, "j1").await;
     let ids = [1, 2, 3].map(sample::message_id);
-    let taken = take(world, &queue, &turn, Wanted::Messages(&ids), None).await;
+    let taken = take(world, &queue, &turn, Wanted::Messages(ids.to_vec()), None).await;
     assert_eq!(numbers(&taken), [2]);
     kill(world, &queue, 1).await;
     kill(world, &queue, 3).await;
-    for wanted in [Wanted::Messages(&ids), all(world), Wanted::Held] {
+    for wanted in [Wanted::Messages(ids.to_vec()), all(world), Wanted::Held] {
         assert_eq!(
-            take(world, &queue, &turn, wanted, None).await,
+            take(world, &queue, &turn, wanted.clone(), None).await,
             taken,
             "{wanted:?}"
         );
@@ -99,7 +99,7 @@ async fn taking_again_gives_the_same_and_no_more(world: &mut World) {
         world,
         &queue,
         &turn,
-        Wanted::Messages(&ids),
+        Wanted::Messages(ids.to_vec()),
         Some(&taken[0].position),
     )
     .await;
@@ -173,17 +173,17 @@ async fn chosen_messages_alone_are_taken(world: &mut World) {
     world.send_to(&queue, 5, 5).await;
     let turn = world.job(&queue, "j1").await;
     let ids = [4, 9, 2, 5].map(sample::message_id);
-    let taken = take(world, &queue, &turn, Wanted::Messages(&ids), None).await;
+    let taken = take(world, &queue, &turn, Wanted::Messages(ids.to_vec()), None).await;
     assert_eq!(numbers(&taken), [2, 4]);
     let two = world.job(&queue, "j2").await;
     assert!(
-        take(world, &queue, &two, Wanted::Messages(&[]), None)
+        take(world, &queue, &two, Wanted::Messages(vec![]), None)
             .await
             .is_empty()
     );
     let many: Vec<_> = (1000..1999).chain([1]).map(sample::message_id).collect();
     assert_eq!(
-        numbers(&take(world, &queue, &two, Wanted::Messages(&many), None).await),
+        numbers(&take(world, &queue, &two, Wanted::Messages(many.to_vec()), None).await),
         [1]
     );
 }
@@ -225,7 +225,7 @@ async fn held_takes_nothing_new(world: &mut World) {
     let turn = world.job(&queue, "j1").await;
     assert!(take(world, &queue, &turn, Wanted::Held, None).await.is_empty());
     let chosen = [sample::message_id(2)];
-    take(world, &queue, &turn, Wanted::Messages(&chosen), None).await;
+    take(world, &queue, &turn, Wanted::Messages(chosen.to_vec()), None).await;
     let held = take(world, &queue, &turn, Wanted::Held, None).await;
     assert_eq!(numbers(&held), [2]);
     world
@@ -318,7 +318,7 @@ async fn a_job_removes_nothing_but_its_own(world: &mut World) {
         world,
         &queue,
         &one,
-        Wanted::Messages(&[sample::message_id(1)]),
+        Wanted::Messages(vec![sample::message_id(1)]),
         None,
     )
     .await;
@@ -326,7 +326,7 @@ async fn a_job_removes_nothing_but_its_own(world: &mut World) {
         world,
         &queue,
         &two,
-        Wanted::Messages(&[sample::message_id(2)]),
+        Wanted::Messages(vec![sample::message_id(2)]),
         None,
     )
     .await;
@@ -372,7 +372,7 @@ async fn holds_survive_a_reopening(world: &mut World) {
         world,
         &queue,
         &one,
-        Wanted::Messages(&[sample::message_id(1)]),
+        Wanted::Messages(vec![sample::message_id(1)]),
         None,
     )
     .await;
