@@ -16,6 +16,9 @@ import tempfile
 import time
 import uuid
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "packaging/python"))
+from storybus._serving import serving
+
 ROUNDS = 3
 SNAPSHOTS_OF_A_STORY = 10
 # Clients at once, and how many stories take turns in each one's messages.
@@ -68,22 +71,17 @@ def measure(program: str, load: tuple[int, int], count: int, batched: bool) -> t
     clients, stories = load
     with tempfile.TemporaryDirectory(dir=pathlib.Path(program).parent) as name:
         folder = pathlib.Path(name)
-        serve = [program, "serve", "--demo", "--addr=127.0.0.1:0", "--log=error"]
-        with subprocess.Popen(serve, cwd=folder, stdout=subprocess.PIPE) as bus:
-            try:
-                assert bus.stdout and bus.stdout.readline(), "the bus did not start"
-                example = subprocess.check_output([program, "example", "story.context"], text=True)
-                costs = []
-                # The first run has little but the log-ins, which are slow on purpose.
-                for each in (1, 1 + count // clients):
-                    lines = [envelopes(example, each, stories) for _ in range(clients)]
-                    work = [files(folder, own, batched) for own in lines]
-                    costs.append(publish(program, folder, bus.pid, work))
-                took, processor = (whole - log_ins for log_ins, whole in zip(*costs, strict=True))
-                sent = count // clients * clients
-                return sent / took, processor / sent * 1e6
-            finally:
-                bus.kill()
+        with serving(program, folder, "--demo", "--log=error") as (bus, _):
+            example = subprocess.check_output([program, "example", "story.context"], text=True)
+            costs = []
+            # The first run has little but the log-ins, which are slow on purpose.
+            for each in (1, 1 + count // clients):
+                lines = [envelopes(example, each, stories) for _ in range(clients)]
+                work = [files(folder, own, batched) for own in lines]
+                costs.append(publish(program, folder, bus.pid, work))
+            took, processor = (whole - log_ins for log_ins, whole in zip(*costs, strict=True))
+            sent = count // clients * clients
+            return sent / took, processor / sent * 1e6
 
 
 def main() -> None:

@@ -19,6 +19,9 @@ import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "packaging/python"))
+from storybus._serving import serving
+
 BINARY = Path(sys.argv[1]).resolve()
 MESSAGES = int(sys.argv[2]) if len(sys.argv) > 2 else 5000
 ENVIRONMENT = {name: value for name, value in os.environ.items() if "STORYBUS" not in name}
@@ -137,8 +140,7 @@ def slow_partners() -> bool:
         for number in range(SLOW_PARTNERS):
             names = f"--from HUB --to SLOW{number} --partner-certificate ACME.crt"
             run(f"partners add slow{number} {names} --url {url}")
-        with running("serve --demo --addr 127.0.0.1:0"):
-            until(Path("storybus-data/credentials.json").exists)
+        with serving(BINARY, Path(), "--demo"):
             pairs = [(bus_rate(silent, 0), bus_rate(silent, SLOW_ATTEMPTS)) for _ in range(PAIRS)]
     ratios = sorted(slow[0] / alone[0] for alone, slow in pairs)
     ratio, memory = statistics.median(ratios), max(slow[1] for _, slow in pairs)

@@ -16,6 +16,9 @@ import uuid
 from pathlib import Path
 from typing import Any
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "packaging/python"))
+from storybus._serving import serving
+
 STORIES = 16
 ROUNDS = 10
 
@@ -41,21 +44,8 @@ class Endpoints:
 class Bus:
     """A demo bus in a directory."""
 
-    def __init__(self, program: str, folder: str) -> None:
-        self.program, self.folder = program, folder
-        flags = ["--demo", "--addr=127.0.0.1:0", "--push-allow=127.0.0.0/8"]
-        self.process = subprocess.Popen(
-            [program, "serve", *flags],
-            cwd=folder,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        credentials = Path(folder, "storybus-data/credentials.json")
-        for _ in range(600):
-            if credentials.exists():
-                break
-            time.sleep(0.1)
-        known = json.loads(credentials.read_text())
+    def __init__(self, program: str, folder: str, pid: int, known: dict[str, Any]) -> None:
+        self.program, self.folder, self.pid = program, folder, pid
         self.url: str = known["base_url"]
         self.workspace: str = known["tenant"]
         self.tokens = {role: self.run("token", role).strip() for role in ["operator", "producer"]}
@@ -70,11 +60,11 @@ class Bus:
             return json.load(answer)
 
     def peak_mib(self) -> int:
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        status = Path(f"/proc/{self.pid}/status").read_text()
         return int(status.split("VmHWM:")[1].split()[0]) // 1024
 
     def open_files(self) -> int:
-        return len(list(Path(f"/proc/{self.process.pid}/fd").iterdir()))
+        return len(list(Path(f"/proc/{self.pid}/fd").iterdir()))
 
 
 async def measure(bus: Bus, consumers: int, size: int) -> None:
@@ -108,13 +98,12 @@ async def measure(bus: Bus, consumers: int, size: int) -> None:
 
 
 def main(program: str, consumers: str = "500", size: str = "200000") -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        bus = Bus(str(Path(program).resolve()), folder)
-        try:
-            asyncio.run(measure(bus, int(consumers), int(size)))
-        finally:
-            bus.process.kill()
-            bus.process.wait()
+    program = str(Path(program).resolve())
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        serving(program, Path(folder), "--demo", "--push-allow=127.0.0.0/8") as (process, known),
+    ):
+        asyncio.run(measure(Bus(program, folder, process.pid, known), int(consumers), int(size)))
 
 
 if __name__ == "__main__":

@@ -19,11 +19,14 @@ import tempfile
 import time
 import urllib.parse
 import uuid
-from collections.abc import Iterator
 from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "packaging/python"))
+from storybus._serving import serving
 
 READS = 2000
 BATCH = 100
+FLAGS = ["--demo", "--log=warn"]
 
 
 class Client:
@@ -44,24 +47,6 @@ class Client:
         if answer.status >= 300:
             sys.exit(f"{method} {path}: {answer.status} {text!r}")
         return json.loads(text)
-
-
-@contextlib.contextmanager
-def served(program: str, folder: pathlib.Path) -> Iterator[tuple[int, dict[str, Any]]]:
-    """A running bus: its process id and its credentials."""
-    file = folder / "started.json"
-    file.unlink(missing_ok=True)
-    flags = ["--demo", "--addr", "127.0.0.1:0", "--log", "warn", "--data", str(folder / "data")]
-    command = [program, "serve", *flags, "--credentials-file", str(file)]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as bus:
-        try:
-            while not file.exists():
-                if bus.poll() is not None:
-                    sys.exit("the bus did not start")
-                time.sleep(0.02)
-            yield bus.pid, json.loads(file.read_text())
-        finally:
-            bus.terminate()
 
 
 def processor_seconds(pid: int) -> float:
@@ -140,13 +125,15 @@ def main() -> None:
         for stories in sorted(map(int, sys.argv[2:] or ["1000", "10000", "100000"]), reverse=True):
             folder = root / str(stories)
             folder.mkdir()
-            with served(program, folder) as (_, logins):
+            with serving(program, folder, *FLAGS) as (bus, logins):
                 fill(Client(logins["base_url"], logins["producer"]), example, stories)
-            pid, again = stack.enter_context(served(program, folder))
-            buses[stories] = (pid, logins | {"base_url": again["base_url"]})
+                bus.terminate()
+                bus.wait()
+            bus, again = stack.enter_context(serving(program, folder, *FLAGS, handover="2.json"))
+            buses[stories] = (bus.pid, logins | {"base_url": again["base_url"]})
         for stories, row in sorted(reads(buses).items()):
             row += jobs(*buses[stories], stories)
-            size = (root / str(stories) / "data" / "bus.db").stat().st_size / 1e6
+            size = (root / str(stories) / "storybus-data/bus.db").stat().st_size / 1e6
             print(f"| {stories:,} | {' | '.join(row)} | {size:.0f} |", flush=True)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from .programs import PATIENCE, Command, Failed, run, started, wait_for
+from .programs import PATIENCE, Command, Failed, run, serving, started, wait_for
 from .proxy import Proxy
 
 SECRET = "only-for-this-check"
@@ -47,27 +47,23 @@ class Run:
     def restart(self, name: str) -> None:
         """Kills a process if it runs, and starts it."""
         self.stacks[name].close()
-        log, credentials = self.where / f"{name}.log", self.where / "bus.json"
-        command: Command = [*self.client, name, str(self.starts[name])]
-        variables = {
-            "STORYBUS_URL": f"http://127.0.0.1:{self.proxy.server_address[1]}",
-            "STORYBUS_CLIENT_ID": f"{name[0]}1",
-            "STORYBUS_CLIENT_SECRET": SECRET,
-        }
         if name == "bus":
-            credentials.unlink(missing_ok=True)
-            command = [self.binary, "serve", "--addr", "127.0.0.1:0", "--definitions", "bus.toml"]
-            command, variables = [*command, "--credentials-file", credentials], {}
-        process = started(command, self.where, log, variables)
-        self.processes[name] = self.stacks[name].enter_context(process)
-        self.starts[name] += 1
-        if name == "bus":
-            wait_for("bus", credentials.exists, log)
-            saved = json.loads(credentials.read_text())
-            if self.starts[name] == 1:
+            bus = serving(self.binary, self.where, "--definitions=bus.toml", handover="bus.json")
+            self.processes[name], saved = self.stacks[name].enter_context(bus)
+            if not self.starts[name]:
                 self.operator = saved["operator"]
             self.url = saved["base_url"]
             self.proxy.bus_port = int(self.url.removesuffix("/v1/").rpartition(":")[2])
+        else:
+            command: Command = [*self.client, name, str(self.starts[name])]
+            variables = {
+                "STORYBUS_URL": f"http://127.0.0.1:{self.proxy.server_address[1]}",
+                "STORYBUS_CLIENT_ID": f"{name[0]}1",
+                "STORYBUS_CLIENT_SECRET": SECRET,
+            }
+            process = started(command, self.where, self.where / f"{name}.log", variables)
+            self.processes[name] = self.stacks[name].enter_context(process)
+        self.starts[name] += 1
 
     def require_no_failure(self) -> None:
         for name, process in self.processes.items():

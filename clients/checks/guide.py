@@ -9,7 +9,7 @@ import re
 import signal
 from pathlib import Path
 
-from .programs import PATIENCE, Failed, Variables, run, started, wait_for
+from .programs import PATIENCE, Failed, Variables, run, serving, started, wait_for
 
 BLOCK = re.compile(r"(?:<!-- (\w+): (.*?) -->\n)?```\w+\n((?s:.*?))```\n")
 
@@ -21,10 +21,9 @@ def follow(page: Path, section: str, binary: Path, where: Path, variables: Varia
     blocks = BLOCK.findall(text)
     if not blocks or not all(kind for kind, *_ in blocks):
         raise Failed(f"{page}: the section {section} needs blocks, each with a comment before it")
-    log, home = where.parent / f"{section}-bus.log", where.parent / f"{section}-bus"
-    serve = ["serve", "--demo", "--addr", "127.0.0.1:0", "--data", str(home)]
-    with started([binary, *serve], where, log):
-        wait_for("bus", (home / "credentials.json").exists, log)
+    home = where.parent / f"{section}-bus"
+    home.mkdir()
+    with serving(binary, home, "--demo", handover="credentials.json"):
         variables = {**variables, "STORYBUS_CREDENTIALS": str(home / "credentials.json")}
         for kind, argument, block in blocks:
             # Each block has a shell of its own, so each needs what the first one has activated.

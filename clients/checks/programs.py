@@ -12,6 +12,9 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "packaging/python"))
+from storybus._serving import serving as serving
+
 Command = Sequence[str | Path]
 Variables = Mapping[str, str]
 

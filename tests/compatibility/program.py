@@ -5,14 +5,16 @@ import contextlib
 import json
 import os
 import re
-import signal
 import subprocess
-import time
+import sys
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "packaging/python"))
+from storybus._serving import serving
 
 RELEASES = Path(__file__).resolve().parent / "releases"
 PATIENCE = 60
@@ -59,28 +61,10 @@ class Program:
     @contextlib.contextmanager
     def serve(self, data: str, *flags: str) -> Iterator["Bus"]:
         """A bus on a data directory. It is killed afterwards, as by a power cut."""
-        handover, log = self.folder / "handover.json", self.folder / "bus.log"
-        handover.unlink(missing_ok=True)
-        words = ["serve", "--data", data, "--addr", self.address, f"--credentials-file={handover}"]
-        with log.open("w") as output:
-            process = subprocess.Popen(
-                [self.path, *words, *flags],
-                cwd=self.folder,
-                env=self.env,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-            )
-        try:
-            end = time.monotonic() + PATIENCE
-            while not handover.exists():
-                is_starting = process.poll() is None and time.monotonic() < end
-                assert is_starting, f"the bus did not start: {log.read_text()}"
-                time.sleep(0.02)
-            yield Bus(json.loads(handover.read_text()), process)
-        finally:
-            process.send_signal(signal.SIGKILL)
-            process.wait()
+        words = ["--data", data, "--addr", self.address, *flags]
+        bus = serving(self.path, self.folder, *words, handover="handover.json", env=self.env)
+        with bus as (process, credentials):
+            yield Bus(credentials, process)
 
 
 class Bus:

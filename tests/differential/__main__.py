@@ -9,19 +9,25 @@ for until both agree, within bounds. Ends with 1 when anything differs.
 """
 
 import argparse
+import contextlib
 import json
 import random
 import sys
+import tempfile
 import time
 import traceback
+from pathlib import Path
 
 import operating
 import others
 import publishing
 import pulling
 from run import Run
-from side import Served, Side
+from side import Side
 from world import World
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "packaging/python"))
+from storybus._serving import serving
 
 WEIGHTS = {
     publishing.event: 14, publishing.snapshot: 10, publishing.stale: 7, publishing.again: 5, publishing.reused: 4, publishing.spoilt: 9, publishing.broken: 5,
@@ -89,18 +95,14 @@ def main():
     o = ap.parse_args()
     if len(o.credentials) != (1 if o.serve else 2):
         ap.error("two buses are compared")
-    served = Served(o.serve) if o.serve else None
-    try:
-        known = [served.credentials()] if served else []
+    with tempfile.TemporaryDirectory() as home, contextlib.ExitStack() as stack:
+        known = [stack.enter_context(serving(o.serve, Path(home)))[1]] if o.serve else []
         for file in o.credentials:
             with open(file) as opened:
                 known.append(json.load(opened))
         run = Run(Side("one", known[0]), Side("other", known[1]), random.Random(o.seed), o.verbose)
         go(run, o.operations, f"alike-{o.seed}-{int(time.time())}", o.seed)
         return 1 if run.differences else 0
-    finally:
-        if served:
-            served.stop()
 
 
 if __name__ == "__main__":

@@ -4,8 +4,6 @@ import base64
 import http.client
 import json
 import re
-import subprocess
-import tempfile
 import time
 import urllib.parse
 
@@ -137,31 +135,3 @@ class Side:
             claims[name] = name in claims
         head["kid"] = bool(head.get("kid"))
         return [head, self.value(claims, None, set()), lasts]
-
-
-class Served:
-    """`storybus serve` of its own, in a directory of its own."""
-
-    def __init__(self, binary):
-        self.home = tempfile.TemporaryDirectory(prefix="alike-")
-        self.file = f"{self.home.name}/credentials.json"
-        self.log = open(f"{self.home.name}/log", "wb")
-        command = [binary, "serve", "--addr", "127.0.0.1:0", "--data", f"{self.home.name}/data", "--credentials-file", self.file]
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log)
-
-    def credentials(self):
-        end = time.monotonic() + 30
-        while time.monotonic() < end and self.process.poll() is None:
-            try:
-                with open(self.file) as file:
-                    return json.load(file)
-            except (OSError, ValueError):
-                time.sleep(0.05)
-        with open(self.log.name) as log:
-            raise RuntimeError(f"storybus serve did not start: {log.read()}")
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(20)
-        self.log.close()
-        self.home.cleanup()

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
@@ -17,14 +17,14 @@ import {
   SignatureError,
   verifyWebhook,
 } from "storybus-client";
-import { bodies, snapshots, startBus, story, temporaryFolder } from "./support.mjs";
+import { createOutbox } from "./databases.mjs";
+import { bodies, snapshots, startBus, story } from "./support.mjs";
 
 const [first, second] = snapshots(2);
 const changed = { ...first.envelope, topic: "som.changed" };
 const upper = new Message({ message_id: first.messageId.toUpperCase() });
 const inbox = new Inbox();
 const days = (count) => new Date(Date.now() + count * 86_400_000);
-const migrate = (address) => execFileSync(binary(), ["outbox", "migrate", "--outbox", address]);
 
 async function checkRelayed(t, address) {
   const [bus, stop, seen] = [await startBus(t), new AbortController(), []];
@@ -36,8 +36,7 @@ async function checkRelayed(t, address) {
 }
 
 test("rows commit and roll back with a transaction of better-sqlite3", async (t) => {
-  const file = `${temporaryFolder(t)}/outbox.db`;
-  migrate(file);
+  const file = await createOutbox(t, { isSqlite: true });
   const db = new Database(file);
   inbox.createTable(db);
   assert.throws(() => enqueue(db, first), /no open transaction/);
@@ -62,11 +61,7 @@ test("rows commit and roll back with a transaction of better-sqlite3", async (t)
 });
 
 test("the same with pg, whose pool is no transaction", async (t) => {
-  const admin = new pg.Pool({ connectionString: `${process.env.TEST_POSTGRES}/postgres` });
-  await admin.query(`CREATE DATABASE node_${process.pid}`);
-  await admin.end();
-  const connectionString = `${process.env.TEST_POSTGRES}/node_${process.pid}`;
-  migrate(connectionString);
+  const connectionString = await createOutbox(t, { isSqlite: false });
   const pool = new pg.Pool({ connectionString });
   await inbox.createTable(pool);
   const [db, other] = [await pool.connect(), await pool.connect()];

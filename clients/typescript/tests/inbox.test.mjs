@@ -1,7 +1,6 @@
 // `inbox.handle` with each driver and framework, and the safety of `record`.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import Database from "better-sqlite3";
 import { sql } from "drizzle-orm";
@@ -10,11 +9,11 @@ import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
 import knex from "knex";
 import pg from "pg";
 import postgres from "postgres";
-import { binary } from "storybus";
 import { enqueue, fromDrizzle, Inbox, Received } from "storybus-client";
 import { sqsHandler } from "storybus-client/aws";
 import { fromPostgresJs } from "../adapter.mjs";
-import { logger, snapshots, story, temporaryFolder } from "./support.mjs";
+import { createOutbox, queryPostgres } from "./databases.mjs";
+import { logger, snapshots, story } from "./support.mjs";
 
 const [first, second, third] = snapshots(3, `it's ? \0${"é".repeat(5000)}`);
 const inbox = new Inbox("desk", { logger });
@@ -46,20 +45,11 @@ const SOURCES = {
   "the adapter of the guide": [postgres, (tx, text) => tx.unsafe(text), fromPostgresJs],
 };
 
-let databases = 0;
-
 async function open(t, name) {
   const [connect, run, adapt = (it) => it] = SOURCES[name];
   const isSqlite = name.includes("sqlite");
-  const own = `inbox_${process.pid}_${databases++}`;
-  const address = `${isSqlite ? temporaryFolder(t) : process.env.TEST_POSTGRES}/${own}`;
-  const ask = async (where, text) => {
-    if (isSqlite) return new Database(where).prepare(text).all();
-    const db = await client(where);
-    return (await db.query(text).finally(() => db.end())).rows;
-  };
-  if (!isSqlite) await ask(`${process.env.TEST_POSTGRES}/postgres`, `CREATE DATABASE ${own}`);
-  execFileSync(binary(), ["outbox", "migrate", "--outbox", address]);
+  const address = await createOutbox(t, { isSqlite });
+  const ask = isSqlite ? (file, text) => new Database(file).prepare(text).all() : queryPostgres;
   const source = await connect(address);
   t.after(() => (source.$client ?? source).end?.() ?? source.destroy?.());
   const db = adapt(source);

@@ -221,21 +221,33 @@ def server(
         command += ["--demo"] if definitions is None else ["--definitions", os.fspath(definitions)]
         command += ["--sqs"] if sqs else []
         env = _environment() | {"STORYBUS_ADDR": "127.0.0.1:0", "STORYBUS_ALLOW_FAULTS": "true"}
-        with (folder / "log").open("wb") as log:
-            null = subprocess.DEVNULL
-            process = subprocess.Popen(command, env=env, stdin=null, stdout=null, stderr=log)
-        try:
-            deadline = time.monotonic() + timeout
-            # The bus writes this file once it listens.
-            while not (folder / "data/credentials.json").exists():
-                ended = process.poll() is not None
-                if ended or time.monotonic() > deadline:
-                    when = "" if ended else f" within {timeout} s"
-                    said = (folder / "log").read_text("utf-8", "replace")
-                    raise Error(f"the bus did not start{when}:\n{said}")
-                time.sleep(0.01)
+        with _started(command, env, folder / "data/credentials.json", folder / "log", timeout):
             yield Bus(folder)
-        finally:
-            # Its data is thrown away, so there is nothing to wait for.
-            process.kill()
-            process.wait()
+
+
+@contextlib.contextmanager
+def _started(
+    command: Sequence[str],
+    env: Mapping[str, str],
+    credentials: Path,
+    log: Path,
+    timeout: float,
+    cwd: Path | None = None,
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Starts a bus, waits until it listens, and kills it afterwards."""
+    with log.open("ab") as out:
+        null = subprocess.DEVNULL
+        process = subprocess.Popen(command, cwd=cwd, env=env, stdin=null, stdout=null, stderr=out)
+    try:
+        deadline = time.monotonic() + timeout
+        # The bus writes this file once it listens.
+        while not credentials.exists():
+            ended = process.poll() is not None
+            if ended or time.monotonic() > deadline:
+                when = "" if ended else f" within {timeout} s"
+                raise Error(f"the bus did not start{when}:\n{log.read_text('utf-8', 'replace')}")
+            time.sleep(0.01)
+        yield process
+    finally:
+        process.kill()
+        process.wait()

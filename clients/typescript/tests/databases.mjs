@@ -1,0 +1,22 @@
+// Empty databases with an outbox.
+
+import { execFileSync } from "node:child_process";
+import pg from "pg";
+import { binary } from "storybus";
+import { temporaryFolder } from "./support.mjs";
+
+let databases = 0;
+
+export async function queryPostgres(connectionString, text) {
+  const pool = new pg.Pool({ connectionString });
+  return (await pool.query(text).finally(() => pool.end())).rows;
+}
+
+/** Returns the path of a file of SQLite, or a URL of PostgreSQL. */
+export async function createOutbox(t, { isSqlite }) {
+  const home = isSqlite ? temporaryFolder(t) : process.env.TEST_POSTGRES;
+  const name = `node_${process.pid}_${databases++}`;
+  if (!isSqlite) await queryPostgres(`${home}/postgres`, `CREATE DATABASE ${name}`);
+  execFileSync(binary(), ["outbox", "migrate", "--outbox", `${home}/${name}`]);
+  return `${home}/${name}`;
+}
