@@ -26,7 +26,8 @@ BINARY = Path(sys.argv[1]).resolve()
 MESSAGES = int(sys.argv[2]) if len(sys.argv) > 2 else 5000
 ENVIRONMENT = {name: value for name, value in os.environ.items() if "STORYBUS" not in name}
 RELAY = "relay --no-listen --partners partners.toml"
-SLOW_PARTNERS, SLOW_ATTEMPTS, PAIRS = 5, 50, 7
+# `partners add` allows each partner 8 attempts at once.
+SLOW_PARTNERS, SLOW_ATTEMPTS, PAIRS = 10, 50, 7
 
 
 def run(words: str) -> bytes:
