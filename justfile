@@ -3,7 +3,7 @@
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # What a change must pass before it is proposed
-check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "doc_tests")
+check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "program_tests" "doc_tests")
 
 # Steps of continuous integration, on the builds in target/; `just ci --list` names them
 ci +STEPS:
@@ -11,6 +11,9 @@ ci +STEPS:
 
 # The tests of the bus on one machine and of the sender: the README's own command
 test: (ci "tests")
+
+# What `test` leaves out: every command of the program, storms, and large queues
+test-long: (ci "program_tests" "long_tests" "explorations")
 
 # The tests of the bus on AWS, on an emulator
 test-aws: (ci "aws_tests")
@@ -63,8 +66,9 @@ accept *TESTS: (ci "program")
 
 # The property tests with a new seed and more cases, and the explorations for hours
 explore-deep:
-    STORYBUS_EXPLORE=deep PROPTEST_RNG_SEED=$RANDOM PROPTEST_CASES=2000 cargo test --release -p storybus-json -p storybus-som -p storybus-sender -p storybus-api
-    STORYBUS_EXPLORE=deep cargo test --release -p storybus-testkit -p storybus-sqlite -- --nocapture
+    STORYBUS_EXPLORE=deep PROPTEST_RNG_SEED=$RANDOM PROPTEST_CASES=2000 cargo test --release -p storybus-json -p storybus-som -p storybus-sender
+    STORYBUS_EXPLORE=deep PROPTEST_RNG_SEED=$RANDOM cargo test --release -p storybus-api -- --include-ignored
+    STORYBUS_EXPLORE=deep cargo test --release -p storybus-testkit -p storybus-sqlite -- --nocapture --include-ignored explore model::
 
 # The functions on AWS killed, frozen and cut off at every call of theirs: `whole`, or `deep` at the times of a deployment
 proof LENGTH="whole":

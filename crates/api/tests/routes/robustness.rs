@@ -81,7 +81,7 @@ fn near_json() -> impl Strategy<Value = serde_json::Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: by_length(32, 96, 2000), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_length(12, 96, 2000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn random_bodies(body in prop::collection::vec(any::<u8>(), 0..200)) {

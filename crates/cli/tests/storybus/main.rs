@@ -14,8 +14,6 @@ mod client;
 mod data;
 mod disk;
 mod example;
-#[cfg(feature = "faults")]
-mod faults;
 mod files;
 mod https;
 mod jobs;

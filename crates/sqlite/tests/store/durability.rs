@@ -258,6 +258,7 @@ fn a_database_starts_only_with_its_own_logs() {
 
 /// SQLite itself would drop everything behind the damage without a word.
 #[test]
+#[ignore = "long: just test-long"]
 fn a_damaged_write_ahead_log_loses_nothing_silently() {
     run(async {
         let history = History::new().await;
@@ -340,6 +341,7 @@ fn positions_after_a_restart_lie_behind_a_purge() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn the_files_stay_bounded_under_load() {
     run(async {
         let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());

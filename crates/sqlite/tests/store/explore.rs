@@ -37,6 +37,7 @@ fn prologue(attempts: &[(Message, Option<Call>)], age: u64) -> Prologue {
 
 /// Whatever one call of an attempt meets, and whoever comes next, at whatever time.
 #[test]
+#[ignore = "long: just test-long"]
 fn one_attempt_after_the_other() {
     let snapshots = [Message::snapshot(2), Message::snapshot(3)];
     let published = prologue(&[(Message::snapshot(1), None)], 0);
@@ -108,6 +109,7 @@ fn scenarios() -> [Scenario; 3] {
 
 /// What one call of a job's step meets, the end of the process too, or what happens beside, as seeds have it.
 #[test]
+#[ignore = "long: just test-long"]
 fn jobs_that_fail_anywhere() {
     let faults = Budget {
         faults: 1,
@@ -141,6 +143,7 @@ fn jobs_that_fail_anywhere() {
 
 /// Runners and jobs that run into each other, with faults, restarts and events, as seeds have it.
 #[test]
+#[ignore = "long: just test-long"]
 fn many_runners_at_random() {
     let budget = Budget {
         faults: 2,

@@ -169,6 +169,7 @@ async fn arrived(store: &Store, world: &World, queue: &QueueKey, job: &Job) {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn killed_jobs_deliver_each_message_once() {
     let directory = TempDir::new().unwrap();
     let clock = FakeClock::new();

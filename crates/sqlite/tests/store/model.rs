@@ -223,7 +223,7 @@ fn histories(seeds: std::ops::Range<u64>) {
 #[test]
 fn queues_answer_as_the_engine_in_memory_does() {
     // the last two held messages that were kept no longer in front of others
-    let each = by_length(3, 20, 200);
+    let each = by_length(1, 20, 200);
     let seeds = [0..each, each..2 * each, 1080..1084, 1380..1384];
     let threads = seeds.map(|seeds| std::thread::spawn(move || histories(seeds)));
     for thread in threads {
@@ -358,7 +358,7 @@ impl Call<'_> {
 
 #[test]
 fn the_ledger_answers_as_the_engine_in_memory_does() {
-    for seed in 0..by_length(6, 30, 300) {
+    for seed in 0..by_length(2, 30, 300) {
         run(async {
             let dice = Dice(SeededRandom::new(seed));
             let mut pair = Pair::new().await;

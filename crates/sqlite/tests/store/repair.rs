@@ -183,6 +183,7 @@ fn owners(files: &Files) -> BTreeMap<usize, (String, bool)> {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn each_damaged_page_costs_nothing_or_a_named_loss() {
     run(async {
         let (sound, queue) = crashed(false).await;

@@ -81,6 +81,7 @@ async fn receive_all(store: &Store, clock: &FakeClock, queue: &QueueKey, times: 
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn a_long_queue_is_as_fast_as_a_short_one() {
     let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
     let queue = filled(directory.path(), &clock, 300_000, 50_000, None);
@@ -94,6 +95,7 @@ fn a_long_queue_is_as_fast_as_a_short_one() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn one_long_story_is_as_fast_as_many_short_ones() {
     let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
     let queue = filled(directory.path(), &clock, 100_000, 1, None);
@@ -105,6 +107,7 @@ fn one_long_story_is_as_fast_as_many_short_ones() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn a_blocked_story_is_passed_once() {
     let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
     let queue = filled(directory.path(), &clock, 100_000, 1, None);
@@ -126,6 +129,7 @@ fn a_blocked_story_is_passed_once() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn blocked_groups_do_not_slow_a_receive() {
     let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
     let queue = filled(
@@ -150,6 +154,7 @@ fn blocked_groups_do_not_slow_a_receive() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn groups_that_come_back_all_at_once_are_received_at_once() {
     let (clock, directory) = (FakeClock::new(), TempDir::new().unwrap());
     let queue = filled(

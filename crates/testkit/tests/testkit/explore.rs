@@ -174,6 +174,7 @@ fn cast<const N: usize>(messages: &[Message; N]) -> [(Message, i64); N] {
 /// Two attempts run into each other in every way; an attempt sleeps through the other, a call fails, or a long time
 /// passes anywhere.
 #[test]
+#[ignore = "long: just test-long"]
 fn two_attempts_at_once() {
     let explore = |number: usize| {
         let (before, messages) = scenarios().swap_remove(number);
@@ -232,6 +233,7 @@ fn two_attempts_at_once() {
 
 /// One database: also next to what the separate steps have left in flight.
 #[test]
+#[ignore = "long: just test-long"]
 fn in_one_transaction() {
     let mut all = Explored::default();
     for number in exhausted() {

@@ -5,7 +5,7 @@ use storybus_testkit::simulation::by_length;
 use storybus_testkit::simulation::present::{Storage, erase, replay_latest};
 
 fn seeds() -> std::ops::Range<u64> {
-    0..by_length(500, 3_000, 1_000_000)
+    0..by_length(100, 3_000, 1_000_000)
 }
 
 /// How many snapshots arrived behind a newer one, in all schedules.

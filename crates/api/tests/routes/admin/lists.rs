@@ -86,6 +86,7 @@ fn paged(world: &World, path: &str, name: &str, cursor: &str) -> (usize, usize) 
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn pages_of_large_entries_end_early() {
     let world = World::new();
     let room = world.room();

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{HOSTS, Host, Pushed, URL, message_id, retry_after, silence, status, stories};
 
 #[test]
+#[ignore = "long: just test-long"]
 fn an_endpoint_that_takes_nothing_for_an_hour_is_paused_and_then_gets_everything_once_and_in_order() {
     let statuses = [500, 503, 301, 401, 404, 400, 403, 413, 422].map(status);
     for away in statuses.into_iter().chain([silence(), retry_after(403, 7)]) {
@@ -152,6 +153,7 @@ fn many_rejected_messages_become_dead_letters_while_the_endpoint_takes_others() 
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn messages_that_always_fail_hold_up_only_their_stories() {
     for host in HOSTS {
         let pushed = Pushed::new(|number, _| status(if number < 30_000 { 500 } else { 204 }));

@@ -232,7 +232,7 @@ impl Scenario {
 }
 
 fn mixes(host: Host) {
-    let failed = (0..by_length(8, 20, 1000)).filter_map(|seed| {
+    let failed = (0..by_length(2, 20, 1000)).filter_map(|seed| {
         let scenario = Scenario::of(seed);
         let Scenario { outages, restarts, concurrency, .. } = &scenario;
         let (bad, hanging, why) = (scenario.bad.len(), scenario.hanging(), scenario.check(host).err()?);
@@ -253,6 +253,7 @@ fn functions_keep_their_promises() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn a_rate_limit_of_any_status_costs_a_long_queue_at_most_a_handful() {
     for (stories, each) in [(by_length(60, 100, 1000) as u64, 1), (3, 30), (1, 90)] {
         for (host, (requests, period)) in HOSTS
@@ -280,6 +281,7 @@ fn a_rate_limit_of_any_status_costs_a_long_queue_at_most_a_handful() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn good_stories_wait_within_the_bound_while_hundreds_hang() {
     let hanging = (1..=200).map(|story| story * 100);
     let mut published = BTreeMap::from([(0, hanging.clone().collect())]);

@@ -100,6 +100,7 @@ fn a_dead_letter_keeps_its_block_and_no_other() {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn freed_room_is_used_again() {
     run(async {
         let place = Place::with(|options| options.archive_retention = DAY);

@@ -77,6 +77,7 @@ fn live(directory: &Path, first: u64, count: usize) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn a_killed_compactor_leaves_each_message_in_one_place() {
     let directory = TempDir::new().unwrap();
     let clock = FakeClock::new();

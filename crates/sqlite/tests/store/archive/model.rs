@@ -221,6 +221,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "long: just test-long"]
 fn the_archive_is_as_a_simple_list_would_be() {
     for seed in 0..8 {
         run(async {
