@@ -18,6 +18,7 @@ def help_page(program: str, words: list[str]) -> str:
 def escaped(text: str) -> str:
     """Help text on one line, with its flags as code and nothing else read as Markdown."""
     text = re.sub(r"\s+Possible values:", ".", text)
+    text = re.sub(r"(?<=\w)(?=\n\s*\n +[A-Z])", ".", text)
     text = re.sub(r"^ +- ([\w-]+):(.*)", r"`\1`:\2.", text, flags=re.M)
     text = re.sub(r"\[env: (\w+)=?]", r"(`\1`)", " ".join(text.split()))
     text = re.sub(r"\[((?:default|possible|alias)[^]]*)]", r"(\1)", text)

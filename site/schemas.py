@@ -51,11 +51,13 @@ UNCONSTRAINED = re.compile(
     r"|Job\.(message_ids|missing|correlation_ids)|Health\.(tenant|problems)|PushStatus\.state"
     r"|PushAttempt\.result|LastAnswer\.message_id|DeadLetterGroup\.cause"
 )
-# Sentences of doc comments that concern only Rust programs.
-RUST_ONLY = re.compile(
-    r" [^.]*(newer bus knows (is read|are left)|engines store|is the type that|The last member)"
-    r"[^.]*\.(?= |$)"
-)
+
+
+def summary(comment: str) -> str:
+    """A doc comment's first paragraph, without links to Rust items and with `<` as text."""
+    text = " ".join(comment.partition("\n\n")[0].split()).replace("`None`", "`null`")
+    text = re.sub(r"\[([^]]+)]\([\w:]+\)|\[(`[\w:]+`)](?!\()", r"\1\2", text)
+    return re.sub(r"(`[^`]*`)|<", lambda m: m[1] or "&lt;", text.replace("`Self::", "`"))
 
 
 def link(name: str) -> Json:
@@ -72,10 +74,10 @@ def convert(types: Json, derived: Json, place: str, creates: bool = True) -> Jso
             return link(NAMES[name])
         schema = {**types[name], **schema}
         place = name if "properties" in schema else place
-    text = schema.pop("description", "")
+    text = summary(schema.pop("description", ""))
     if variants := schema.pop("oneOf", None):
         schema |= {"type": "string", "enum": [variant["const"] for variant in variants]}
-        text += "".join(f" `{variant['const']}`: {variant['description']}" for variant in variants)
+        text += "".join(f" `{one['const']}`: {summary(one['description'])}" for one in variants)
     if isinstance(schema["type"], list):
         schema["type"] = schema["type"][0]
     dropped = {"anyOf", "default", "x-null", "x-create", "x-default"}
@@ -89,7 +91,7 @@ def convert(types: Json, derived: Json, place: str, creates: bool = True) -> Jso
         schema["additionalProperties"] = not place.endswith("Members")
     if "properties" in schema:
         schema |= object_members(types, schema, place, creates)
-    schema["description"] = RUST_ONLY.sub("", " ".join(text.split())).replace("`None`", "`null`")
+    schema["description"] = text.strip()
     return {k: v for k, v in schema.items() if k not in dropped and v not in ("", [])}
 
 

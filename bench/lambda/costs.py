@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """costs.py   Prints the tables of docs/costs.md: the requests of the functions, times prices. Put your region's prices and your sizes here."""
 
-# --- Prices, US dollars, us-east-1, without free tiers. docs/costs.md has them in a table.
+# --- Prices, US dollars, us-east-1, without free tiers.
 M = 1e6
 GB = 1e9
 LOGS = 0.50 / GB
@@ -129,25 +129,25 @@ def main() -> None:
     print(f"\nA million pushes: {dollars(push(10))} in tens, {dollars(push(1))} one by one.")
 
     month = 30 * 86_400
-    print("\nA month of an idle consumer that always waits:\n\n| wait | receives | API Gateway | Lambda | SQS | in all |\n|---|---|---|---|---|---|")
+    print("\nA month of waiting:\n\n| | receives | API Gateway | Lambda and log | SQS | total |\n|---|---|---|---|---|---|")
     for wait in (20, 5):
         n = month / wait
         function = n * (LAMBDA + MEMORY["pull"] * wait * GB_SECOND + LINE * LOGS)
-        print(f"| {wait} s | {n:,.0f} | {n * API:.2f} | {function:.2f} | {n * SQS:.2f} | {n * API + function + n * SQS:.2f} |")
+        print(f"| waits {wait} s each time | {n:,.0f} | {n * API:.2f} | {function:.2f} | {n * SQS:.2f} | {n * API + function + n * SQS:.2f} |")
     for pause in (20, 60):
         n = month / pause
         function = n * (LAMBDA + seconds("pull", PULL_MS) + LINE * LOGS)
-        print(f"| 0, every {pause} s | {n:,.0f} | {n * API:.2f} | {function:.2f} | {n * SQS:.2f} | {n * API + function + n * SQS:.2f} |")
+        print(f"| asks every {pause} s without waiting | {n:,.0f} | {n * API:.2f} | {function:.2f} | {n * SQS:.2f} | {n * API + function + n * SQS:.2f} |")
     n = month / 20
-    print(f"| 20 s, SQS itself | {n:,.0f} | | | {n * SQS:.2f} | {n * SQS:.2f} |")
+    print(f"| waits at its SQS queue, with an IAM role | {n:,.0f} | | | {n * SQS:.2f} | {n * SQS:.2f} |")
 
-    print("\nThree newsrooms, a month:\n\n| | " + " | ".join(NEWSROOMS) + " |\n|---|" + "---|" * len(NEWSROOMS))
+    print("\nThree newsrooms:\n\n| | " + " | ".join(NEWSROOMS) + " |\n|---|" + "---|" * len(NEWSROOMS))
     months = [newsroom(*size) for size in NEWSROOMS.values()]
     for name in months[0]:
         print(f"| {name} | {' | '.join(f'{month[name]:,.2f}' for month in months)} |")
     print(f"| **total** | {' | '.join(f'**{sum(month.values()):,.0f}**' for month in months)} |")
 
-    print("\nThe archive, a million messages kept for a month:\n\n| | event | snapshot |\n|---|---|---|")
+    print("\nThe archive:\n\n| a million messages | event | snapshot |\n|---|---|---|")
     print(f"| written | {' | '.join(dollars(sum(archive(kind, 10).values())) for kind in kinds)} |")
     print(f"| stored, a month | {' | '.join(dollars(ARCHIVED[kind] * STORED) for kind in kinds)} |")
     print(f"| restorable, a month | {' | '.join(dollars(ARCHIVED[kind] * RESTORABLE) for kind in kinds)} |")

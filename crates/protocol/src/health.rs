@@ -48,6 +48,7 @@ pub struct Health {
     /// Its name.
     pub name: String,
     /// The most urgent first; empty if the consumer is fine.
+    ///
     /// Problems that only a newer bus knows are left out.
     #[serde(deserialize_with = "known_problems")]
     pub problems: Vec<Problem>,

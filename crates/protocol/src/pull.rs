@@ -12,7 +12,9 @@ use crate::time::{Millis, rfc3339};
 /// The header of the answer to a receive that has the consumer's `max_receives`.
 pub const MAX_RECEIVES: &str = "storybus-max-receives";
 
-/// The answer to a receive. `E` is the type that envelopes are read as, such as `Box<serde_json::value::RawValue>`.
+/// The answer to a receive.
+///
+/// `E` is the type that envelopes are read as, such as `Box<serde_json::value::RawValue>`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Received<E> {
@@ -54,7 +56,9 @@ pub struct ReceivedMessage<E> {
     /// The `tracestate` of that request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tracestate: Option<String>,
-    /// The producer's bytes. The last member, so that the bus can append them without parsing them.
+    /// The producer's bytes.
+    ///
+    /// The last member, so that the bus can append them without parsing them.
     pub envelope: E,
 }
 

@@ -9,7 +9,9 @@ use crate::id::{CorrelationId, MessageId, SecretId};
 use crate::newer::{StandIn, or_stand_in};
 use crate::time::{Millis, rfc3339};
 
-/// A secret that signs a consumer's webhooks. The engines store it in this form, too.
+/// A secret that signs a consumer's webhooks.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PushSecret {
@@ -29,6 +31,7 @@ pub struct PushSecret {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PushStatus {
     /// What the bus does now.
+    ///
     /// One that only a newer bus knows is read as `Retrying`.
     #[serde(deserialize_with = "or_stand_in")]
     pub state: PushState,

@@ -51,7 +51,9 @@ impl fmt::Display for OperatorRole {
     }
 }
 
-/// A role with the workspaces in which it applies. The engines store it in this form, too.
+/// A role with the workspaces in which it applies.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Rights {

@@ -9,7 +9,6 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_api::Api;
 use storybus_core::domain::connection::{Connection, Consumer, Producer, Role, Secret, Workspace};
-use storybus_core::domain::filter::Filter;
 use storybus_core::ops::token::TokenRequest;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::{Clock, Connections, Workspaces};
@@ -78,20 +77,7 @@ impl World {
             role_arn: Some("arn:aws:iam::123456789012:role/desk/newsroom".to_owned()),
             rate: None,
         });
-        let consumer = Role::Consumer(Consumer {
-            self_service: true,
-            registrations: Vec::new(),
-            filter: Filter::default(),
-            max_receives: 5,
-            visibility_seconds: 60,
-            reader_role_arn: None,
-            paused: false,
-            pause: None,
-            reader_renewals: 0,
-            push: None,
-            push_ended_at: None,
-            former_filters: Vec::new(),
-        });
+        let consumer = Role::Consumer(Consumer::default());
         for (id, role) in [
             ("p-demo", producer),
             ("c-demo", consumer),

@@ -47,7 +47,9 @@ pub struct Activity {
     pub paths: Vec<RulePath>,
 }
 
-/// The place in a message that broke a rule. The engines store it in this form, too.
+/// The place in a message that broke a rule.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RulePath {

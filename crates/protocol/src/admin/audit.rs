@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::{Millis, rfc3339};
 
-/// A change, a sign-in or a download. `D` is the type that the details are read as, such as `serde_json::Value`.
+/// A change, a sign-in or a download.
+///
+/// `D` is the type that the details are read as, such as `serde_json::Value`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AuditEntry<D> {

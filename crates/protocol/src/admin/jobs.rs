@@ -19,6 +19,7 @@ pub struct Job {
     /// Its id.
     pub job_id: JobId,
     /// What it does.
+    ///
     /// One that only a newer bus knows is read as `Replay`.
     #[serde(deserialize_with = "or_stand_in")]
     pub kind: JobKind,
@@ -27,6 +28,7 @@ pub struct Job {
     /// The consumer into whose queue it delivers.
     pub consumer: ConnectionId,
     /// Its state.
+    ///
     /// One that only a newer bus knows is read as `Running`.
     #[serde(deserialize_with = "or_stand_in")]
     pub state: JobState,
@@ -103,6 +105,7 @@ pub struct Erasure {
     /// The story that an erasure removes.
     pub story_id: String,
     /// Its state. It cannot be cancelled.
+    ///
     /// One that only a newer bus knows is read as `Running`.
     #[serde(deserialize_with = "or_stand_in")]
     pub state: JobState,
@@ -167,7 +170,9 @@ pub enum JobKind {
     Replay,
 }
 
-/// The state of a job. The engines store it in this form, too.
+/// The state of a job.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -184,7 +189,9 @@ pub enum JobState {
     Cancelled,
 }
 
-/// Why a job failed. The engines store it in this form, too.
+/// Why a job failed.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct JobError {

@@ -16,6 +16,7 @@ pub struct MessageTrace {
     /// Its id.
     pub message_id: MessageId,
     /// Its state.
+    ///
     /// One that only a newer bus knows is read as `InFlight`.
     #[serde(deserialize_with = "or_stand_in")]
     pub state: MessageState,
@@ -64,6 +65,7 @@ pub struct ConsumerTrace {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Delivery {
     /// Its state.
+    ///
     /// One that only a newer bus knows is read as `Delivered`.
     #[serde(deserialize_with = "or_stand_in")]
     pub state: DeliveryState,

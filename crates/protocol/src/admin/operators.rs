@@ -20,7 +20,9 @@ pub struct Operator {
     pub client_id: ConnectionId,
     /// Its name, for people.
     pub name: String,
-    /// Its role and workspaces. A role that only a newer bus knows is read as `Viewer`.
+    /// Its role and workspaces.
+    ///
+    /// A role that only a newer bus knows is read as `Viewer`.
     #[serde(flatten, deserialize_with = "answered_rights")]
     pub rights: Rights,
     /// The AWS role that it may log in with.

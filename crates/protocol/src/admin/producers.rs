@@ -38,7 +38,9 @@ pub struct Producer {
     pub warnings: Vec<Warning>,
 }
 
-/// A token bucket. The engines store it in this form, too.
+/// A token bucket.
+///
+/// The engines store it in this form, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Rate {

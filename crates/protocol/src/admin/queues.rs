@@ -34,7 +34,9 @@ pub struct Purged {
     pub purged: u64,
 }
 
-/// A message that the consumer could not process. `E` is the type that envelopes are read as.
+/// A message that the consumer could not process.
+///
+/// `E` is the type that envelopes are read as.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeadLetter<E> {
@@ -61,6 +63,7 @@ pub struct DeadLetter<E> {
     #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
     pub dead_lettered_at: Millis,
     /// Why it became a dead letter.
+    ///
     /// One that only a newer bus knows is read as `Rejected`.
     #[serde(deserialize_with = "or_stand_in")]
     pub cause: Cause,
@@ -76,7 +79,9 @@ pub struct DeadLetter<E> {
     /// Whether it is a snapshot, and its story has accepted another one since.
     #[serde(default)]
     pub outdated: bool,
-    /// The producer's bytes. The last member, so that the bus can append them without parsing them.
+    /// The producer's bytes.
+    ///
+    /// The last member, so that the bus can append them without parsing them.
     pub envelope: E,
 }
 
@@ -97,6 +102,7 @@ pub enum Cause {
 #[non_exhaustive]
 pub struct DeadLetterGroup {
     /// Why they became dead letters.
+    ///
     /// One that only a newer bus knows is read as `Rejected`.
     #[serde(deserialize_with = "or_stand_in")]
     pub cause: Cause,
