@@ -223,8 +223,8 @@ fn histories(seeds: std::ops::Range<u64>) {
 #[test]
 fn queues_answer_as_the_engine_in_memory_does() {
     // the last two held messages that were kept no longer in front of others
-    let each = by_length(1, 20, 200);
-    let seeds = [0..each, each..2 * each, 1080..1084, 1380..1384];
+    let (each, few) = by_length((1, 1), (20, 4), (200, 4));
+    let seeds = [0..each, each..2 * each, 1080..1080 + few, 1380..1380 + few];
     let threads = seeds.map(|seeds| std::thread::spawn(move || histories(seeds)));
     for thread in threads {
         thread.join().unwrap();
