@@ -19,7 +19,8 @@ test-long: (ci "program_tests" "long_tests" "explorations")
 test-aws: (ci "aws_tests")
 
 # Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
-explore: (ci "explorations")
+explore:
+    STORYBUS_EXPLORE=whole just ci explorations long_tests
 
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:
