@@ -14,6 +14,10 @@ impl Factory for SqliteFactory {
     async fn engine(&self, clock: FakeClock) -> Box<dyn Engine> {
         Box::new(SqliteEngine::new(&clock))
     }
+
+    fn many(&self) -> u64 {
+        storybus_testkit::simulation::by_length(1500, 2500, 2500)
+    }
 }
 
 fn on_sqlite(behaviour: &Behaviour) {

@@ -66,7 +66,7 @@ pub trait Factory: Send + Sync {
 
     /// A number of messages that its archive neither keeps nor reads in one piece.
     fn many(&self) -> u64 {
-        crate::simulation::by_length(1500, MANY, MANY)
+        MANY
     }
 
     /// What its engines cannot do.
