@@ -102,7 +102,7 @@ as4-interop INVOICES="300":
     cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
     STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
 
-# Invoices to and from OpenAS2 and phase4, with cuts and kills; needs Java 17 and Maven. OPENAS2 adds an installed one
+# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, and a control that must show copies; needs Java 17 and Maven. OPENAS2 adds an installed one
 edi-gateways OPENAS2="" INVOICES="300":
     cargo build --no-default-features
     STORYBUS_OPENAS2={{ quote(OPENAS2) }} STORYBUS_INVOICES={{ INVOICES }} .ci/edi-gateways target/debug/storybus
@@ -140,7 +140,7 @@ bench-large *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/large.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
-# What docs/benchmarks.md reports of the sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
+# The sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
 bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
