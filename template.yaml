@@ -1282,7 +1282,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-publish
-      AlarmDescription: The newest version of publish crashed or answered 500 in more than 1% of its calls. Its log says why.
+      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1310,7 +1310,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-pull
-      AlarmDescription: The newest version of pull crashed or answered 500 in more than 1% of its calls. Its log says why.
+      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1338,7 +1338,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-token
-      AlarmDescription: The newest version of token crashed or answered 500 in more than 1% of its calls. Its log says why.
+      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1366,7 +1366,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-admin
-      AlarmDescription: The newest version of admin crashed or answered 500 in more than 1% of its calls. Its log says why.
+      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1722,7 +1722,7 @@ Resources:
     DependsOn: Sweep
     Properties:
       AlarmName: !Sub ${AWS::StackName}-stopped
-      AlarmDescription: No probe has reached the archive for 15 minutes. Look for an unfinished restore, at the KMS key, and at the log of setup.
+      AlarmDescription: No probe has passed SNS and SQS for 15 minutes. Finish an interrupted restore, check the KMS key, and read the log of `setup`. A new stack can ring for its first minutes.
       Namespace: StoryBus
       MetricName: Probes
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
@@ -1738,7 +1738,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-topic-drops
-      AlarmDescription: SNS accepted messages and did not deliver them. The log of setup names the workspace.
+      AlarmDescription: SNS accepted messages and did not deliver them. The log of `setup` names the workspace. Check the KMS key and the queues' policies, then replay.
       Namespace: StoryBus
       MetricName: TopicsDropping
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
@@ -1754,7 +1754,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-publish
-      AlarmDescription: publish failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -1770,7 +1770,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-pull
-      AlarmDescription: pull failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}]
@@ -1786,7 +1786,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-token
-      AlarmDescription: token failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}]
@@ -1802,7 +1802,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-admin
-      AlarmDescription: admin failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}]
@@ -1818,7 +1818,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-replay
-      AlarmDescription: replay failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-replay"}]
@@ -1834,7 +1834,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-redrive
-      AlarmDescription: redrive failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-redrive"}]
@@ -1850,7 +1850,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-push
-      AlarmDescription: push failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
@@ -1866,7 +1866,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-archive
-      AlarmDescription: archive failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-archive"}]
@@ -1882,7 +1882,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-dead-letters
-      AlarmDescription: dead-letters failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-dead-letters"}]
@@ -1898,7 +1898,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-activity
-      AlarmDescription: activity failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-activity"}]
@@ -1914,7 +1914,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-setup
-      AlarmDescription: setup failed or ran out of time. Its log says why.
+      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-setup"}]
@@ -1930,7 +1930,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-publish
-      AlarmDescription: Calls of publish found no free instance, and got 503. Raise its or the account's concurrency.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -1946,7 +1946,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-pull
-      AlarmDescription: Calls of pull found no free instance, and got 503. Raise its or the account's concurrency.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-pull"}]
@@ -1962,7 +1962,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-push
-      AlarmDescription: Calls of push found no free instance; their messages come 90 seconds later. Find the slow endpoints, or raise PushConcurrency.
+      AlarmDescription: Lambda had no free instance, so pushes come 90 seconds later. Find the slow endpoints, or raise `PushConcurrency` or the account's concurrency.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
@@ -1978,7 +1978,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-token
-      AlarmDescription: Calls of token found no free instance, and got 503. Raise its or the account's concurrency.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-token"}]
@@ -1994,7 +1994,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-admin
-      AlarmDescription: Calls of admin found no free instance, and got 503. Raise its or the account's concurrency.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-admin"}]
@@ -2010,7 +2010,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-archive
-      AlarmDescription: A message has waited ten minutes in the archive queue. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in this internal queue. Read its function's log. Nothing is lost, because the function tries again.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive.fifo"}]
@@ -2026,7 +2026,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-dead-letters
-      AlarmDescription: A message has waited ten minutes in the dead-letters queue. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in this internal queue. Read its function's log. Nothing is lost, because the function tries again.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters.fifo"}]
@@ -2042,7 +2042,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-replay
-      AlarmDescription: A message has waited ten minutes in the replay queue. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in this internal queue. Read its function's log. Nothing is lost, because the function tries again.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay.fifo"}]
@@ -2058,7 +2058,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-waiting-redrive
-      AlarmDescription: A message has waited ten minutes in the redrive queue. Its function fails or is stuck.
+      AlarmDescription: A message has waited ten minutes in this internal queue. Read its function's log. Nothing is lost, because the function tries again.
       Namespace: AWS/SQS
       MetricName: ApproximateAgeOfOldestMessage
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive.fifo"}]
@@ -2074,7 +2074,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: The queue archive-failed has messages. docs/troubleshooting.md says what to do.
+      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2090,7 +2090,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-undelivered
-      AlarmDescription: The queue archive-undelivered has messages. docs/troubleshooting.md says what to do.
+      AlarmDescription: SNS could not deliver to the archive, so these published messages cannot be replayed. Correct the archive's queue or its policy. Then send it each message of `STACK-archive-undelivered.fifo`, with its group and attributes.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-undelivered.fifo"}]
@@ -2106,7 +2106,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-dead-letters-failed
-      AlarmDescription: The queue dead-letters-failed has messages. docs/troubleshooting.md says what to do.
+      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters-failed.fifo"}]
@@ -2122,7 +2122,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-replay-failed
-      AlarmDescription: The queue replay-failed has messages. docs/troubleshooting.md says what to do.
+      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay-failed.fifo"}]
@@ -2138,7 +2138,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-redrive-failed
-      AlarmDescription: The queue redrive-failed has messages. docs/troubleshooting.md says what to do.
+      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive-failed.fifo"}]
@@ -2154,7 +2154,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-server-errors
-      AlarmDescription: The API answered 5xx, as after a panic. The access log says to which requests, and the function's log why.
+      AlarmDescription: The API answered 5xx. The access log says to which requests, and the function's log why. A 503 means that a store was away or throttled; a 500 a fault of the bus, a denied action or a missing table.
       Namespace: AWS/ApiGateway
       MetricName: 5xx
       Dimensions: [{Name: ApiId, Value: !Ref Api}]
@@ -2171,7 +2171,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-archive
-      AlarmDescription: archive panicked. Its log says where; the messages come again.
+      AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
@@ -2187,7 +2187,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-dead-letters
-      AlarmDescription: dead-letters panicked. Its log says where; the messages come again.
+      AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: dead-letters}]
@@ -2203,7 +2203,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-replay
-      AlarmDescription: replay panicked. Its log says where; the messages come again.
+      AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: replay}]
@@ -2219,7 +2219,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-redrive
-      AlarmDescription: redrive panicked. Its log says where; the messages come again.
+      AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: redrive}]
@@ -2235,7 +2235,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-panics-push
-      AlarmDescription: push panicked. Its log says where; the messages come again.
+      AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: push}]
@@ -2251,7 +2251,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-publications-refused
-      AlarmDescription: SNS refused publications, and clients were answered 503. The log of publish names the topic and says why; one that was deleted is made anew within minutes.
+      AlarmDescription: SNS rejected a publication. The producer got 503, and nothing was recorded. The log of `publish` has the topic and the reason, such as a denied action or a KMS key. A deleted topic is back within minutes.
       Namespace: StoryBus
       MetricName: PublicationsRefused
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
@@ -2267,7 +2267,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-records-left
-      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished until its producer retries. The log of publish names it.
+      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished until its producer retries, as an outbox does. The log of `publish` has its `message_id` and `connection`.
       Namespace: StoryBus
       MetricName: RecordsLeft
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
@@ -2283,7 +2283,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-messages-damaged
-      AlarmDescription: A stored message does not match its checksum, and was not delivered. Search the logs for storybus::damaged.
+      AlarmDescription: A stored message does not match its checksum, and was left out. Search the functions' logs for `storybus::damaged`. Replay a damaged dead letter; restore a damaged archive.
       Namespace: StoryBus
       MetricName: MessagesDamaged
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}]
@@ -2299,7 +2299,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-orphans
-      AlarmDescription: Queues or topics belong to no consumer or workspace, as after a restore. storybus orphans lists and removes them.
+      AlarmDescription: Queues or topics belong to no consumer or workspace, as after a restore. Run `storybus orphans STACK --remove`.
       Namespace: StoryBus
       MetricName: Orphans
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
@@ -2315,7 +2315,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-job-stuck
-      AlarmDescription: A replay or redrive has not got on for 20 minutes, however often its message was sent. The log of setup names it, that of its function says why.
+      AlarmDescription: A replay or redrive made no progress for 20 minutes. `storybus jobs list` and the log of `setup` name it, and that of `replay` or `redrive` says why.
       Namespace: StoryBus
       MetricName: JobsStuck
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
@@ -2331,7 +2331,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-left-half-done
-      AlarmDescription: Something that was begun or deleted by hand could not be brought to its end, and is tried again every five minutes. The log of setup says what and why.
+      AlarmDescription: The bus could not finish creating or deleting something, and tries again every five minutes. The log of `setup` says what and why.
       Namespace: StoryBus
       MetricName: PendingLeft
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
@@ -2347,7 +2347,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-made-anew
-      AlarmDescription: A topic, a queue or a subscription had been deleted by hand and was made anew. The log of setup names it; replay what was missed.
+      AlarmDescription: The bus replaced a topic, queue or subscription that had been deleted. The log of `setup` names it. Replay the period.
       Namespace: StoryBus
       MetricName: MadeAnew
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]

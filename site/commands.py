@@ -7,6 +7,7 @@ from reference import table
 
 # The manual explains these once.
 SHARED_FLAGS = re.compile(r"-[hVw], ")
+EXIT_CODE = re.compile(r"^  (\d)  (.*?)(?=^  \d  |\Z)", re.M | re.S)
 
 
 def help_page(program: str, words: list[str]) -> str:
@@ -38,6 +39,13 @@ def flag_table(rows: list[list[str]]) -> str:
     return table(["argument", "meaning"], [[f"`{name}`", text] for name, text in rows])
 
 
+def exit_codes(page: str) -> str:
+    """The exit codes that a help page names, as a table or a sentence."""
+    text = page.partition("\nExit codes:")[2].partition("\n\n")[0]
+    rows = [[code, escaped(meaning)] for code, meaning in EXIT_CODE.findall(text)]
+    return table(["exit code", "meaning"], rows) or (text and f"Exit codes: {escaped(text)}")
+
+
 def command(program: str, words: list[str], inherited: list[list[str]]) -> list[str]:
     """The paragraphs about a command and its subcommands."""
     page = help_page(program, [*words, "--help"])
@@ -45,6 +53,7 @@ def command(program: str, words: list[str], inherited: list[list[str]]) -> list[
     title = f"**`storybus {' '.join(words)}`**" if words[1:] else f"#### storybus {words[0]}"
     about = escaped(page.partition("\n\n")[0])
     parts = [title, f"{about}.", flag_table([row for row in rows if row not in inherited])]
+    parts.append(exit_codes(page))
     listed = page.partition("\nCommands:\n")[2].partition("\n\n")[0]
     for name in re.findall(r"^  (?!help )(\S+)", listed, re.M):
         parts += command(program, [*words, name], [row for row in rows if row[0][0] == "-"])
@@ -62,7 +71,7 @@ def edi_rules(program: str) -> str:
 
 def sections(program: str) -> dict[str, str]:
     """The parts of the manual that come from the program, by their names."""
-    overview = help_page(program, ["--help"]).partition("\nOptions:")[0]
+    overview, _, details = help_page(program, ["--help"]).partition("\nOptions:")
     parts, index = [], []
     for title, listed in re.findall(r"^([\w ]+?)(?: \(.*\))?:\n((?:.+\n)+)", overview, re.M):
         names = re.findall(r"^  (?!help )(\S+)", listed, re.M)
@@ -71,6 +80,7 @@ def sections(program: str) -> dict[str, str]:
     return {
         "command-index": table(["task", "commands"], index),
         "commands": "\n\n".join(filter(None, parts)),
+        "exit-codes": exit_codes(details),
         "edi-rules": edi_rules(program),
         "connection": flag_table(arguments(help_page(program, ["help", "connection"]))),
     }

@@ -156,6 +156,7 @@ def reached_at(load: Load, index: int) -> int | None:
 
 
 def print_quotas(load: Load) -> None:
+    print("Quotas:\n")
     print(f"| quota | default | needed at {load.publishes:,} | reached at | what to do |")
     print("|---|---|---|---|---|")
     rows = [(reached_at(load, index), usage) for index, usage in enumerate(usages(load))]
@@ -165,7 +166,7 @@ def print_quotas(load: Load) -> None:
 
 
 def print_waiting(count: int) -> None:
-    print(f"{count:,} waiting consumers, US dollars a month for receiving and acknowledging:\n")
+    print(f"US dollars a month for {count:,} waiting consumers:\n")
     print("| messages for each | Lambda instances | over HTTP | from SQS directly |")
     print("|---|---|---|---|")
     for name, rate in {"none": 0, "one a minute": 1 / 60, "one a second": 1}.items():
