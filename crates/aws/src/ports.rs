@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_core::Ports;
-use storybus_core::ports::{Capabilities, Clock, Connections, Random, SecretHasher, Stores};
+use storybus_core::ports::{Clock, Connections, EngineCapabilities, EngineStores, Random, SecretHasher};
 
 use crate::Aws;
 use crate::registry::{MAX_CONSUMERS, MAX_WORKSPACES};
@@ -44,7 +44,7 @@ impl Aws {
             random.clone(),
         );
         let config = self.config.clone();
-        let capabilities = Capabilities {
+        let capabilities = EngineCapabilities {
             sees_waiting: false, // SQS cannot be asked what is in a queue
             snapshots_lag: true,
             filter_settles_in: FILTER_SETTLES_IN,
@@ -53,7 +53,7 @@ impl Aws {
             max_consumers: Some(MAX_CONSUMERS),
             queue_url: Some(Arc::new(move |id| config.queue_url(&config.queue_name(id)))),
         };
-        let stores = Stores {
+        let stores = EngineStores {
             capabilities,
             ledger: Arc::new(self.ledger()),
             topic: Arc::new(self.topic()),

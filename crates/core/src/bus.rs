@@ -10,7 +10,9 @@ use crate::domain::networks::Networks;
 use crate::domain::record::Token;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::TokenCache;
-use crate::ports::{BusEvent, Clock, Endpoints, Observer, Random, Rates, SecretHasher, SigningKeys, Stores};
+use crate::ports::{
+    BusEvent, BusObserver, Clock, Endpoints, EngineStores, Random, Rates, SecretHasher, SigningKeys,
+};
 
 /// What the bus runs on: an engine, to which it dereferences, and the ports of the host.
 #[derive(Clone)]
@@ -20,7 +22,7 @@ pub struct Ports {
     /// Randomness.
     pub random: Arc<dyn Random>,
     /// The engine.
-    pub stores: Stores,
+    pub stores: EngineStores,
     /// Token buckets.
     pub rates: Arc<dyn Rates>,
     /// Hashes of secrets.
@@ -30,15 +32,15 @@ pub struct Ports {
 }
 
 impl Deref for Ports {
-    type Target = Stores;
+    type Target = EngineStores;
 
-    fn deref(&self) -> &Stores {
+    fn deref(&self) -> &EngineStores {
         &self.stores
     }
 }
 
 impl DerefMut for Ports {
-    fn deref_mut(&mut self) -> &mut Stores {
+    fn deref_mut(&mut self) -> &mut EngineStores {
         &mut self.stores
     }
 }
@@ -141,7 +143,7 @@ pub struct Bus {
     pub(crate) recorded_calls: Arc<Mutex<HashMap<String, Millis>>>,
     /// Where test requests go. Most functions on AWS post nothing, and are smaller without it.
     pub(crate) test_endpoints: Option<Arc<dyn Endpoints>>,
-    observer: Option<Arc<dyn Observer>>,
+    observer: Option<Arc<dyn BusObserver>>,
 }
 
 impl Bus {
@@ -169,7 +171,7 @@ impl Bus {
 
     /// The same bus, reporting its events to this observer.
     #[must_use]
-    pub fn with_observer(mut self, observer: Arc<dyn Observer>) -> Self {
+    pub fn with_observer(mut self, observer: Arc<dyn BusObserver>) -> Self {
         self.observer = Some(observer);
         self
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::{Capabilities, StoreError, Stores};
+use storybus_core::ports::{EngineCapabilities, EngineStores, StoreError};
 
 pub use self::options::StoreOptions;
 use crate::activity::SqliteActivityLog;
@@ -66,9 +66,9 @@ impl Store {
 
     /// All its ports.
     #[must_use]
-    pub fn stores(&self) -> Stores {
-        Stores {
-            capabilities: Capabilities {
+    pub fn stores(&self) -> EngineStores {
+        EngineStores {
+            capabilities: EngineCapabilities {
                 sees_waiting: true,
                 snapshots_lag: false,
                 filter_settles_in: Duration::ZERO,

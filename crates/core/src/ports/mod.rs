@@ -4,7 +4,7 @@
 //! suites of the testkit check these guarantees on every engine.
 //!
 //! A wrapper of a port denies `clippy::missing_trait_methods`. Otherwise a default method would
-//! silently replace the engine's own. To count or to wake a task, use the [`Observer`].
+//! silently replace the engine's own. To count or to wake a task, use the [`BusObserver`].
 
 pub mod activity;
 pub mod archive;
@@ -45,14 +45,14 @@ pub use jobs::Jobs;
 pub use keys::SigningKeys;
 pub use ledger::Ledger;
 pub use memos::Memos;
-pub use observer::{BusEvent, Observer};
+pub use observer::{BusEvent, BusObserver};
 pub use queue_control::QueueControl;
 pub use queues::Queues;
 pub use random::Random;
 pub use rates::Rates;
 pub use secret_hasher::SecretHasher;
 pub use snapshots::Snapshots;
-pub use stores::{Capabilities, Stores};
+pub use stores::{EngineCapabilities, EngineStores};
 pub use stories::Stories;
 pub use topic::Topic;
 pub use workspaces::Workspaces;

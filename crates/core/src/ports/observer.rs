@@ -18,7 +18,7 @@ pub enum BusEvent<'a> {
 }
 
 /// Receives the events of a bus.
-pub trait Observer: Send + Sync {
+pub trait BusObserver: Send + Sync {
     /// Runs inside the operation, so it must not wait.
     fn notify(&self, event: BusEvent<'_>);
 }

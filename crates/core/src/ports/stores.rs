@@ -12,9 +12,9 @@ use super::{
 
 /// The ports that an engine implements.
 #[derive(Clone)]
-pub struct Stores {
+pub struct EngineStores {
     /// How this engine differs from others.
-    pub capabilities: Capabilities,
+    pub capabilities: EngineCapabilities,
     /// Records and stories.
     pub ledger: Arc<dyn Ledger>,
     /// Publication.
@@ -52,7 +52,7 @@ pub type QueueUrlBuilder = Arc<dyn Fn(&ConnectionId) -> String + Send + Sync>;
 
 /// The differences between engines that operations must know. Each engine states all of them.
 #[derive(Clone)]
-pub struct Capabilities {
+pub struct EngineCapabilities {
     /// Whether [`QueueControl::trace`] sees messages that wait or are in flight. If not, a message
     /// that was put into a queue and is not a dead letter may still be there.
     pub sees_waiting: bool,

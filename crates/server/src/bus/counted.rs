@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::ports::queues::Receive;
-use storybus_core::ports::{BusEvent, Observer, Queues, StoreError};
+use storybus_core::ports::{BusEvent, BusObserver, Queues, StoreError};
 use storybus_protocol::id::ConnectionId;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -21,7 +21,7 @@ pub(super) struct ServerObserver {
     pub connection_written: mpsc::UnboundedSender<ConnectionId>,
 }
 
-impl Observer for ServerObserver {
+impl BusObserver for ServerObserver {
     fn notify(&self, event: BusEvent<'_>) {
         match event {
             BusEvent::Published => _ = self.metrics.publications.inc(),

@@ -27,7 +27,7 @@ use storybus_core::ports::{
 pub use plan::{Hold, Plan};
 pub use switch::{FaultSwitch, UnknownFault};
 
-use crate::suite::Stores;
+use crate::suite::EngineStores;
 
 /// What happens at a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -244,11 +244,11 @@ impl<P: ?Sized> Faulty<P> {
 
 /// An engine's ports, each doing what this director says.
 #[must_use]
-pub fn stores(stores: &Stores, director: &Arc<dyn Director>) -> Stores {
+pub fn stores(stores: &EngineStores, director: &Arc<dyn Director>) -> EngineStores {
     macro_rules! wrapped {
         ($($field:ident: $port:ident),* $(,)?) => {
             // No guarantee depends on memos.
-            Stores {
+            EngineStores {
                 capabilities: stores.capabilities.clone(),
                 memos: stores.memos.clone(),
                 $($field: Arc::new(Faulty::<dyn $port>::new(stores.$field.clone(), director.clone()))),*

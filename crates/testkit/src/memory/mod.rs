@@ -35,7 +35,7 @@ use storybus_core::domain::job::Job;
 use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::{Capabilities, Clock, Stores};
+use storybus_core::ports::{Clock, EngineCapabilities, EngineStores};
 use storybus_protocol::id::{ConnectionId, CorrelationId, JobId, MessageId, WorkspaceId};
 
 use archive::Stored;
@@ -150,10 +150,10 @@ impl Memory {
 
     /// All its ports.
     #[must_use]
-    pub fn stores(&self) -> Stores {
+    pub fn stores(&self) -> EngineStores {
         let engine = Arc::new(self.clone());
-        Stores {
-            capabilities: Capabilities {
+        EngineStores {
+            capabilities: EngineCapabilities {
                 sees_waiting: true,
                 snapshots_lag: self.lock().snapshot_lag.is_some(),
                 filter_settles_in: Duration::ZERO,

@@ -25,7 +25,7 @@ use crate::executor::run;
 use crate::faulty::{Call, Fault, Faulty};
 use crate::memory::{Claims, Memory};
 use crate::random::SeededRandom;
-use crate::suite::{Stores, sample};
+use crate::suite::{EngineStores, sample};
 
 /// How long a function may run.
 const FUNCTION: Duration = Duration::from_secs(15);
@@ -35,7 +35,7 @@ pub(super) const ABANDONED: Duration = Duration::from_secs(5);
 /// A bus, its engine, its time, and what was seen.
 pub struct Fixture {
     pub(super) clock: FakeClock,
-    pub(super) stores: Stores,
+    pub(super) stores: EngineStores,
     pub(super) memory: Option<Memory>,
     claims: Claims,
     random: Arc<SeededRandom>,
@@ -67,7 +67,7 @@ impl Fixture {
     }
 
     /// An empty bus on an empty engine that takes its time from this clock.
-    pub async fn over(stores: Stores, clock: FakeClock, claims: Claims) -> Self {
+    pub async fn over(stores: EngineStores, clock: FakeClock, claims: Claims) -> Self {
         Self::set_up(&stores, &clock).await;
         Self::assemble(
             clock,
@@ -80,7 +80,7 @@ impl Fixture {
     }
 
     /// The same bus on other stores: its own engine's, once that was closed and opened again, or none.
-    pub(super) fn restock(&mut self, stores: Option<Stores>) {
+    pub(super) fn restock(&mut self, stores: Option<EngineStores>) {
         let (clock, random) = (self.clock.clone(), self.random.clone());
         let stores = stores.unwrap_or_else(|| Memory::new(Arc::new(clock.clone())).stores());
         let (checker, claims) = (std::mem::take(&mut self.checker), self.claims);
@@ -89,7 +89,7 @@ impl Fixture {
         (self.trace, self.attempts) = (trace, attempts);
     }
 
-    async fn set_up(stores: &Stores, clock: &FakeClock) {
+    async fn set_up(stores: &EngineStores, clock: &FakeClock) {
         let (caller, queue) = parties();
         let audit = sample::audit("explore", &[], clock.now());
         let consumer = sample::consumer(
@@ -111,7 +111,7 @@ impl Fixture {
 
     fn assemble(
         clock: FakeClock,
-        stores: Stores,
+        stores: EngineStores,
         memory: Option<Memory>,
         claims: Claims,
         random: Arc<SeededRandom>,

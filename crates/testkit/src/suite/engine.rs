@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use storybus_core::Ports;
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::{Clock, Random, Stores};
+use storybus_core::ports::{Clock, EngineStores, Random};
 
 use crate::clock::{FakeClock, START};
 use crate::hasher::PlainHasher;
@@ -14,7 +14,7 @@ use crate::rates::FreeRates;
 
 /// All ports of a bus on these stores: hashing a secret costs nothing, no rate is limited, the signing key is public.
 #[must_use]
-pub fn ports(stores: &Stores, clock: Arc<dyn Clock>, random: Arc<dyn Random>) -> Ports {
+pub fn ports(stores: &EngineStores, clock: Arc<dyn Clock>, random: Arc<dyn Random>) -> Ports {
     Ports {
         clock,
         random,
@@ -29,7 +29,7 @@ pub fn ports(stores: &Stores, clock: Arc<dyn Clock>, random: Arc<dyn Random>) ->
 #[async_trait]
 pub trait Engine: Send + Sync {
     /// Its ports.
-    fn stores(&self) -> Stores;
+    fn stores(&self) -> EngineStores;
 
     /// Closes it and opens it again on the same data. Called only when the engine has [`Ability::Reopen`].
     async fn reopen(&mut self);

@@ -40,7 +40,7 @@ use futures::FutureExt;
 pub use engine::{Ability, Engine, Factory, ports};
 pub use list::{Behaviour, SUITES, find};
 pub(crate) use list::{behaviours, behaviours_both_ways};
-pub use storybus_core::ports::Stores;
+pub use storybus_core::ports::EngineStores;
 pub use world::World;
 
 use crate::clock::FakeClock;
@@ -134,7 +134,7 @@ struct MemoryEngine {
 
 #[async_trait]
 impl Engine for MemoryEngine {
-    fn stores(&self) -> Stores {
+    fn stores(&self) -> EngineStores {
         self.memory.stores()
     }
 

@@ -17,8 +17,8 @@ use storybus_core::ports::ledger::{Marking, NewRecord, Recorded, Removal, Writte
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::topic::PublishError;
 use storybus_core::ports::{
-    ActivityLog, Archive, AuditLog, Connections, DeadLetters, Jobs, Ledger, QueueControl, Queues, Random,
-    Stores, Stories, Workspaces,
+    ActivityLog, Archive, AuditLog, Connections, DeadLetters, EngineStores, Jobs, Ledger, QueueControl,
+    Queues, Random, Stories, Workspaces,
 };
 use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
 
@@ -37,7 +37,7 @@ pub struct World {
     /// The engine's time.
     pub clock: FakeClock,
     engine: Box<dyn Engine>,
-    stores: Stores,
+    stores: EngineStores,
     random: SeededRandom,
     compacting: bool,
     /// See [`Factory::many`](super::Factory::many).

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run_alone;
 use storybus_testkit::faulty::{self, Plan};
-use storybus_testkit::suite::{Behaviour, Engine, Factory, MemoryFactory, Stores, check};
+use storybus_testkit::suite::{Behaviour, Engine, EngineStores, Factory, MemoryFactory, check};
 
 mod memory {
     fn in_memory(behaviour: &super::Behaviour) {
@@ -23,7 +23,7 @@ struct Wrapped(Box<dyn Engine>);
 
 #[async_trait]
 impl Engine for Wrapped {
-    fn stores(&self) -> Stores {
+    fn stores(&self) -> EngineStores {
         faulty::stores(&self.0.stores(), &(Arc::new(Plan::new()) as _))
     }
 

@@ -17,7 +17,7 @@ use storybus_aws::{Aws, Config};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Random};
 use storybus_testaws::{Emulator, tables};
-use storybus_testkit::suite::{Ability, Engine, Factory, Stores, World};
+use storybus_testkit::suite::{Ability, Engine, EngineStores, Factory, World};
 use storybus_testkit::{FakeClock, PlainHasher, SeededRandom};
 
 use activity::Followed;
@@ -129,7 +129,7 @@ impl AwsEngine {
 
 #[async_trait]
 impl Engine for AwsEngine {
-    fn stores(&self) -> Stores {
+    fn stores(&self) -> EngineStores {
         let (aws, random) = (&self.aws, &self.random);
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
         let connections = Arc::new(aws.connections(clock.clone(), random.clone()));
@@ -143,7 +143,7 @@ impl Engine for AwsEngine {
             random.clone(),
         );
         let ports = aws.ports(clock.clone(), random.clone(), Arc::new(PlainHasher));
-        Stores {
+        EngineStores {
             activity: self.activity.clone(),
             queues: Arc::new(Moved {
                 port: queues,

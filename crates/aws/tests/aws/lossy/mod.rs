@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use storybus_aws::Aws;
 use storybus_testkit::FakeClock;
 use storybus_testkit::memory::{Claims, Memory};
-use storybus_testkit::suite::{Ability, Engine, Factory, Report, Stores, exercise};
+use storybus_testkit::suite::{Ability, Engine, EngineStores, Factory, Report, exercise};
 
 use storybus_testaws::{Fault, Proxy};
 
@@ -26,8 +26,8 @@ pub(crate) struct Half {
 
 #[async_trait]
 impl Engine for Half {
-    fn stores(&self) -> Stores {
-        Stores {
+    fn stores(&self) -> EngineStores {
+        EngineStores {
             ledger: Arc::new(self.aws.ledger()),
             ..self.memory.stores()
         }

@@ -9,7 +9,7 @@ use storybus_core::ops::publish::{PublishRequest, Published};
 use storybus_core::{Bus, Settings};
 use storybus_testkit::memory::Memory;
 use storybus_testkit::simulation::Message;
-use storybus_testkit::suite::{Stores, sample};
+use storybus_testkit::suite::{EngineStores, sample};
 use storybus_testkit::{FakeClock, SeededRandom};
 
 use crate::wire::Wire;
@@ -26,7 +26,7 @@ impl Producer {
         let clock = FakeClock::automatic();
         let shared = Arc::new(clock.clone());
         let memory = Arc::new(Memory::new(shared.clone()));
-        let stores = Stores {
+        let stores = EngineStores {
             ledger: Arc::new(wire.aws.ledger()),
             topic: Arc::new(wire.aws.topic()),
             ..memory.stores()

@@ -15,7 +15,7 @@ use storybus_sqlite::{OpenError, Store, StoreOptions};
 use storybus_testkit::FakeClock;
 use storybus_testkit::executor::run;
 use storybus_testkit::suite::sample::Letter;
-use storybus_testkit::suite::{Engine, Stores, World};
+use storybus_testkit::suite::{Engine, EngineStores, World};
 use tempfile::TempDir;
 
 /// A store on a fake clock.
@@ -126,7 +126,7 @@ pub(crate) fn world(store: &Store, clock: &FakeClock) -> World {
 
     #[async_trait]
     impl Engine for Borrowed {
-        fn stores(&self) -> Stores {
+        fn stores(&self) -> EngineStores {
             self.0.stores()
         }
 
@@ -144,7 +144,7 @@ pub(crate) fn world(store: &Store, clock: &FakeClock) -> World {
 
 #[async_trait]
 impl Engine for SqliteEngine {
-    fn stores(&self) -> Stores {
+    fn stores(&self) -> EngineStores {
         self.store.stores()
     }
 
