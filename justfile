@@ -18,9 +18,9 @@ test-long: (ci "program_tests" "long_tests" "explorations")
 # The tests of the bus on AWS, on an emulator
 test-aws: (ci "aws_tests")
 
-# Every small schedule of publishes and jobs, in a few minutes; `test` tries a part of them
+# Every small schedule of publishes, pushes and jobs, on each engine; `test` tries a part of them
 explore:
-    STORYBUS_EXPLORE=whole just ci explorations long_tests
+    STORYBUS_EXPLORE=whole just ci tests long_tests aws_tests
 
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:

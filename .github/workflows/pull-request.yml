@@ -1,10 +1,13 @@
 # Runs .ci/run, which has the list of checks, for every pull request and for main.
+# Each night it runs with the long form of every exploration.
 name: pull request
 
 on:
   pull_request:
   push:
     branches: [main]
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
@@ -24,6 +27,7 @@ jobs:
       options: --init --privileged
     env:
       STORYBUS_CI_CACHE: /var/cache/storybus-ci
+      STORYBUS_EXPLORE: ${{ github.event_name == 'schedule' && 'whole' || '' }}
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}

@@ -93,10 +93,14 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     check(told == [1, 1], "the alarms of an older consumer did not get the address")
 
 
-def pipeline(stack: Stack) -> None:
+def pipeline(stack: Stack, bundle: pathlib.Path) -> None:
     """Deploys as the release workflow does, which names no parameter and no tag."""
     parameters = stack.parameters()
-    local.step(local.env(stack.address), "stack", "--build-dir", local.HOME / "build", stack.name)
+    # The bundle stands for a build, which SAM would zip again. One program tells the architecture.
+    (bundle / "PublishFunction").symlink_to(local.HOME / "build/PublishFunction")
+    template = bundle / "template.yaml"
+    template.write_text(template.read_text().replace("NEW: code", "NEW: release"))
+    local.step(local.env(stack.address), "stack", "--build-dir", bundle, stack.name)
     check(stack.parameters() == parameters, f"deploy/stack changed {parameters}")
     tags = {tag["Key"]: tag["Value"] for tag in stack.describe()["Tags"]}
     check(tags == TAGS, f"deploy/stack left the tags {tags}")
@@ -131,7 +135,7 @@ def run(source: Stack, old: pathlib.Path | None) -> str:
         stack = Stack(prefix + unique_name(), source.address, directory / "credentials.json")
         bundle = make_bundle(directory)
         upgrade(stack, source, old, bundle)
-        pipeline(stack)
+        pipeline(stack, bundle)
         stack.delete()
         module(source, bundle, directory / "module.json")
     return f"from {old or 'the same release'}: kept parameters, resources and messages"

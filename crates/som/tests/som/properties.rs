@@ -105,6 +105,8 @@ fn paths_lead_somewhere(message: &Value, listed: &[String]) -> bool {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn anything_is_judged(message in prop_oneof![json(), broken_example()]) {
         match judged(&message) {

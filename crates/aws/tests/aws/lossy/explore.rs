@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use storybus_testkit::faulty::Call;
-use storybus_testkit::simulation::{Explored, Limits, Message, Prologue, sequence_over, wander_over};
+use storybus_testkit::simulation::{
+    Explored, Limits, Message, Prologue, by_length, sequence_over, wander_over,
+};
 
 use crate::lossy::Lossy;
 use storybus_testaws::Fault;
@@ -30,20 +32,21 @@ fn beside<T>(work: impl FnOnce() -> T) -> T {
 /// Whatever one call of an attempt meets, and whoever comes next, at whatever time.
 #[test]
 fn one_attempt_after_the_other() {
+    let attempts = by_length(1, 2, 2);
     let all = beside(|| {
         let published = prologue(&[(Message::snapshot(1), None)], 0);
-        let mut all = sequence_over(&Lossy(&[]), &published, &[Message::snapshot(2)], 2);
+        let mut all = sequence_over(&Lossy(&[]), &published, &[Message::snapshot(2)], attempts);
         all.add(sequence_over(
             &Lossy(&[]),
             &prologue(&[], 0),
             &[Message::event()],
-            2,
+            attempts,
         ));
         all
     });
     println!("aws, one after the other: {all}");
     all.assert_kept();
-    assert!(all.schedules >= 100, "{all}");
+    assert!(all.schedules >= by_length(15, 100, 100), "{all}");
 }
 
 /// Attempts that run into each other, with faults and pauses, as seeds have it.
@@ -78,11 +81,11 @@ fn at_random(faults: &'static [Fault], seeds: u64) -> Explored {
 
 #[test]
 fn many_attempts_at_random() {
-    println!("aws, many at random: {}", at_random(&[], 25));
+    println!("aws, many at random: {}", at_random(&[], by_length(4, 25, 25)));
 }
 
 #[test]
 fn many_attempts_whose_answers_are_lost() {
-    let all = at_random(&[Fault::AnswerLost, Fault::None, Fault::None], 5);
+    let all = at_random(&[Fault::AnswerLost, Fault::None, Fault::None], by_length(2, 5, 5));
     println!("aws, many whose answers are lost: {all}");
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use storybus_testkit::simulation::by_length;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -17,6 +18,14 @@ pub(crate) enum Fate {
     DiesBefore,
     /// The process dies before it has the answer.
     DiesAfter,
+}
+
+impl Fate {
+    /// The calls at which a test tries it. In the short form, the three fates take turns.
+    pub(crate) fn calls(self) -> impl Iterator<Item = usize> {
+        let step = by_length(3, 1, 1);
+        (self as usize % step..).step_by(step)
+    }
 }
 
 #[derive(Debug)]

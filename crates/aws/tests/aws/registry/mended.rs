@@ -231,7 +231,7 @@ async fn nothing_is_published_to_a_topic_that_is_half_made() {
     let world = World::new().await;
     let mut number = 0;
     for fate in [Fate::Refused, Fate::DiesBefore, Fate::DiesAfter] {
-        for at in 0.. {
+        for at in fate.calls() {
             let n = format!("{}x{at}x", fate as u8);
             let what = format!("{fate:?} at call {at}");
             world.make_workspace(&world.aws, &n).await.unwrap();
@@ -270,7 +270,7 @@ async fn nothing_is_published_to_a_topic_that_is_half_made() {
             }
             world.remove_workspace(&world.aws, &n).await.unwrap();
             if done {
-                assert!(at > 5);
+                assert!(gate.calls() > 5);
                 break;
             }
         }

@@ -187,7 +187,7 @@ impl World {
 /// Does some work, stopped at each of its calls in each way, and looks what is left.
 async fn at_every_call(before: &[Work], work: Work, consumer: bool) {
     for fate in [Fate::Refused, Fate::DiesBefore, Fate::DiesAfter] {
-        for at in 0.. {
+        for at in fate.calls() {
             // A deployment for each case: a sweep pauses for each workspace, so leftovers would slow it.
             let world = World::new().await;
             let n = format!("{}x{at}x", fate as u8);
@@ -203,7 +203,7 @@ async fn at_every_call(before: &[Work], work: Work, consumer: bool) {
             };
             if gate.calls() <= at {
                 assert!(matches!(answer, Some(Ok(()))), "{what}: {answer:?}");
-                assert!(at > 1);
+                assert!(gate.calls() > 1);
                 break;
             }
             let agrees = async || {

@@ -167,6 +167,8 @@ impl Bus {
         let files = std::fs::read_dir(&self.data).expect("the data");
         let largest = files
             .flatten()
+            // The reserve never grows, and is far larger than the data.
+            .filter(|file| file.file_name() != "reserve")
             .filter_map(|file| Some(file.metadata().ok()?.len()))
             .max();
         let mut command = Command::new("sh");

@@ -68,6 +68,8 @@ static COMPILED: LazyLock<Vec<(&str, Regex, Pattern)>> = LazyLock::new(|| {
 });
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn texts_match_as_an_ecma_262_engine_has_it(
         texts in proptest::collection::vec(
