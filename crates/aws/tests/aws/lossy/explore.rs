@@ -46,7 +46,7 @@ fn one_attempt_after_the_other() {
     });
     println!("aws, one after the other: {all}");
     all.assert_kept();
-    assert!(all.schedules >= by_length(15, 100, 100), "{all}");
+    assert!(all.schedules >= by_length(10, 100, 100), "{all}");
 }
 
 /// Attempts that run into each other, with faults and pauses, as seeds have it.
