@@ -1282,7 +1282,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-publish
-      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
+      AlarmDescription: The newest version crashed, timed out or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1310,7 +1310,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-pull
-      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
+      AlarmDescription: The newest version crashed, timed out or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1338,7 +1338,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-token
-      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
+      AlarmDescription: The newest version crashed, timed out or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1366,7 +1366,7 @@ Resources:
     Condition: IsGradual
     Properties:
       AlarmName: !Sub ${AWS::StackName}-release-admin
-      AlarmDescription: The newest version crashed or answered 500 in more than 1% of its calls in five minutes. Its log says why.
+      AlarmDescription: The newest version crashed, timed out or answered 500 in more than 1% of its calls in five minutes. Its log says why.
       Metrics:
         - {Id: rate, Expression: "(FILL(crashes, 0) + FILL(errors, 0)) / calls"}
         - Id: calls
@@ -1962,7 +1962,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-push
-      AlarmDescription: Lambda had no free instance, so pushes come 90 seconds later. Find the slow endpoints, or raise `PushConcurrency` or the account's concurrency.
+      AlarmDescription: Lambda had no free instance, so pushes come 90 seconds later. Find slow endpoints with `storybus status`, or raise the account's concurrency, and `PushConcurrency` if it is set.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-push"}]
@@ -2074,7 +2074,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
+      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2106,7 +2106,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-dead-letters-failed
-      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
+      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters-failed.fifo"}]
@@ -2122,7 +2122,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-replay-failed
-      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
+      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay-failed.fifo"}]
@@ -2138,7 +2138,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-redrive-failed
-      AlarmDescription: A function failed on a message many times, which is now in `STACK-FUNCTION-failed.fifo`. Read the log and correct the cause. Then move it back with `aws sqs start-message-move-task`.
+      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive-failed.fifo"}]
@@ -2267,7 +2267,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-records-left
-      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished until its producer retries, as an outbox does. The log of `publish` has its `message_id` and `connection`.
+      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished. Do nothing if its producer retries, as an outbox does. The log of `publish` has its `message_id` and `connection`.
       Namespace: StoryBus
       MetricName: RecordsLeft
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
