@@ -4,6 +4,7 @@
 //! stories that were reset have an entry, and it goes with the last clone of its message.
 
 use std::collections::BTreeMap;
+#[cfg(feature = "http")]
 use std::collections::btree_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -24,8 +25,10 @@ pub fn held_story_epoch(message_id: MessageId) -> Option<u64> {
 }
 
 /// Keeps a message's epoch known.
+#[cfg(feature = "http")]
 pub(crate) struct HeldEpoch(MessageId);
 
+#[cfg(feature = "http")]
 impl HeldEpoch {
     pub(crate) fn new(envelope: &str, epoch: u64) -> Option<Self> {
         let message_id = crate::message_id_of(envelope.as_bytes())?.parse().ok()?;
@@ -36,6 +39,7 @@ impl HeldEpoch {
     }
 }
 
+#[cfg(feature = "http")]
 impl Drop for HeldEpoch {
     fn drop(&mut self) {
         if let Entry::Occupied(mut held) = epochs().entry(self.0) {

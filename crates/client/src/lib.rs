@@ -79,7 +79,6 @@ pub use self::{
     signer::Signer,
     worker::{ConsumerHealth, ConsumerState, Worker},
 };
-#[cfg(feature = "http")]
 pub use held_epochs::held_story_epoch;
 pub use storybus_protocol::pull::{ReceivedMessage, Unsettled};
 #[cfg(feature = "http")]
