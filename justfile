@@ -103,7 +103,7 @@ libraries: (ci "program")
     cargo test --no-default-features --test bus ten_times -- --ignored
 
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
-libraries-released COMMIT="6fc1f07": (ci "program")
+libraries-released COMMIT="276bbc35": (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
 # The serverless example on the emulator of AWS, in both languages, while its functions are killed
@@ -121,7 +121,7 @@ as4-interop INVOICES="300":
     cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
     STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
 
-# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, and a control that must show copies; needs Java 17 and Maven. OPENAS2 adds an installed one
+# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, proxies, and a control that must show copies; needs Java 17, Maven, nginx and Varnish. OPENAS2 adds an installed one
 edi-gateways OPENAS2="" INVOICES="300":
     cargo build --no-default-features
     STORYBUS_OPENAS2={{ quote(OPENAS2) }} STORYBUS_INVOICES={{ INVOICES }} .ci/edi-gateways target/debug/storybus

@@ -3,7 +3,7 @@
 --
 -- On PostgreSQL, roles need these rights in addition to those on sender_log:
 --
---     GRANT SELECT, INSERT, UPDATE ON edi_requests, edi_references TO relay;
+--     GRANT SELECT, INSERT, UPDATE ON edi_requests, edi_references, edi_numbers TO relay;
 --     GRANT SELECT, INSERT ON edi_evidence TO relay;
 --     GRANT SELECT, INSERT ON edi_references TO application;
 --     GRANT SELECT, INSERT, UPDATE ON edi_numbers TO application;

@@ -10,6 +10,7 @@ use storybus_sender::outbox::{ArrivalStatus, Conn, State};
 
 use crate::crypto::offload;
 use crate::error::Error;
+use crate::interchange::element::is_document_number;
 use crate::interchange::{self, Acknowledgment, Interchange, Reference, Status};
 use crate::receipts::Applied;
 use crate::rule;
@@ -227,7 +228,7 @@ async fn subject(
         }
         // A correction has taken over the number of its original, which may still get acknowledgments.
         if found.len() > 1
-            && readings.len() == 1
+            && readings.iter().all(|it| is_document_number(&it.name))
             && let Some(interchange) = &acknowledgment.interchange
         {
             let named = holders(conn, target, reply, interchange).await?;
@@ -248,7 +249,9 @@ async fn subject(
         found.sort_by_key(rank);
         let Some(best) = found.first() else {
             let missing = |it: &Reference| format!("no sent message has {} {}", it.name, it.value);
-            faults.extend(readings.iter().map(missing));
+            // An 824 without a type has a reading for each kind of invoice.
+            let shown = if readings.len() > 2 { 1 } else { readings.len() };
+            faults.extend(readings[..shown].iter().map(missing));
             continue;
         };
         let mut others = found.iter().filter(|other| other.holder.id != best.holder.id);

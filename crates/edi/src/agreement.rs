@@ -108,6 +108,17 @@ impl Agreement {
         meet && self.domain().eq_ignore_ascii_case(other.domain())
     }
 
+    /// Everything of it that a request built now would depend on. It is stored as a hash, so keep its form.
+    pub(crate) fn request_settings(&self, now: Millis) -> serde_json::Value {
+        let keys = self.keys();
+        let certificates = [&keys.identity.certificate, keys.recipient(now)].map(|it| it.fingerprint());
+        let profile = match self {
+            Self::As2(profile) => profile.request_settings(),
+            Self::As4(profile) => profile.request_settings(),
+        };
+        serde_json::json!([self.domain(), certificates, profile])
+    }
+
     pub(crate) fn request(
         &self,
         message: Outgoing<'_>,

@@ -9,7 +9,7 @@ use storybus_sender::{Key, Message, Target};
 
 use crate::error::{ConfigError, Error};
 use crate::interchange::element::{Element, is_document_number};
-use crate::interchange::{Interchange, NAMES, Reference};
+use crate::interchange::{APPLICATION_ADVICE, Interchange, NAMES, Reference};
 use crate::rule;
 
 /// The references that acknowledgments name, and the numbers of documents. They are unique by default.
@@ -177,11 +177,16 @@ impl Checks {
         }
     }
 
-    /// An acknowledgment is not acknowledged itself.
+    /// An acknowledgment is not acknowledged itself, but for an 824, which gets a 997.
     pub(crate) fn ack_within(&self, interchange: &Interchange) -> Option<Duration> {
         self.ack
             .as_ref()
-            .filter(|_| interchange.acknowledgments.is_empty())
+            .filter(|_| {
+                interchange
+                    .acknowledgments
+                    .iter()
+                    .all(|it| it.kind == APPLICATION_ADVICE)
+            })
             .map(|ack| ack.within.0)
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONNECTION, HOST, PROXY_AUTHORIZATION, USER_AGENT};
-use http::{Extensions, HeaderMap, HeaderValue, Request, Uri};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Uri};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1;
 use hyper::rt::{Read, Write};
@@ -87,8 +87,9 @@ impl Connector {
     }
 
     /// It reads one byte more of the answer than an MDN may have.
-    pub(crate) async fn post(
+    pub(crate) async fn send(
         &self,
+        method: Method,
         url: &Url,
         headers: HeaderMap,
         body: Bytes,
@@ -107,7 +108,7 @@ impl Connector {
         .await
         .unwrap_or_else(|| Err("the host does not answer".into()))
         .map_err(|why| not_connected(&*why))?;
-        let request = request(url, proxy.as_ref(), headers, body)
+        let request = request(method, url, proxy.as_ref(), headers, body)
             .await
             .map_err(|why| not_connected(&*why))?;
         let left = limit.saturating_sub(self.clock.elapsed().saturating_sub(began));
@@ -224,6 +225,7 @@ async fn driving<T>(connection: impl Future, work: impl Future<Output = T>) -> T
 }
 
 async fn request(
+    method: Method,
     url: &Url,
     proxy: Option<&Intercept>,
     given: HeaderMap,
@@ -235,7 +237,9 @@ async fn request(
         Some(_) => &url[..Position::AfterQuery],
         None => &url[Position::BeforePath..Position::AfterQuery],
     };
-    let mut request = Request::post(target)
+    let mut request = Request::builder()
+        .method(method)
+        .uri(target)
         .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
         .header(USER_AGENT, concat!("storybus/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderName;
+use http::header::CACHE_CONTROL;
+use http::{HeaderName, HeaderValue, Method};
 use storybus_client::http::{NoReply, NoReplyKind, Options, Reply, within};
 use storybus_protocol::time::Millis;
 use storybus_sender::answer::{Answer, Left};
+use storybus_sender::message::PayloadHash;
 use storybus_sender::ports::Clock;
 use storybus_sender::transport::Schedule;
 use storybus_sender::transport::connection::{
-    ConnectionSettings, CredentialHeaders, OAuth2Client, PartnerCredentials,
+    ConnectionSettings, CredentialHeaders, OAuth2Client, PartnerCredentials, probe_result,
 };
 use storybus_sender::transport::rest::Span;
 use storybus_sender::{Key, Message, Target};
@@ -31,6 +33,9 @@ use crate::{as2, as4, document_name, http_entity, names, rule};
 
 /// How much longer than its HTTP exchange an attempt may take: it also signs, and writes the database.
 const OVERHEAD: Duration = Duration::from_secs(2);
+
+/// Longer than a relay waits for a probe, so that the relay judges a partner that does not answer.
+const PROBE_LIMIT: Duration = Duration::from_mins(1);
 
 /// A trading partner.
 pub struct Partner {
@@ -140,6 +145,12 @@ impl Partner {
         !self.memory.is_zero()
     }
 
+    /// Whether it sends a message again after 503 with `Retry-After`, although the partner does not deduplicate.
+    #[must_use]
+    pub fn risks_copies(&self) -> bool {
+        self.trusts_retry_after && !self.dedupes()
+    }
+
     /// Whether its receipts arrive in requests of their own.
     #[must_use]
     pub fn sends_receipts_later(&self) -> bool {
@@ -198,6 +209,26 @@ impl Partner {
         Ok(())
     }
 
+    /// Changes with every setting that goes into a stored request.
+    pub(crate) fn settings_hash(&self) -> String {
+        let agreement = self.agreement.request_settings(self.now());
+        let settings = serde_json::json!([agreement, self.content_type, self.keeps_file_names]);
+        PayloadHash::of(settings.to_string().as_bytes()).to_string()
+    }
+
+    /// Sends `HEAD` to its URL.
+    pub(crate) async fn probe(&self) -> Result<(), Answer> {
+        // Without credentials, the next attempt sends nothing either, and says why.
+        let Ok(CredentialHeaders { mut headers, .. }) = self.credentials.headers().await else {
+            return Ok(());
+        };
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        let reply = self
+            .connector
+            .send(Method::HEAD, &self.url, headers, Bytes::new(), PROBE_LIMIT);
+        probe_result(reply.await)
+    }
+
     pub(crate) fn rules(&self) -> Rules {
         Rules {
             requires_mic: self.agreement.requires_mic(),
@@ -254,7 +285,7 @@ impl Partner {
             headers.extend(credentials.headers.clone());
             let reply = self
                 .connector
-                .post(url, headers, stored.slice_ref(entity.body), left())
+                .send(Method::POST, url, headers, stored.slice_ref(entity.body), left())
                 .await?;
             if !std::mem::take(&mut may_renew) || !self.credentials.renew(&credentials, reply.status).await {
                 return Ok((reply, credentials));

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::anyhow;
 use storybus_edi::{Error, Rejection, Store};
-use storybus_sender::outbox::{EnqueueError, Outbox};
+use storybus_sender::outbox::{EnqueueError, Entry, Outbox};
 use tokio::net::TcpListener;
 
 use crate::exit::{self, Failure};
@@ -26,6 +26,17 @@ pub(super) async fn prepare(outbox: &Outbox, store: &Store) -> Result<(), Failur
 pub(super) async fn rejections(outbox: &Outbox) -> Result<Vec<Rejection>, Failure> {
     match Store::new(outbox.clone()).rejections().await {
         Err(Error::NoTables) => Ok(Vec::new()),
+        found => found.map_err(|error| failed(&outbox.address(), &error)),
+    }
+}
+
+/// The key of the message that a correction waits for. Only EDI partners have corrections.
+pub(super) async fn awaited_original(outbox: &Outbox, entry: &Entry) -> Result<Option<String>, Failure> {
+    if entry.target == super::settings::BUS {
+        return Ok(None);
+    }
+    match Store::new(outbox.clone()).awaited_original(entry).await {
+        Err(Error::NoTables) => Ok(None),
         found => found.map_err(|error| failed(&outbox.address(), &error)),
     }
 }

@@ -58,7 +58,7 @@ pub struct ReceiveArgs {
     /// Recognise a repeated message for this long, at least 1d
     #[arg(long, value_name = "SPAN", default_value = "90d")]
     memory: Span,
-    /// Match incoming CONTRL, APERAK, 997, 999 and TA1 to the messages of this outbox
+    /// Match incoming CONTRL, APERAK, 824, 997, 999 and TA1 to the messages of this outbox
     #[arg(long, value_name = "ADDRESS", env = OUTBOX, hide_env_values = true, value_parser = Sourced(StringValueParser::new()))]
     outbox: Option<Given<String>>,
     #[command(flatten)]

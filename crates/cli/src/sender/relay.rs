@@ -163,6 +163,9 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     let (setup, reloads) = partners::watch(args.partners.as_deref(), move |partners| {
         let is_idle = factory.bus.is_none() && partners.rest.is_empty() && partners.edi.is_empty();
         partners.require(&path, |_| is_idle)?;
+        for warning in partners.warnings() {
+            tracing::warn!("{warning}");
+        }
         Ok(factory.setup(partners))
     })?;
     for rule in args.park.iter().filter(|rule| rule::about(rule).is_none()) {

@@ -29,6 +29,14 @@ it has not, storybus outbox resend KEY --yes.",
 What to do: keep storybus relay --receipts-listen running. It sends the same bytes again if the receipt is overdue.",
     ),
     (
+        "sender.awaiting_original",
+        "The message corrects or cancels a document of an earlier message, which is pending or parked. It is sent when that one is delivered,
+confirmed or dropped. Nothing of it has been sent.
+
+What to do: storybus outbox show KEY --target NAME names the earlier message. If that is parked, settle it. Before you drop it, drop the
+correction too, unless the partner should get it without its original.",
+    ),
+    (
         "sender.relays_ended",
         "Relay after relay ended while it was sending this message, and the time for it is over: it is parked, lest it end the next one too.
 
@@ -169,8 +177,7 @@ A yes is believed, and a message refused for good, only by the bus's own word (b
 
 What to do: compare the URL with what the bus's operator gave you, and ask whoever runs what stands between. A 5xx may pass by itself.\n
 For a REST, AS2 or AS4 partner it is the status of its answer: storybus outbox show KEY --target NAME prints the body. If it also says
-\"may have arrived\", ask the partner before a resend. With trust_retry_after = true in the partner's settings, a 503 or 429 with Retry-After
-parks nothing.\n"
+\"may have arrived\", ask the partner before a resend: a proxy may answer 502, 503 or 504 after it has passed the request on.\n"
     ))
 }
 

@@ -123,6 +123,18 @@ impl Profile {
         })
     }
 
+    pub(crate) fn request_settings(&self) -> serde_json::Value {
+        serde_json::json!([
+            self.from,
+            self.to,
+            self.sign.map(Digest::name),
+            self.encrypt.map(Cipher::name),
+            self.compress,
+            self.signed_receipt,
+            self.receipt_url.as_ref().map(Url::as_str),
+        ])
+    }
+
     /// The digest of signed MDNs, unless a message asks for another.
     pub(crate) fn digest(&self) -> Digest {
         self.sign.unwrap_or(Digest::Sha256)

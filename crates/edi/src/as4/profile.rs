@@ -116,6 +116,20 @@ impl Profile {
             purpose,
         })
     }
+
+    pub(crate) fn request_settings(&self) -> serde_json::Value {
+        let typed = |it: &Typed| [it.value.clone(), it.kind.clone()];
+        let parties = [&self.from, &self.to].map(|party| (typed(&party.id), &party.role));
+        let properties = self.properties.iter().map(|(name, value)| (name, typed(value)));
+        serde_json::json!([
+            parties,
+            typed(&self.purpose.service),
+            self.purpose.action,
+            self.agreement.as_ref().map(typed),
+            self.conversation_id,
+            properties.collect::<Vec<_>>(),
+        ])
+    }
 }
 
 impl fmt::Display for Profile {

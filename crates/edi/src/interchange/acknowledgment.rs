@@ -56,7 +56,7 @@ impl Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Acknowledgment {
-    /// `CONTRL`, `APERAK`, `997`, `999` or `TA1`.
+    /// `CONTRL`, `APERAK`, `824`, `997`, `999` or `TA1`.
     pub kind: String,
     /// The references that may identify its subject, the best first. An empty series matches every series.
     pub subjects: Vec<Reference>,
@@ -67,11 +67,11 @@ pub struct Acknowledgment {
     pub(super) items: Vec<AcknowledgedItem>,
     /// How many transaction sets a 997 or 999 accepts.
     pub(super) accepted_count: Option<usize>,
-    /// Numbers among the subjects that an APERAK may only be quoting.
+    /// Numbers among the subjects that an APERAK or an 824 may only be quoting.
     pub(crate) guesses: Vec<String>,
-    /// The `RFF+ACE` of an APERAK, which tells an original from its correction.
+    /// The `RFF+ACE` of an APERAK or the `OTI08` of an 824, which tells an original from its correction.
     pub(crate) interchange: Option<Reference>,
-    /// Whether its rejection may be that of a copy, or of a neighbouring document.
+    /// Whether its rejection may be none, or that of a copy, of a part, or of a neighbouring document.
     pub(super) is_unclear: bool,
 }
 
@@ -113,6 +113,11 @@ impl Acknowledgment {
         if !matches!(code, "" | "000") && self.errors.len() < MOST {
             self.errors.push(format!("{tag} {code:.8}"));
         }
+    }
+
+    pub(super) fn add_errors(&mut self, errors: Vec<String>) {
+        self.errors.extend(errors);
+        self.errors.truncate(MOST);
     }
 
     fn contrl(&mut self, tag: &str, segment: &Segment<'_>) {
@@ -169,9 +174,17 @@ impl Acknowledgment {
             "P" => Status::MessagesRejected,
             _ => Status::Rejected,
         };
+        // M, W and X reject for a failed security check.
+        let is_known = |place| {
+            matches!(
+                segment.element(place).as_str(),
+                "A" | "E" | "M" | "P" | "R" | "W" | "X"
+            )
+        };
         match tag {
             "TA1" => {
                 let code = segment.element(5);
+                self.is_unclear |= !is_known(4);
                 self.subject("ISA13", segment.element(1), String::new());
                 self.status = if code == "025" {
                     Status::Duplicate
@@ -187,6 +200,7 @@ impl Acknowledgment {
                 status: Status::Received,
             }),
             "AK5" | "IK5" => {
+                self.is_unclear |= !is_known(1);
                 if let Some(item) = self.items.last_mut() {
                     item.status = status(1);
                 }
@@ -196,6 +210,7 @@ impl Acknowledgment {
                 }
             }
             "AK9" => {
+                self.is_unclear |= !is_known(1);
                 // Some partners accept the group although they have rejected a set in it.
                 if self.status != Status::MessagesRejected || status(1) == Status::Rejected {
                     self.status = status(1);
@@ -206,6 +221,13 @@ impl Acknowledgment {
             _ => {}
         }
     }
+}
+
+/// Whether the words of a segment say that the partner had the document before. Error codes are often
+/// the partners' own.
+pub(super) fn mentions_duplicate(segment: &Segment<'_>) -> bool {
+    let text = String::from_utf8_lossy(segment.bytes()).to_lowercase();
+    ["dup", "already"].iter().any(|word| text.contains(word))
 }
 
 /// Adds what a segment says. `message` is the type of the message that it is in.

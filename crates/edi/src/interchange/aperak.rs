@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reference;
-use super::acknowledgment::{Acknowledgment, MOST, Status};
+use super::acknowledgment::{Acknowledgment, MOST, Status, mentions_duplicate};
 use super::segment::Segment;
 
 const INVOICE: &str = "invoice";
@@ -80,46 +80,91 @@ struct Mention {
     error: Option<usize>,
 }
 
+/// What the `BGM` of an APERAK says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HeaderVerdict {
+    /// Nothing, so an `ERC` may be a warning or a partner's code for success.
+    Open,
+    Accepts,
+    AcceptsWithErrors,
+    /// It is an application error message.
+    ReportsErrors,
+    RejectsAll,
+    /// It accepts and rejects.
+    Contradictory,
+}
+
+impl HeaderVerdict {
+    /// The message function (1225) and the response type (4343) decide, or else the document name (1001).
+    fn from_bgm(segment: &Segment<'_>) -> Self {
+        let function = match segment.element(3).as_str() {
+            "27" => Some(Self::RejectsAll),
+            "30" | "34" => Some(Self::AcceptsWithErrors),
+            "6" | "29" => Some(Self::Accepts),
+            _ => None,
+        };
+        let response = match segment.element(4).as_str() {
+            "RE" => Some(Self::RejectsAll),
+            "CA" => Some(Self::AcceptsWithErrors),
+            "AP" => Some(Self::Accepts),
+            _ => None,
+        };
+        match (function, response) {
+            // "Confirmation" says only that this is an answer.
+            (_, Some(response)) if segment.element(3) == "6" => response,
+            (Some(one), Some(other)) if (one == Self::RejectsAll) != (other == Self::RejectsAll) => {
+                Self::Contradictory
+            }
+            (Some(verdict), _) | (None, Some(verdict)) => verdict,
+            (None, None) => match segment.element(1).as_str() {
+                "312" => Self::Accepts,
+                "313" => Self::ReportsErrors,
+                _ => Self::Open,
+            },
+        }
+    }
+
+    fn status(self) -> Status {
+        match self {
+            Self::Open => Status::Received,
+            Self::Accepts => Status::Accepted,
+            Self::AcceptsWithErrors => Status::AcceptedWithErrors,
+            Self::ReportsErrors | Self::RejectsAll | Self::Contradictory => Status::Rejected,
+        }
+    }
+}
+
+/// Partners write `ERC+0`, `ERC+000` and the like for "no error".
+fn is_success(code: &str) -> bool {
+    !code.is_empty() && code.bytes().all(|byte| byte == b'0')
+}
+
 #[derive(Debug)]
 pub(super) struct Aperak {
-    status: Status,
+    verdict: HeaderVerdict,
     errors: Vec<String>,
     mentions: Vec<Mention>,
     qualifiers: BTreeSet<String>,
-    rejects_all: bool,
     says_duplicate: bool,
 }
 
 impl Aperak {
     pub(super) fn new() -> Self {
         Self {
-            status: Status::Received,
+            verdict: HeaderVerdict::Open,
             errors: Vec::new(),
             mentions: Vec::new(),
             qualifiers: BTreeSet::new(),
-            rejects_all: false,
             says_duplicate: false,
         }
     }
 
     pub(super) fn read(&mut self, tag: &str, segment: &Segment<'_>) {
-        // Error codes are the partners' own, so only their words can tell.
         if matches!(tag, "ERC" | "FTX") {
-            let text = String::from_utf8_lossy(segment.bytes()).to_lowercase();
-            self.says_duplicate |= ["dup", "already"].iter().any(|word| text.contains(word));
+            self.says_duplicate |= mentions_duplicate(segment);
         }
         match tag {
-            // The message function (1225) decides, or else the document name (1001).
-            "BGM" => {
-                self.rejects_all = segment.element(3) == "27";
-                self.status = match (segment.element(3).as_str(), segment.element(1).as_str()) {
-                    ("27", _) => Status::Rejected,
-                    ("30" | "34", _) => Status::AcceptedWithErrors,
-                    ("6" | "29", _) | (_, "312") => Status::Accepted,
-                    (_, "313") => Status::Rejected,
-                    _ => Status::Received,
-                };
-            }
+            "BGM" => self.verdict = HeaderVerdict::from_bgm(segment),
             "DOC" => self.mention(Rank::Document, segment.element(2), segment.element(1)),
             "RFF" => {
                 let code = segment.element(1);
@@ -154,7 +199,7 @@ impl Aperak {
         );
         let assigned: BTreeSet<usize> = subjects.iter().filter_map(|mention| mention.error).collect();
         let general = (0..self.errors.len()).filter(|error| !assigned.contains(error));
-        let mut blank = Acknowledgment::new("APERAK", self.status);
+        let mut blank = Acknowledgment::new("APERAK", self.verdict.status());
         let related = self.mentions.iter().find(|it| it.rank == Rank::Related);
         blank.interchange = related.map(|it| Reference {
             name: "UNB.0020".to_owned(),
@@ -165,7 +210,14 @@ impl Aperak {
         let is_interleaved = best == Some(Rank::Document)
             && !assigned.is_empty()
             && subjects.iter().any(|it| it.error.is_none());
-        blank.is_unclear = self.says_duplicate || (is_interleaved && !self.rejects_all);
+        let is_clear = match self.verdict {
+            HeaderVerdict::RejectsAll => true,
+            HeaderVerdict::ReportsErrors => {
+                !is_interleaved && !self.errors.iter().any(|code| is_success(code))
+            }
+            _ => false,
+        };
+        blank.is_unclear = self.says_duplicate || !is_clear;
         general
             .take(MOST)
             .for_each(|error| blank.aperak_error(&self.errors[error]));
@@ -213,6 +265,9 @@ impl Acknowledgment {
     }
 
     fn aperak_error(&mut self, code: &str) {
+        if is_success(code) {
+            return;
+        }
         self.error("ERC", code);
         self.status = match self.status {
             Status::Accepted | Status::AcceptedWithErrors => Status::AcceptedWithErrors,

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::acknowledgment::{AcknowledgedItem, Acknowledgment, Status};
 use super::element::is_document_number;
-use super::{Interchange, Reference};
+use super::{APPLICATION_ADVICE, Interchange, Reference};
 
 /// An EDIFACT message or an X12 transaction set.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +15,14 @@ pub(crate) struct InterchangeDocument {
     pub(super) group_kind: String,
     /// Its part of the interchange's references. The first is its control number.
     pub(crate) references: Range<usize>,
+    /// Only of a marked correction: its number in the series that releases up to 0.5.0 have stored.
+    pub(crate) former_number: Option<Reference>,
+}
+
+impl InterchangeDocument {
+    pub(crate) fn is_correction(&self) -> bool {
+        self.former_number.is_some()
+    }
 }
 
 /// What one acknowledgment says about one document.
@@ -97,7 +105,7 @@ impl<'a> DocumentIndex<'a> {
     fn scope(&self, subject: &Reference) -> Vec<usize> {
         let lookup = match subject.name.as_str() {
             "GS06" => DocumentLookup::Group(without_zeros(&subject.value)),
-            "BGM.1004" => DocumentLookup::Number(&subject.value),
+            name if is_document_number(name) => DocumentLookup::Number(&subject.value),
             _ => return (0..self.sent.documents.len()).collect(),
         };
         let fits = |position: &usize| {
@@ -121,9 +129,14 @@ impl<'a> DocumentIndex<'a> {
         subject: &Reference,
     ) -> BTreeMap<usize, DocumentStatus> {
         let scope = self.scope(subject);
+        if acknowledgment.kind == APPLICATION_ADVICE {
+            return self.advised(acknowledgment, subject, scope);
+        }
         let status = match acknowledgment.status {
             Status::Duplicate => DocumentStatus::Received,
-            Status::Rejected if acknowledgment.is_unclear => DocumentStatus::Unclear,
+            Status::Rejected | Status::MessagesRejected if acknowledgment.is_unclear => {
+                DocumentStatus::Unclear
+            }
             Status::Accepted | Status::AcceptedWithErrors
                 if acknowledgment
                     .accepted_count
@@ -148,6 +161,39 @@ impl<'a> DocumentIndex<'a> {
                 return self.itemized(acknowledgment, subject, &scope);
             }
             other => other.into(),
+        };
+        scope.into_iter().map(|position| (position, status)).collect()
+    }
+
+    /// An 824 is about a whole group, or has an item for one transaction set. It says nothing of the others.
+    fn advised(
+        &self,
+        advice: &Acknowledgment,
+        subject: &Reference,
+        mut scope: Vec<usize>,
+    ) -> BTreeMap<usize, DocumentStatus> {
+        let mut is_identified = true;
+        if let Some(item) = advice.items.first() {
+            if let Some(control) = &item.message
+                && (subject.name == "GS06" || scope.len() > 1)
+            {
+                let named = self.find(DocumentLookup::Message(None, without_zeros(control)));
+                let named: Vec<_> = named
+                    .iter()
+                    .copied()
+                    .filter(|it| scope.binary_search(it).is_ok())
+                    .collect();
+                is_identified = !named.is_empty();
+                if is_identified {
+                    scope = named;
+                }
+            }
+            is_identified &= scope.len() == 1;
+        }
+        let status = match DocumentStatus::from(advice.status) {
+            DocumentStatus::Rejected if advice.is_unclear || !is_identified => DocumentStatus::Unclear,
+            DocumentStatus::Accepted if advice.is_unclear || !is_identified => DocumentStatus::Received,
+            status => status,
         };
         scope.into_iter().map(|position| (position, status)).collect()
     }

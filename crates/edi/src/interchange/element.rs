@@ -14,45 +14,12 @@ const X12_NUMBERS: [(&str, &[&str]); 7] = [
     ("TRN02", &["820", "835"]),
 ];
 
-/// In the series of a correction's number, a checksum of its content follows this. So it may have
-/// the number of its original and of other corrections, and is still sent only once.
-pub(crate) const CORRECTION: &str = " correction ";
-
-/// How a document sets itself apart from an earlier one with the same number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CorrectionMark {
-    /// It changes, replaces or cancels it. There may be one for each content.
-    Change,
-    /// It is a credit memo, of which there is one.
-    Credit,
-}
-
-/// The mark that a segment gives its document, if any.
-pub(super) fn correction_mark(tag: &str, segment: &Segment<'_>) -> Option<CorrectionMark> {
-    let has = |place, codes: &[&str]| codes.contains(&segment.element(place).as_str());
-    // Transaction types (640): corrected, credit invoice, credit memo, debit memo, rebill.
-    let has_type = |place| has(place, &["CO", "CN", "CR", "DR", "RE"]);
-    let is_change = match tag {
-        // Message functions (1225) that cancel, add, delete, change, replace, reissue or reverse.
-        "BGM" => matches!(
-            segment.element(3).parse::<u8>(),
-            Ok(1..=5 | 17..=21 | 33 | 36..=40 | 50 | 52 | 62)
-        ),
-        // The same purposes (353). Many ordinary invoices have the type `DR`.
-        "BIG" if has(7, &["CO", "RE"]) || has(8, &["01", "02", "03", "04", "05", "17", "18", "19", "CO"]) => {
-            true
-        }
-        "BIG" => return has(7, &["CN", "CR"]).then_some(CorrectionMark::Credit),
-        // The correction indicator (202).
-        "B3" => !has(8, &[""]),
-        "B3B" => !has(10, &[""]),
-        // The purpose (353), unless it is an original or a duplicate.
-        "BCD" => !has(11, &["", "00", "07"]),
-        "G01" => has_type(8),
-        "BOS" => has_type(5),
-        _ => false,
-    };
-    is_change.then_some(CorrectionMark::Change)
+/// The elements that have the number of an X12 transaction set of this type, or of any if it is empty.
+pub(super) fn number_names(kind: &str) -> impl Iterator<Item = &'static str> {
+    let invoices: (&str, &[&str]) = ("BIG02", &["810", "811"]);
+    let all = std::iter::once(invoices).chain(X12_NUMBERS);
+    all.filter(move |(_, sets)| kind.is_empty() || sets.contains(&kind))
+        .map(|(name, _)| name)
 }
 
 /// Whether a reference of this name is the number of a document.

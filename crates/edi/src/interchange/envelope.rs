@@ -5,16 +5,16 @@ use std::ops::RangeInclusive;
 
 use super::acknowledgment;
 use super::aperak::Aperak;
+use super::application_advice::{APPLICATION_ADVICE, ApplicationAdvice};
+use super::correction::CorrectionContent;
 use super::document::{InterchangeDocument, without_zeros};
-use super::element::{CORRECTION, CorrectionMark, Element, correction_mark};
+use super::element::Element;
 use super::segment::{Segment, Segments, skip_padding};
 use super::{Interchange, Reference, Standard, SyntaxError};
 
 const INTERCHANGE: usize = 0;
 const GROUP: usize = 1;
 const MESSAGE: usize = 2;
-
-static CHECKSUM: crc::Crc<u64> = crc::Crc::<u64>::new(&crc::CRC_64_XZ);
 
 /// One kind of envelope. Every trailer has a count as element 1 and the reference as element 2.
 struct Level {
@@ -51,12 +51,17 @@ struct Open {
     count: u64,
 }
 
+/// An open message that reports on documents, and is understood only as a whole.
+enum ApplicationReport {
+    Aperak(Aperak),
+    Advice(ApplicationAdvice),
+}
+
 struct Walk<'a> {
     levels: &'static [Level; 3],
     open: Vec<Open>,
     found: Interchange,
-    /// The open message, if it is one.
-    aperak: Option<Aperak>,
+    report: Option<ApplicationReport>,
     /// The elements that the caller asks for, and the document number of the open message.
     wanted: &'a [Element<'a>],
     number: Option<Element<'a>>,
@@ -65,7 +70,7 @@ struct Walk<'a> {
     /// Where the references of the open message begin.
     first_reference: usize,
     /// Of the open message's content, if it is a correction.
-    correction: Option<(CorrectionMark, crc::Digest<'static, u64>)>,
+    correction: Option<CorrectionContent>,
 }
 
 /// What follows the first interchange. Without a trailer, it ends where the next one begins.
@@ -99,7 +104,7 @@ pub(super) fn read(
     let mut segments = Segments::new(standard, bytes)?;
     let mut walk = Walk {
         levels: standard.levels(),
-        aperak: None,
+        report: None,
         wanted,
         number: None,
         seen: BTreeSet::new(),
@@ -147,7 +152,11 @@ impl Walk<'_> {
             let kind = self.open.last().map(|open| open.kind.clone()).unwrap_or_default();
             if level == MESSAGE {
                 self.number = Element::document_number(&kind);
-                self.aperak = (kind == "APERAK").then(Aperak::new);
+                self.report = match kind.as_str() {
+                    "APERAK" => Some(ApplicationReport::Aperak(Aperak::new())),
+                    APPLICATION_ADVICE => Some(ApplicationReport::Advice(ApplicationAdvice::default())),
+                    _ => None,
+                };
                 self.seen.clear();
                 self.first_reference = self.found.references.len() - 1;
             }
@@ -155,9 +164,11 @@ impl Walk<'_> {
             return Ok(());
         }
         if let Some(level) = self.levels.iter().position(|level| level.trailer == tag) {
-            self.found
-                .acknowledgments
-                .extend(self.aperak.take().into_iter().flat_map(Aperak::finish));
+            self.found.acknowledgments.extend(match self.report.take() {
+                Some(ApplicationReport::Aperak(aperak)) => aperak.finish(),
+                Some(ApplicationReport::Advice(advice)) => advice.finish(),
+                None => Vec::new(),
+            });
             return self.trailer(level, segment);
         }
         let kind = match self.open.last_mut() {
@@ -169,16 +180,14 @@ impl Walk<'_> {
             _ => return Err(format!("{tag:.3} is outside of a message")),
         };
         if self.correction.is_none() {
-            self.correction = correction_mark(&tag, segment).map(|mark| (mark, CHECKSUM.digest()));
+            self.correction = CorrectionContent::from_mark(&tag, segment);
         }
-        // A document that is built again has another time of creation (qualifier 137).
-        if let Some((CorrectionMark::Change, checksum)) = &mut self.correction
-            && !(tag == "DTM" && segment.element(1) == "137")
-        {
-            checksum.update(segment.bytes());
+        if let Some(content) = &mut self.correction {
+            content.add(&tag, segment);
         }
-        match &mut self.aperak {
-            Some(aperak) => aperak.read(&tag, segment),
+        match &mut self.report {
+            Some(ApplicationReport::Aperak(aperak)) => aperak.read(&tag, segment),
+            Some(ApplicationReport::Advice(advice)) => advice.read(&tag, segment),
             None => acknowledgment::read(&kind, &tag, segment, &mut self.found.acknowledgments),
         }
         self.note_elements(&tag, segment, &kind);
@@ -310,12 +319,18 @@ impl Walk<'_> {
 
     fn end_document(&mut self) {
         let references = self.first_reference..self.found.references.len();
-        if let Some(((_, checksum), element)) = self.correction.take().zip(self.number)
+        let mut former_number = None;
+        if let Some((content, element)) = self.correction.take().zip(self.number)
             && let Some(number) = self.found.references[references.clone()]
                 .iter_mut()
                 .find(|it| it.name == element.name || it.name == "BGM.1004")
         {
-            number.series += &format!("{CORRECTION}{:x}", checksum.finalize());
+            let [series, former_series] = content.series(&number.series);
+            number.series = series;
+            former_number = Some(Reference {
+                series: former_series,
+                ..number.clone()
+            });
         }
         let group = self.open.last().filter(|open| open.level == GROUP);
         let (group, group_kind) = group
@@ -325,6 +340,7 @@ impl Walk<'_> {
             group,
             group_kind,
             references,
+            former_number,
         });
     }
 }

@@ -4,6 +4,8 @@
 
 mod acknowledgment;
 mod aperak;
+mod application_advice;
+mod correction;
 pub(crate) mod document;
 pub(crate) mod element;
 mod envelope;
@@ -13,6 +15,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 pub use acknowledgment::{Acknowledgment, Status};
+pub(crate) use application_advice::APPLICATION_ADVICE;
+pub(crate) use correction::{CORRECTION, is_change};
 use document::InterchangeDocument;
 use element::Element;
 
@@ -118,7 +122,7 @@ impl Reference {
 }
 
 fn original_series(series: &str) -> &str {
-    series.split(element::CORRECTION).next().unwrap_or_default()
+    series.split(CORRECTION).next().unwrap_or_default()
 }
 
 /// An interchange whose headers, trailers and counts agree.

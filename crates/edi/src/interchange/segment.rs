@@ -66,6 +66,18 @@ impl Segment<'_> {
         &self.bytes
     }
 
+    /// The bytes before an element, and those after it.
+    pub(super) fn around(&self, element: usize) -> [&[u8]; 2] {
+        let separators = self.separators;
+        let mut rest = self.bytes();
+        let mut before = rest;
+        for _ in 0..=element {
+            before = &self.bytes[..self.bytes.len() - rest.len()];
+            rest = separators.split(rest, separators.element).unwrap_or_default().1;
+        }
+        [before, rest]
+    }
+
     fn whole(&self, element: usize) -> &[u8] {
         self.separators.nth(&self.bytes, self.separators.element, element)
     }

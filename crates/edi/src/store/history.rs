@@ -58,7 +58,7 @@ impl Evidence {
 pub enum Wait {
     /// An asynchronous MDN.
     Receipt,
-    /// A CONTRL, APERAK, 997, 999 or TA1.
+    /// A CONTRL, APERAK, 824, 997, 999 or TA1.
     Acknowledgment,
 }
 

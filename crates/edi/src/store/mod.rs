@@ -14,6 +14,7 @@ pub(crate) mod documents;
 pub(crate) mod doubts;
 pub(crate) mod history;
 pub(crate) mod numbers;
+pub(crate) mod originals;
 pub(crate) mod references;
 pub(crate) mod rejections;
 pub(crate) mod release;
@@ -58,14 +59,14 @@ impl Store {
         if has_tables && self.has_latest_index().await? {
             return Ok(false);
         }
-        let mut turn = self.writer.turn().await?;
-        match turn.conn().script(SCHEMA, SCHEMA).await.map_err(Error::from) {
+        let mut session = Session::open(&self.outbox).await?;
+        let created = session.create_tables(SCHEMA).await;
+        session.close().await;
+        match created.map_err(Error::from) {
             // Only the tables' owner may add an index, and they work without it.
-            Err(Error::NoTables) if has_tables => return Ok(false),
-            created => created?,
+            Err(Error::NoTables) if has_tables => Ok(false),
+            created => created.map(|()| true),
         }
-        turn.commit().await?;
-        Ok(true)
     }
 
     /// Whether the tables have the index that only their owner can add. They work without it.

@@ -12,9 +12,12 @@ use super::documents::payload;
 use crate::checks::{Checks, is_identifying};
 use crate::error::Error;
 use crate::interchange::document::without_zeros;
-use crate::interchange::element::CORRECTION;
-use crate::interchange::{Interchange, Reference};
+use crate::interchange::element::is_document_number;
+use crate::interchange::{CORRECTION, Interchange, Reference, is_change};
 use crate::rule;
+
+/// How many of the latest corrections of a document are read again to recognise a rebuilt one.
+const CORRECTIONS_COMPARED: usize = 8;
 
 /// The references of one interchange that are stored.
 #[derive(Debug)]
@@ -24,8 +27,10 @@ pub(crate) struct Reservation {
     /// A JSON array of [`Stored`].
     rows: String,
     count: u64,
-    /// The numbers of its corrections.
-    corrections: BTreeSet<Reference>,
+    /// The numbers of its documents that only one key may use.
+    numbers: BTreeSet<Reference>,
+    /// Those of its corrections, as earlier releases have stored them.
+    former_numbers: BTreeSet<Reference>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -65,12 +70,17 @@ impl Reservation {
         let rows: BTreeSet<_> = stored
             .filter(|row| row.shared == 0 || is_identifying(row.name))
             .collect();
-        let corrections = interchange
+        let numbers = interchange
             .references
             .iter()
-            .filter(|it| it.series != it.original_series());
+            .filter(|it| is_document_number(&it.name) && checks.is_unique(&it.name));
+        let former_numbers = interchange
+            .documents
+            .iter()
+            .filter_map(|it| it.former_number.clone());
         Self {
-            corrections: corrections.cloned().collect(),
+            numbers: numbers.cloned().collect(),
+            former_numbers: former_numbers.collect(),
             sender: interchange.sender.clone(),
             recipient: interchange.recipient.clone(),
             count: rows.len() as u64,
@@ -114,7 +124,7 @@ impl Reservation {
             Arg::Int(id),
             Arg::Text(key),
         ];
-        let mut conflict = self.earlier_correction(conn, &args[1..5]).await?;
+        let mut conflict = self.same_document(conn, &args[1..5]).await?;
         if conn.run(insert, &args).await? != self.count
             && let Some(row) = conn.row(taken, &args[..5]).await?
         {
@@ -130,35 +140,63 @@ impl Reservation {
         Err(Error::refused(rule::REFERENCE_REUSED, detail))
     }
 
-    /// The name, the number and the key of the same correction, if a release that did not know its mark
-    /// has reserved it like an original. `message` is the target, both parties and the id.
-    async fn earlier_correction(
+    /// The name, the number and the key of a document that is the same as one of these, although it is
+    /// reserved in another series. `message` is the target, both parties and the id.
+    async fn same_document(
         &self,
         conn: &mut Conn<'_>,
         message: &[Arg<'_>],
     ) -> Result<Option<[String; 3]>, Error> {
-        if self.corrections.is_empty() {
+        if self.numbers.is_empty() {
             return Ok(None);
         }
         let select = sql!(
-            "SELECT DISTINCT s.id, s.key FROM {rows} CROSS JOIN edi_references AS r CROSS JOIN sender_log AS s
-             WHERE r.reference = value ->> 0 AND r.name = value ->> 1 AND r.series = value ->> 2
-               AND r.target = $2 AND r.sender = $3 AND r.recipient = $4 AND r.released = 0
-               AND s.id = r.message_id AND s.id <> $5"
+            "SELECT DISTINCT r.name, r.reference, r.series, r.message_key, r.message_id,
+                (SELECT s.state FROM sender_log AS s WHERE s.id = r.message_id)
+             FROM {rows} CROSS JOIN edi_references AS r
+             WHERE r.reference = value ->> 0 AND r.name = value ->> 1
+               AND r.target = $2 AND r.sender = $3 AND r.recipient = $4 AND r.released = 0 AND r.message_id <> $5
+             ORDER BY r.message_id DESC"
         );
-        let originals = self
-            .corrections
+        let numbers = self
+            .numbers
             .iter()
-            .map(|it| serde_json::json!([it.value, it.name, it.original_series()]));
-        let originals = originals.collect::<serde_json::Value>().to_string();
+            .map(|it| serde_json::json!([it.value, it.name]));
+        let numbers = numbers.collect::<serde_json::Value>().to_string();
+        let has_corrections = self.numbers.iter().any(|it| it.series != it.original_series());
+        let mut compared = BTreeSet::new();
         for row in conn
-            .rows(select, &[&[Arg::Text(&originals)], message].concat())
+            .rows(select, &[&[Arg::Text(&numbers)], message].concat())
             .await?
         {
-            let sent = Interchange::parse(&payload(conn, row.int(0)?).await?);
-            let mut references = sent.into_iter().flat_map(|sent| sent.references);
-            if let Some(same) = references.find(|it| self.corrections.contains(it)) {
-                return Ok(Some([same.name, same.value, row.text(1)?]));
+            let held = Reference {
+                name: row.text(0)?,
+                value: row.text(1)?,
+                series: row.text(2)?,
+            };
+            let other = row.int(4)?;
+            let state = row.text_or_null(5)?;
+            let unmarked = Reference {
+                series: held.original_series().to_owned(),
+                ..held.clone()
+            };
+            // A later correction that is still pending waits for this very message.
+            let is_waiting =
+                state.as_deref() == Some("pending") && matches!(message, [.., Arg::Int(id)] if other > *id);
+            let is_corrected = is_change(&held.series) && self.numbers.contains(&unmarked) && !is_waiting;
+            if is_corrected || (has_corrections && self.former_numbers.contains(&held)) {
+                return Ok(Some([held.name, held.value, row.text(3)?]));
+            }
+            // Earlier releases have stored a correction like an original, or with its date in the checksum.
+            let is_recent = compared.len() < CORRECTIONS_COMPARED || held == unmarked;
+            if has_corrections && state.is_some() && is_recent && compared.insert(other) {
+                let sent = Interchange::parse(&payload(conn, other).await?);
+                let mut references = sent.into_iter().flat_map(|sent| sent.references);
+                if let Some(same) =
+                    references.find(|it| it.series != it.original_series() && self.numbers.contains(it))
+                {
+                    return Ok(Some([same.name, same.value, row.text(3)?]));
+                }
             }
         }
         Ok(None)
@@ -236,7 +274,7 @@ pub(crate) async fn holders(
         ORDER BY r.released LIMIT 1000"
     );
     let numbers = match subject.name.as_str() {
-        "BGM.1004" => serde_json::json!([{"reference": subject.value}]).to_string(),
+        name if is_document_number(name) => serde_json::json!([{"reference": subject.value}]).to_string(),
         _ => spellings(&subject.value),
     };
     let target = target.map_or("", Target::as_str);

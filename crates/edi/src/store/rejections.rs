@@ -8,7 +8,7 @@ use storybus_sender::{Key, Target};
 use super::Store;
 use crate::error::Error;
 
-/// A message that a CONTRL, APERAK, 997, 999 or TA1 has rejected, whole or in part.
+/// A message that a CONTRL, APERAK, 824, 997, 999 or TA1 has rejected, whole or in part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rejection {

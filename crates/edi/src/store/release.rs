@@ -109,7 +109,11 @@ fn own_references(
     let references = |chosen| -> BTreeSet<[&str; 3]> {
         let all = sent.documents.iter().zip(documents);
         all.filter(|(_, it)| is_chosen(it) == chosen)
-            .flat_map(|(it, _)| &sent.references[it.references.clone()])
+            .flat_map(|(it, _)| {
+                sent.references[it.references.clone()]
+                    .iter()
+                    .chain(&it.former_number)
+            })
             .flat_map(|it| {
                 [it.series.as_str(), it.original_series()].map(|series| [it.value.as_str(), &it.name, series])
             })

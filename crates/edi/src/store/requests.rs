@@ -128,6 +128,7 @@ impl Request {
             expected,
             signed,
         }: &NewRequest,
+        settings_hash: &str,
         ack_within: Option<Duration>,
         now: i64,
     ) -> Result<(), Error> {
@@ -168,12 +169,30 @@ impl Request {
         );
         let record = Record {
             kind: REQUEST,
-            fingerprint: "",
+            fingerprint: settings_hash,
             result: "stored",
             detail: &detail,
             content,
         };
         record.insert(conn, (id, revision), now).await
+    }
+
+    /// The hash of the settings that it was built with. `None`: a release up to 0.5.0 has stored it.
+    pub(crate) async fn settings_hash(&self, conn: &mut Conn<'_>) -> Result<Option<String>, Error> {
+        let select = sql!(
+            "SELECT fingerprint FROM edi_evidence WHERE message_id = $1 AND revision = $2 AND kind = $3"
+        );
+        let args = [
+            Arg::Int(self.message_id),
+            Arg::Int(self.revision),
+            Arg::Text(REQUEST),
+        ];
+        let hash = conn
+            .row(select, &args)
+            .await?
+            .map(|row| row.text(0))
+            .transpose()?;
+        Ok(hash.filter(|hash| !hash.is_empty()))
     }
 
     /// The stored header and body.
@@ -258,17 +277,27 @@ impl Request {
         if !self.progress.is_doubtful {
             return Ok(false);
         }
+        let errors = [Disposition::SenderRejected, Disposition::Failed];
+        Ok(self.has_receipt(conn, &errors).await?
+            && !self.has_receipt(conn, &[Disposition::Processed]).await?)
+    }
+
+    /// Whether a receipt, verified or not, has one of these dispositions.
+    pub(crate) async fn has_receipt(
+        &self,
+        conn: &mut Conn<'_>,
+        dispositions: &[Disposition],
+    ) -> Result<bool, Error> {
         let select = sql!("SELECT fingerprint FROM edi_evidence WHERE message_id = $1 AND revision = $2");
         let rows = conn
             .rows(select, &[Arg::Int(self.message_id), Arg::Int(self.revision)])
             .await?;
         // `receive` begins a fingerprint with the disposition.
-        let has = |disposition: Disposition| {
+        Ok(dispositions.iter().any(|disposition| {
             let start = format!("{disposition:?} ");
             rows.iter()
                 .any(|row| row.text(0).is_ok_and(|it| it.starts_with(&start)))
-        };
-        Ok((has(Disposition::SenderRejected) || has(Disposition::Failed)) && !has(Disposition::Processed))
+        }))
     }
 
     /// An error about the sender may be about this message after all. Its pauses hold back every other

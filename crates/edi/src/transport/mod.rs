@@ -137,6 +137,7 @@ impl Transport for EdiTransport {
         let (content, expected) = match prepare::prepare(partner, &self.store, claimed).await {
             Ok(Prepared::Send(content, expected)) => (content, expected),
             Ok(Prepared::Skip(answer)) => return Delivery::Answered(answer),
+            Ok(Prepared::AwaitOriginal(key)) => return Delivery::AwaitingOriginal { key },
             Err(error) => return Delivery::Answered(failure(&error, Left::Nothing)),
         };
         let (reply, response) = match partner.exchange(&partner.url, content.into()).await {
@@ -171,6 +172,10 @@ impl Transport for EdiTransport {
                 covers_earlier_attempts: false,
             },
         }
+    }
+
+    async fn probe(&self) -> Result<(), Answer> {
+        self.partner.probe().await
     }
 
     fn schedule(&self) -> Option<Schedule> {

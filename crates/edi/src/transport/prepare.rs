@@ -8,27 +8,33 @@ use storybus_sender::outbox::Conn;
 use storybus_sender::transport::{Claimed, Outgoing};
 
 use crate::crypto::offload;
-use crate::decision::{Expected, rejection};
+use crate::decision::{Disposition, Expected, rejection};
 use crate::error::Error;
+use crate::interchange::Interchange;
 use crate::partner::Partner;
 use crate::store::Store;
 use crate::store::doubts::proof_of_arrival;
+use crate::store::originals::CorrectedDocuments;
 use crate::store::references::{Reservation, keep_if_ok, savepoint};
 use crate::store::requests::{NewRequest, Request, is_claimed};
-use crate::{document_name, rule};
+use crate::{document_name, names, rule};
 
 pub(super) enum Prepared {
     /// Post this header and body.
     Send(Vec<u8>, Expected),
     /// The attempt ends without a request.
     Skip(Answer),
+    /// It corrects the unfinished message with this key.
+    AwaitOriginal(String),
 }
 
 /// Everything that is stored before the first attempt of a revision.
 struct Draft {
     revision: i64,
     request: NewRequest,
+    settings_hash: String,
     reservation: Option<Reservation>,
+    corrected: Option<CorrectedDocuments>,
     ack_within: Option<Duration>,
 }
 
@@ -44,6 +50,13 @@ pub(super) async fn prepare(
             Some(revision) => Some(draft(partner, claimed.message, revision).await?),
             None => None,
         };
+        if let Some(corrected) = draft.as_ref().and_then(|draft| draft.corrected.as_ref())
+            && let Some(key) = store
+                .unfinished_original(corrected, partner.target.as_str(), claimed.id)
+                .await?
+        {
+            return Ok(Prepared::AwaitOriginal(key));
+        }
         let mut turn = store.writer.turn().await?;
         let (now, conn) = (turn.now, &mut turn.conn());
         if !is_claimed(conn, claimed.id, claimed.fence).await? {
@@ -61,7 +74,7 @@ pub(super) async fn prepare(
         // While the claim is valid, no other relay can have stored the missing revision.
         let prepared = match draft {
             Some(draft) => insert(conn, partner, claimed, draft, now).await?,
-            None => match latest(conn, claimed).await? {
+            None => match latest(conn, partner, claimed).await? {
                 Some(request) if !request.progress.is_spent || request.unsettled().is_some() => {
                     repeat(conn, partner, request).await?
                 }
@@ -84,14 +97,38 @@ pub(super) async fn prepare(
     }
 }
 
-/// The latest request. An error that could not be verified spends its id once an operator has stated
-/// that the message is missing: its bytes would only get the same error again.
-async fn latest(conn: &mut Conn<'_>, claimed: Claimed<'_>) -> Result<Option<Request>, Error> {
+/// The latest request. It must be repeated only while it may have arrived. Otherwise it is spent if its
+/// bytes would fail again: after an error that could not be verified, or with settings that have changed.
+async fn latest(
+    conn: &mut Conn<'_>,
+    partner: &Partner,
+    claimed: Claimed<'_>,
+) -> Result<Option<Request>, Error> {
     let mut latest = Request::latest(conn, claimed.id).await?;
     if let Some(request) = latest.as_mut().filter(|_| !claimed.is_in_doubt) {
-        request.progress.is_spent |= request.has_error_receipt(conn).await?;
+        request.progress.is_spent |=
+            request.has_error_receipt(conn).await? || has_outdated_settings(conn, partner, request).await?;
     }
     Ok(latest)
+}
+
+async fn has_outdated_settings(
+    conn: &mut Conn<'_>,
+    partner: &Partner,
+    request: &Request,
+) -> Result<bool, Error> {
+    let have_changed = match request.settings_hash(conn).await? {
+        Some(hash) => hash != partner.settings_hash(),
+        // An id protects nothing at a partner that does not deduplicate. The default id has both names.
+        None => {
+            !partner.dedupes()
+                || request.expected.wire_id
+                    != names::message_id(&request.key, request.revision, partner.agreement.domain())?
+        }
+    };
+    // The partner could read a request that it has confirmed, and knows it by its id.
+    let confirmations = [Disposition::Processed, Disposition::Duplicate];
+    Ok(have_changed && !request.has_receipt(conn, &confirmations).await?)
 }
 
 async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> Result<Draft, Error> {
@@ -101,13 +138,21 @@ async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> 
         .or(partner.content_type.as_deref())
         .map(str::to_owned);
     offload(move || {
-        let (mut reservation, mut ack_within) = (None, None);
+        let mut reservation = None;
+        let mut ack_within = None;
         // A plain INSERT has bypassed the checks of `enqueue`.
-        if let Some(checks) = &partner.checks {
-            let (interchange, _) = checks.verify(&partner.target, Some(&key), &body)?;
-            reservation = Some(Reservation::new(&interchange, checks));
-            ack_within = checks.ack_within(&interchange);
-        }
+        let interchange = match &partner.checks {
+            Some(checks) => {
+                let (interchange, _) = checks.verify(&partner.target, Some(&key), &body)?;
+                reservation = Some(Reservation::new(&interchange, checks));
+                ack_within = checks.ack_within(&interchange);
+                Some(interchange)
+            }
+            None => Interchange::parse(&body).ok(),
+        };
+        let corrected = interchange
+            .as_ref()
+            .and_then(CorrectedDocuments::from_interchange);
         let message = Outgoing {
             key: &key,
             body: &body,
@@ -119,7 +164,9 @@ async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> 
         Ok(Draft {
             revision,
             request,
+            settings_hash: partner.settings_hash(),
             reservation,
+            corrected,
             ack_within,
         })
     })
@@ -149,6 +196,7 @@ async fn insert(
         conn,
         (claimed.id, draft.revision),
         &draft.request,
+        &draft.settings_hash,
         draft.ack_within,
         now,
     )

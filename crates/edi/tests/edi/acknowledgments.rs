@@ -7,13 +7,13 @@ use storybus_sender::outbox::State;
 use crate::fixture::Fixture;
 use crate::support::{X12_997, X12_INVOICE, acme, edifact, on_both};
 
-async fn deliver(fixture: &Fixture, key: &str, text: &str) {
+pub(crate) async fn deliver(fixture: &Fixture, key: &str, text: &str) {
     let mut request = fixture.send(key, text).await;
     request.answer(&fixture.receipt(&request).await).await;
     fixture.until(key, |entry| entry.state == State::Delivered).await;
 }
 
-async fn booked(fixture: &Fixture, file: &str) -> Vec<String> {
+pub(crate) async fn booked(fixture: &Fixture, file: &str) -> Vec<String> {
     let results = fixture
         .database
         .store

@@ -4,6 +4,7 @@
 
 mod acknowledgments;
 mod as4;
+mod corrections;
 mod exchange;
 mod fixture;
 mod interchange;

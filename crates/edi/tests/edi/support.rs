@@ -88,6 +88,25 @@ pub(crate) fn edifact((from, to): (&str, &str), control: u32, kind: &str, segmen
     )
 }
 
+/// An interchange with one group. Each of `sets` lacks the last terminator.
+pub(crate) fn x12(
+    (from, to): (&str, &str),
+    control: u32,
+    (group, kind): (&str, &str),
+    sets: &[&str],
+) -> String {
+    let mut text = format!(
+        "ISA*00*{0:10}*00*{0:10}*ZZ*{from:15}*ZZ*{to:15}*261005*0930*U*00401*{control:09}*0*P*>~\
+         GS*{group}*{from}*{to}*20261005*0930*{control}*X*004010~",
+        ""
+    );
+    for (number, set) in (1..).zip(sets) {
+        let count = set.split('~').count() + 2;
+        text += &format!("ST*{kind}*{number:04}~{set}~SE*{count}*{number:04}~");
+    }
+    format!("{text}GE*{}*{control}~IEA*1*{control:09}~", sets.len())
+}
+
 /// The partner `to`, as `from` configures it. `table` is `as2` or `as4`, and has further settings.
 /// `general` are those outside of it.
 pub(crate) fn partner(

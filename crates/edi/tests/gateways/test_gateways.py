@@ -2,11 +2,13 @@
 
 import json
 import os
+import signal
 import time
 
 import pytest
 from hub import Hub, invoice, until
 from peers import OpenAs2, Phase4
+from proxies import Proxy, nginx, varnish
 from wire import Wire
 
 INVOICES = int(os.environ.get("STORYBUS_INVOICES", "300"))
@@ -148,6 +150,36 @@ def test_control_a_wrong_memory_is_caught(hub):
     with pytest.raises(AssertionError, match="booked twice") as caught:
         send_to(hub, peer)
     print("\ncontrol:", str(caught.value).splitlines()[0])
+
+
+@pytest.mark.parametrize("hub", [invoice], indirect=True)
+@pytest.mark.parametrize("kind", [nginx, varnish])
+def test_openas2_behind_a_proxy_is_slow_and_then_down(hub, kind):
+    add_partner(hub, "--from PartnerA_OID --to MyCompany_OID")
+    start(hub, peer := OpenAs2(hub.folder, None, hub.wire_in.url, False), "as2", "")
+    hub.peers.append(proxy := Proxy(kind, hub.folder / "proxy", peer.port))
+    hub.wire_out.to = proxy.port
+    hub.run("outbox migrate --edi")
+    hub.relay()
+
+    def outage(numbers, end):
+        before = keys(hub, "parked")
+        hub.insert({number: invoice(number) for number in numbers})
+        until(lambda: keys(hub, "parked") - before, 120)
+        time.sleep(20)
+        end()
+        until(lambda: not keys(hub, "pending"), 120)
+        return len(keys(hub, "parked") - before)
+
+    # A frozen OpenAS2 reads the request after its proxy has given up.
+    peer.children[-1].send_signal(signal.SIGSTOP)
+    slow = outage(range(1, 11), lambda: peer.children[-1].send_signal(signal.SIGCONT))
+    peer.kill()
+    down = outage(range(11, 21), peer.start)
+    booked = peer.booked()
+    print(f"\n{kind.__name__}: {slow} parked when slow, {down} when down; {len(booked)} booked")
+    assert len(booked) == len(set(booked)) and max(slow, down) <= 2
+    assert {invoice(number) for number in keys(hub, "delivered")} <= set(booked)
 
 
 def test_phase4(hub):

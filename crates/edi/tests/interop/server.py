@@ -29,6 +29,10 @@ class Handler(BaseHTTPRequestHandler):
         except Exception:
             peer.errors.append(traceback.format_exc())
 
+    def do_HEAD(self):
+        self.server.probes += 1
+        self.answer(status=self.server.probe_status)
+
     def log_message(self, *_):
         pass
 
@@ -50,6 +54,8 @@ class Server(ThreadingHTTPServer):
         self.lock, self.stopped = threading.Lock(), threading.Event()
         self.requests, self.others, self.booked, self.errors = [], [], [], []
         self.known, self.dedupes = set(), True
+        self.probes = 0
+        self.probe_status = 405
         # The handlers of the next requests, and of all after them.
         self.script, self.handler = [], request_class.serve
         threading.Thread(target=self.serve_forever, args=[0.02]).start()

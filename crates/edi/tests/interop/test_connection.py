@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote
 
 import pytest
 from gateway import document
-from hub import psql, toml
+from hub import psql, toml, until
 from server import Handler, Server
 
 SECRET = "word1/word2+[x]"
@@ -143,6 +143,34 @@ def test_announced_maintenance_is_no_doubt_if_the_entry_says_so(sides):
         hub.insert({key: document(key)})
         hub.drain(4 if cause else 0)
         assert hub.show(key).get("cause") == cause
+
+
+def test_that_setting_gets_a_warning(sides):
+    hub, _, configure = sides
+    warning = "acme: trust_retry_after can deliver a message twice"
+    hub.run("outbox migrate")
+    for dedupes, trusts in [(False, True), (False, None), (True, True)]:
+        configure(dedupes=dedupes, trust_retry_after=trusts)
+        is_risky = bool(trusts and not dedupes)
+        assert (warning in hub.run("partners check")) == (warning in hub.drain()) == is_risky
+
+
+def test_behind_a_gateway_that_is_down_one_message_is_left_in_doubt(sides):
+    hub, server, configure = sides
+    configure(dedupes=False, **({} if server.path == "/pay" else {"retry": {"max_delay": "1h"}}))
+    serve = server.handler
+    server.handler = lambda it: it.answer({"Retry-After": "1"}, status=503)
+    server.probe_status = 503
+    for key in [1, 2]:
+        hub.send(document(key), 4, f"--key {key}")
+    probes = server.probes
+    hub.relay(listens=False)
+    until(lambda: server.probes > probes)
+    assert len(server.requests) == 1
+    server.handler = serve
+    server.probe_status = 411
+    hub.reaches(2, "delivered")
+    assert hub.show(1)["cause"] == "http.503" and len(server.requests) == 2
 
 
 def test_commands_select_by_cause_and_name_other_targets(hub, api):

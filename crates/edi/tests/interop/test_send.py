@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 from hub import DATA, invoice, until
+from interchanges import edifact, x12
 from peer import Request
 from server import join
 
@@ -322,6 +323,34 @@ def test_a_message_that_was_processed_under_a_new_certificate_keeps_its_id(hub, 
     hub.run("outbox resend 1 --target acme --yes")
     hub.drain(None)
     assert peer.ids() == ["1"] * 3 and peer.booked == [ONE]
+
+
+def test_send_and_show_name_the_original_that_a_correction_waits_for(hub, peer):
+    hub.configure(dedupes=False)
+    peer.script = [lambda request: request.answer(status=500)]
+    hub.send(edifact(1, "IFTMIN", ["BGM+610+S-1+9"]), 4)
+    assert "behind its original 1, which is parked" in hub.send(
+        edifact(2, "IFTMIN", ["BGM+610+S-1+1"]), 4
+    )
+    assert "storybus outbox show 1 --target acme" in hub.run("outbox show 2 --target acme")
+    assert hub.show(2)["waits_for"] == "1"
+    hub.drain(4)
+    hub.run("outbox resend 1 --target acme --yes")
+    hub.drain()
+    for control, function in [(3, 9), (4, 1)]:
+        hub.write(f"{control}.edi", edifact(control, "IFTMIN", [f"BGM+610+S-2+{function}"]))
+    hub.configure()
+    hub.run("send --target acme 3.edi 4.edi")
+    assert peer.ids() == ["1", "1", "2", "3", "4"]
+
+
+def test_a_correction_that_an_earlier_release_has_sent_is_recognised(hub, peer):
+    def correction(control, date):
+        return x12(control, "IN", 810, [f"BIG*{date}*INV-1*****CO~TDS*100"])
+
+    hub.send(correction(1, 20261005))
+    hub.sql("UPDATE edi_references SET series = '810 correction 1f' WHERE name = 'BIG02'")
+    assert "edi.reference_reused" in hub.send(correction(2, 20261006), 2)
 
 
 def test_a_released_invoice_number_can_be_corrected(hub, peer):

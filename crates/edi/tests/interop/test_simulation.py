@@ -1,6 +1,7 @@
-"""A seeded run with a partner that books every copy, lost requests and answers, announced
-maintenance, late and repeated acknowledgments, corrections, and a restore or a planned switchover.
-The operator runs only what `outbox show` advises.
+"""A seeded run with a partner that books every copy, lost requests and answers, a proxy that fails
+before or after it has forwarded, late and repeated acknowledgments, corrections, and a restore or a
+planned switchover. The operator runs only what `outbox show` advises. A second run has batches of
+messages that a healthy REST partner fails on.
 
 STORYBUS_SEEDS sets the number of runs.
 """
@@ -13,7 +14,13 @@ import re
 import time
 
 import pytest
+from hub import toml
 from interchanges import acknowledgment, edifact, x12
+from server import Handler, Server
+
+SEEDS = range(int(os.environ.get("STORYBUS_SEEDS", "2")))
+# These are replaced right after they are enqueued, and the partner rejects none of them.
+REPLACED_AT_ONCE = ["X8", "X9", "E8", "E9"]
 
 
 class Books:
@@ -25,29 +32,33 @@ class Books:
         self.arrived, self.rejected = {}, {}
         # The control numbers with an attempt whose end the hub cannot know.
         self.doubtful = set()
+        self.overtakers = []
 
     def serve(self, request):
         control = int(re.match(r"<(\d+)", request.id)[1])
         self.attempts[control] += 1
         dice = random.Random(f"{self.seed} {control} {self.attempts[control]}")
-        fault = dice.choice(["request", "answer", "answer", "gateway", None, None])
-        if dice.random() < 0.3:
-            request.answer({"Retry-After": "0"}, status=503)
-            return
+        fault = dice.choice(["request", "maintenance", "answer", "gateway", "proxy", None, None])
         if fault:
             self.doubtful.add(control)
-        if fault == "request":
+        if fault == "maintenance":
+            request.answer({"Retry-After": "0"}, status=503)
+        if fault in {"request", "maintenance"}:
             return
         mdn, numbers = request.process(), self.sent[control]
         rejected = {at: it for at, it in enumerate(numbers, 1) if dice.random() < 0.25}
-        if is_replacement(numbers[0]):
+        if is_replacement(numbers[0]) or numbers[0] in REPLACED_AT_ONCE:
             rejected = {}
+        if is_replacement(numbers[0]) and numbers[0].rstrip("'") not in self.booked:
+            self.overtakers.append(numbers[0])
         self.rejected[control] = set(rejected.values())
         self.arrived[control] = set(numbers) - self.rejected[control]
         self.booked.update(self.arrived[control])
         self.mail += [self.acknowledge(control, rejected, dice)] * dice.choice([1, 1, 2])
         if fault == "gateway":
             request.answer(status=504)
+        elif fault == "proxy":
+            request.answer({"Retry-After": "0"}, status=503)
         elif not fault:
             request.answer(*mdn)
 
@@ -115,12 +126,13 @@ def move(hub, between):
     (hub.folder / "backup.db").rename(hub.folder / "hub.db")
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("STORYBUS_SEEDS", "2"))))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_is_booked_twice_and_only_doubts_and_rejections_need_a_person(hub, peer, seed):
     books, dice = Books(seed), random.Random(seed)
     peer.dedupes, peer.handler = False, books.serve
-    hub.configure(dedupes=False, trust_retry_after=True)
-    batches = [[f"{kind}{n}{it}" for it in "abc"] for kind in "XE" for n in range(3)]
+    hub.configure(dedupes=False)
+    batches = [[f"{kind}{n}{it}" for it in "abc"] for kind in "XE" for n in range(2)]
+    batches += [[it + mark] for it in REPLACED_AT_ONCE for mark in ["", "'"]]
     hub.run("outbox migrate --edi")
     if seed % 2:
         enqueue(hub, books, batches)
@@ -141,11 +153,12 @@ def test_nothing_is_booked_twice_and_only_doubts_and_rejections_need_a_person(hu
         if due := [books.mail.pop() for _ in range((len(books.mail) + 1) // 2)]:
             hub.receipt(b"".join(due))
         messages = {int(it["key"]): it for it in listed(hub)}
-        assert set(books.booked.values()) <= {1}
+        assert set(books.booked.values()) <= {1} and not books.overtakers
         assert {n for n, it in messages.items() if it["state"] == "delivered"} <= set(books.arrived)
         keys = [n for n, it in messages.items() if it["state"] != "delivered" or "rejected" in it]
         for n in keys:
-            assert n in books.doubtful or books.rejected.get(n), messages[n]
+            is_held = messages[n]["waiting"] and is_replacement(books.sent[n][0])
+            assert n in books.doubtful or books.rejected.get(n) or is_held, messages[n]
         if not keys and not books.mail and not to_replace:
             break
         new = [[f"{it}'"] for it in sorted(to_replace & set(books.booked))]
@@ -161,3 +174,37 @@ def test_nothing_is_booked_twice_and_only_doubts_and_rejections_need_a_person(hu
         if new:
             enqueue(hub, books, new)
     assert not keys and books.booked == dict.fromkeys(expected, 1)
+
+
+class Order(Handler):
+    def message_id(self):
+        return self.headers["idempotency-key"].strip('"')
+
+    def serve(self):
+        """The key of a bad order ends with its status. With 0, the connection is cut."""
+        if status := int(self.id.rpartition("-")[2]):
+            self.answer(status=status)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_wait_of_a_good_message_does_not_grow_with_the_bad_ones(hub, seed):
+    dice = random.Random(seed)
+    api = Server(None, Order, "/orders")
+    settings = {"url": api.url, "concurrency": 2}
+    hub.write("partners.toml", f"partners.acme = {toml(settings)}".encode())
+    relay = "relay --partners partners.toml --no-bus --no-listen --until-empty --max-attempts 1"
+
+    def bad(batch, count):
+        return [f"bad{batch}.{n}-{dice.choice([0, 408, 500, 502, 503])}" for n in range(count)]
+
+    try:
+        # Each run has the retries of all earlier batches, which are due, and a new batch.
+        for batch, count in enumerate([10, 100, 10]):
+            good = [f"good{batch}.{n}-201" for n in range(3)]
+            hub.insert(dict.fromkeys(bad(f"{batch}a", 6) + good + bad(batch, count), b"{}"))
+            hub.skip_waits()
+            api.requests.clear()
+            hub.run(relay, 4)
+            assert set(good) <= set(api.ids()[:30])
+    finally:
+        api.stop()

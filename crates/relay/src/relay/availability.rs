@@ -97,7 +97,13 @@ impl Availability {
             // Also a refusal shows that the target can be reached.
             (About::Moment | About::Message | About::Sender, _, _) => {}
         }
-        let failing = known.failing.take()?;
+        drop(targets);
+        self.reached(target, now)
+    }
+
+    /// Records that the target can be reached. If that ends an outage that was reported, returns how long it lasted.
+    pub(super) fn reached(&self, target: &str, now: Moment) -> Option<Duration> {
+        let failing = self.targets().get_mut(target)?.failing.take()?;
         failing
             .reported
             .then(|| now.elapsed.saturating_sub(failing.since))

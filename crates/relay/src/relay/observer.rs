@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use storybus_protocol::time::Millis;
+use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{MAY_REPEAT, OutboxError, State, cause};
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::{Attempted, Ended, Observer, StepTaken};
@@ -44,6 +45,25 @@ impl RelayObserver {
             spool: None,
         }
     }
+
+    /// Without an answer, a probe has succeeded.
+    fn note_availability(&self, target: &str, answer: Option<&Answer>) {
+        let now = Moment {
+            elapsed: self.clock.elapsed(),
+            time: Millis(i64::try_from(self.clock.since_epoch().as_millis()).unwrap_or(i64::MAX)),
+        };
+        let away = match answer {
+            Some(answer) => self.health.availability.answered(target, answer, now),
+            None => self.health.availability.reached(target, now),
+        };
+        if let Some(away) = away {
+            tracing::info!(
+                target_name = target,
+                seconds = away.as_secs(),
+                "the target can be reached again"
+            );
+        }
+    }
 }
 
 impl Observer for RelayObserver {
@@ -64,17 +84,7 @@ impl Observer for RelayObserver {
             delay_ms = attempt.delay.map(events::milliseconds),
             "attempted"
         );
-        let now = Moment {
-            elapsed: self.clock.elapsed(),
-            time: Millis(i64::try_from(self.clock.since_epoch().as_millis()).unwrap_or(i64::MAX)),
-        };
-        if let Some(away) = self.health.availability.answered(target, answer, now) {
-            tracing::info!(
-                target_name = target,
-                seconds = away.as_secs(),
-                "the target can be reached again"
-            );
-        }
+        self.note_availability(target, Some(answer));
         // The retries of one bad message say nothing new about a partner that takes others.
         if attempt.attempt > 1 && answer.is_ambiguous() && self.health.has_accepted(target) {
             return;
@@ -100,6 +110,11 @@ impl Observer for RelayObserver {
             }
             None => {}
         }
+    }
+
+    fn probed(&self, target: &str, failure: Option<&Answer>) {
+        tracing::debug!(target_name = target, succeeded = failure.is_none(), "probed");
+        self.note_availability(target, failure);
     }
 
     fn database_changed(&self, messages: u64) {

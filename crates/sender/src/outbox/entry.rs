@@ -24,11 +24,11 @@ pub struct Entry {
     pub content_type: Option<String>,
     /// What became of it.
     pub state: State,
-    /// Whether an earlier one of its group holds it back.
+    /// Whether an earlier one of its group, or its original, holds it back.
     pub waiting: bool,
     /// How many attempts were made.
     pub attempts: u64,
-    /// Of a pending one: not sent before.
+    /// Of a pending one: not sent before. Absent while it waits for its original.
     pub due_at: Option<i64>,
     /// When it was enqueued.
     pub enqueued_at: i64,
@@ -48,6 +48,9 @@ pub struct Entry {
 
 /// The rule of a pending message that the partner has taken and not yet confirmed by a receipt.
 pub const AWAITING_RECEIPT: &str = "sender.awaiting_receipt";
+
+/// The rule of a pending message that corrects an unfinished one. The detail is that message's key.
+pub const AWAITING_ORIGINAL: &str = "sender.awaiting_original";
 
 /// The rule of a parked message that may have arrived, and that the partner may not recognise.
 pub const MAY_REPEAT: &str = "sender.partner_may_have_forgotten";

@@ -5,7 +5,7 @@ pub use super::conn::{Arg, Row, Sql};
 use super::lock::{self, Lock};
 pub use super::operator::{Conclusion, conclude};
 use super::place::Own;
-use super::{Outbox, OutboxError};
+use super::{Outbox, OutboxError, migrate};
 
 /// A connection to the outbox's database. Drop it after an error: that rolls back.
 #[derive(Debug)]
@@ -42,6 +42,12 @@ impl Session {
     /// Commits the transaction.
     pub async fn commit(&mut self) -> Result<(), OutboxError> {
         Ok(self.own.conn().commit().await?)
+    }
+
+    /// Runs SQL that creates tables, in a transaction of its own. Like the outbox's own migration, it
+    /// makes other users of a table wait only for a moment.
+    pub async fn create_tables(&mut self, sql: &'static str) -> Result<(), OutboxError> {
+        migrate::create_tables(self.own.conn(), sql).await
     }
 
     /// Disconnects.

@@ -2,10 +2,18 @@
 //! tool, are not mixed up with them.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use super::conn::{Arg, Conn, POSTGRES_NOW, SQLITE_NOW, Sql};
 use super::error::{OutboxError, Trouble};
 use super::lock::{self, Lock};
+use crate::ports::{Clock as _, SystemClock};
+
+/// While PostgreSQL lets a migration wait for a table, the application's statements wait behind it.
+const SHORT_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '500ms'";
+/// How often a migration asks for its tables, and how long it leaves them alone in between.
+const LOCK_TRIES: u32 = 12;
+const LOCK_PAUSE: Duration = Duration::from_millis(1_500);
 
 /// A version's scripts, for SQLite and PostgreSQL.
 const MIGRATIONS: [(&str, &str); 1] = [(
@@ -134,7 +142,13 @@ async fn journal(conn: &mut Conn<'_>) -> Result<(), OutboxError> {
 pub(crate) async fn migrate(mut conn: Conn<'_>) -> Result<Migrated, OutboxError> {
     suits(&mut conn).await?;
     journal(&mut conn).await?;
-    let migrated = migrate_locked(&mut conn).await?;
+    let mut tries = 0;
+    let migrated = loop {
+        match migrate_locked(&mut conn).await {
+            Ok(migrated) => break migrated,
+            Err(error) => wait_for_tables(&mut conn, error, &mut tries).await?,
+        }
+    };
     if migrated == Migrated::UpToDate {
         // A commit waits for readers where the file has no write-ahead log, even one that changes nothing.
         conn.roll_back().await?;
@@ -144,8 +158,47 @@ pub(crate) async fn migrate(mut conn: Conn<'_>) -> Result<Migrated, OutboxError>
     Ok(migrated)
 }
 
-async fn migrate_locked(conn: &mut Conn<'_>) -> Result<Migrated, OutboxError> {
+/// Runs SQL that creates tables next to the outbox, in one transaction.
+pub(super) async fn create_tables(mut conn: Conn<'_>, sql: &'static str) -> Result<(), OutboxError> {
+    let mut tries = 0;
+    loop {
+        begin_migration(&mut conn).await?;
+        match conn.script(sql, sql).await {
+            Ok(()) => return Ok(conn.commit().await?),
+            Err(error) => wait_for_tables(&mut conn, error.into(), &mut tries).await?,
+        }
+    }
+}
+
+async fn begin_migration(conn: &mut Conn<'_>) -> Result<(), sqlx::Error> {
     lock::begin(conn, Lock::Migrations).await?;
+    conn.script("SELECT 1", SHORT_LOCK_TIMEOUT).await
+}
+
+/// Rolls back and waits, if `error` is the lock timeout and tries are left. Otherwise it fails.
+async fn wait_for_tables(
+    conn: &mut Conn<'_>,
+    error: OutboxError,
+    tries: &mut u32,
+) -> Result<(), OutboxError> {
+    // lock_not_available
+    if !matches!(&error, OutboxError::Database(trouble) if trouble.code() == Some("55P03")) {
+        return Err(error);
+    }
+    conn.roll_back().await?;
+    *tries += 1;
+    if *tries == LOCK_TRIES {
+        return Err(OutboxError::Database(Trouble::new(
+            "a long transaction, such as a report or a dump, is using the outbox's tables, so the migration \
+             has changed nothing; run it again when that has ended (pg_stat_activity lists it)",
+        )));
+    }
+    SystemClock.sleep(LOCK_PAUSE).await;
+    Ok(())
+}
+
+async fn migrate_locked(conn: &mut Conn<'_>) -> Result<Migrated, OutboxError> {
+    begin_migration(conn).await?;
     match conn.row(&FOUND, &[]).await?.map_or(Ok(0), |row| row.int(0))? {
         // A relay's role need not be allowed to read the versions. There is only one so far, and the table is it; a later version has to look
         // for what it adds.
@@ -233,7 +286,11 @@ pub fn schema(database: Database) -> String {
 /// The SQL that brings the outbox of any earlier release up to date, in one transaction.
 #[must_use]
 pub fn upgrade_schema(database: Database) -> String {
-    format!("BEGIN;\n\n{}COMMIT;\n", optional_parts(database))
+    let timeout = match database {
+        Database::Sqlite => String::new(),
+        Database::Postgres => format!("{SHORT_LOCK_TIMEOUT}; -- After a lock timeout, run it again.\n"),
+    };
+    format!("BEGIN;\n{timeout}\n{}COMMIT;\n", optional_parts(database))
 }
 
 fn optional_parts(database: Database) -> String {

@@ -43,7 +43,8 @@ pub use arrival::{ArrivalEvidence, ArrivalStatus};
 pub use conn::Conn;
 pub use enqueue::{Enqueued, enqueue};
 pub use entry::{
-    AWAITING_RECEIPT, Confirmed, Count, DATABASE_CHANGED, Entry, Filter, LastAnswer, MAY_REPEAT, Stats,
+    AWAITING_ORIGINAL, AWAITING_RECEIPT, Confirmed, Count, DATABASE_CHANGED, Entry, Filter, LastAnswer,
+    MAY_REPEAT, Stats,
 };
 pub use error::{EnqueueError, OperatorError, OutboxError, Trouble};
 pub use evidence::{EvidenceRecord, PartnerResponse};

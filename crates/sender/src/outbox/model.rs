@@ -227,7 +227,7 @@ impl World {
 
     async fn step(&mut self, owner: &str, settle: &[step::Settling], slots: usize) -> step::Stepped {
         let want = Want {
-            is_probe: false,
+            prefers_newest: false,
             target: "bus",
             slots,
             bytes: 1 << 20,

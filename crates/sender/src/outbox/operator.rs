@@ -9,7 +9,7 @@ use super::error::{OperatorError, OutboxError};
 use super::evidence::{self, NewEvidence};
 use super::lock::{self, Lock};
 use super::migrate;
-use super::step::target_names;
+use super::step::{UNTIL_RELEASED, target_names};
 use super::write::{self, Image, Last, Turn};
 use super::{FAR, MEMORY, State};
 use crate::answer::{Answer, Left};
@@ -59,9 +59,9 @@ impl Found {
                 size: unsigned(row.int(5)?),
                 content_type: row.text_or_null(6)?,
                 state,
-                waiting: turn.as_deref() == Some("waiting"),
+                waiting: turn.as_deref() == Some("waiting") || due_at == UNTIL_RELEASED,
                 attempts: unsigned(row.int(9)?),
-                due_at: (state == State::Pending).then_some(due_at),
+                due_at: (state == State::Pending && due_at != UNTIL_RELEASED).then_some(due_at),
                 enqueued_at: row.int(11)?,
                 first_attempt_at: row.int_or_null(12)?,
                 last_attempt_at: row.int_or_null(13)?,

@@ -19,6 +19,16 @@ fn statements() -> Vec<(&'static Sql, Vec<Arg<'static>>, &'static str)> {
             vec![Arg::Text("bus"), Arg::Int(1)],
             "sender_log_due",
         ),
+        (
+            &step::RELEASE,
+            vec![Arg::Text("bus"), Arg::Int(1)],
+            "sender_log_due",
+        ),
+        (
+            &step::PLACE_AHEAD,
+            vec![Arg::Text("bus"), Arg::Int(256), Arg::Int(1)],
+            "sender_log_new",
+        ),
         (&step::NEXT_DUE, vec![Arg::Text("bus")], "sender_log_due"),
         (&step::TARGETS, vec![], "sender_log_new"),
         (&step::TARGETS, vec![], "sender_log_due"),

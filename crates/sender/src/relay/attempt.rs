@@ -11,18 +11,20 @@ use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::call::Limits;
 use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
-use crate::outbox::step::{Claim, Settling};
+use crate::outbox::step::{Claim, Settling, UNTIL_RELEASED};
 use crate::outbox::write::{Image, Last, Turn};
 use crate::outbox::{
-    AWAITING_RECEIPT, ArrivalEvidence, ArrivalStatus, DATABASE_CHANGED, FAR, MAY_REPEAT, State,
+    AWAITING_ORIGINAL, AWAITING_RECEIPT, ArrivalEvidence, ArrivalStatus, DATABASE_CHANGED, FAR, MAY_REPEAT,
+    State,
 };
 use crate::ports::fraction;
+use crate::transport::connection::is_gateway_failure;
 use crate::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
 
 use super::Relay;
 use super::observer::Attempted;
+use super::pause::{TargetFailure, TargetFailureKind};
 use super::policy::{self, Policy, SoFar, Verdict};
-use super::traffic::{TargetFailure, TargetFailureKind};
 
 /// How much longer than its time limit an attempt is waited for, before it is given up on.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -30,9 +32,6 @@ pub(super) const GRACE: Duration = Duration::from_secs(1);
 const LATE: Duration = Duration::from_secs(1);
 /// The most characters of an answer's detail that are kept.
 const DETAIL: usize = 1_000;
-
-/// The first and the longest pause of a partner that leaves messages in doubt, unless it has a schedule.
-const DOUBT_PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(15));
 
 /// A message that seems so much older than its patience suggests a wrong clock, or a long stop.
 const TIME_GAP: Duration = Duration::from_hours(48);
@@ -57,6 +56,10 @@ pub(super) struct Made {
 impl Made {
     pub(super) fn awaits_receipt(&self) -> bool {
         self.settling.image.last.rule.as_deref() == Some(AWAITING_RECEIPT)
+    }
+
+    pub(super) fn awaits_original(&self) -> bool {
+        self.settling.pause == UNTIL_RELEASED
     }
 }
 
@@ -132,6 +135,9 @@ impl Relay {
                         NewEvidence::answer(claim.id, claim.fence, detail, response.as_ref())
                     });
                     answer
+                }
+                Delivery::AwaitingOriginal { key } => {
+                    return made(held(&claim, &self.owner, key), None, false);
                 }
                 Delivery::AwaitingReceipt { status, within } => {
                     let answer = awaiting(status);
@@ -212,7 +218,7 @@ impl Relay {
         let mut settling = settle(&claim, &self.owner, more, left, &answer, verdict, policy);
         settling.evidence = evidence;
         settling.image.turn.take_if(|_| releases_group);
-        let sender = standing(&answer, began, policy, limits, schedule);
+        let sender = standing(&answer, began, policy, limits, transport);
         made(settling, sender, verdict == Verdict::Kept)
     }
 
@@ -286,34 +292,46 @@ fn standing(
     began: Duration,
     policy: &Policy,
     mut limits: Limits,
-    schedule: Option<Schedule>,
+    transport: &dyn Transport,
 ) -> Option<Standing> {
+    let schedule = transport.schedule();
     let mut requested = None;
     let kind = match (answer.about, answer.outcome, answer.rule.as_deref()) {
         (_, Outcome::Accepted | Outcome::Duplicate, _) => return Some(Standing::Good),
         (.., Some(rule::MESSAGE_IN_FLIGHT | rule::BATCH_NOT_ATTEMPTED)) => return None,
         (.., Some(MAY_REPEAT)) => {
-            (limits.base_delay, limits.max_delay) =
-                schedule.map_or(DOUBT_PAUSES, |own| (own.first_delay, own.max_delay));
-            TargetFailureKind::Doubt
+            limits = doubt_pauses(schedule);
+            if is_gateway_failure(answer.status) {
+                TargetFailureKind::GatewayDoubt
+            } else {
+                TargetFailureKind::Doubt
+            }
         }
         // Without a status, our own check has stopped it.
         (About::Message, Outcome::Refused, _) => return answer.status.map(|_| Standing::Good),
         (About::Sender, ..) if answer.retry != Retry::Backoff => {
             limits.max_delay = schedule.map_or(policy.target_pause, |own| own.pause);
             requested = Some(Some(limits.max_delay).filter(|pause| !pause.is_zero())?);
-            TargetFailureKind::Refused {
-                is_ambiguous: answer.is_ambiguous(),
+            if !answer.is_ambiguous() {
+                TargetFailureKind::Refused
+            } else if answer.left == Left::Maybe && transport.memory().is_zero() {
+                // Its next claim parks it.
+                TargetFailureKind::Doubt
+            } else {
+                TargetFailureKind::AmbiguouslyRefused
             }
         }
         _ if policy::is_later(answer) => {
             requested = policy::requested_wait(answer);
             TargetFailureKind::Throttled
         }
-        _ if matches!(answer.status, None | Some(408 | 500..)) => TargetFailureKind::Outage {
-            patience: policy.span(),
-        },
-        _ => return None,
+        // The partner has not seen the message, so that cannot be the cause.
+        (_, Outcome::NetworkError | Outcome::TokenError, _) if answer.left == Left::Nothing => {
+            TargetFailureKind::Outage {
+                patience: policy.span(),
+            }
+        }
+        _ => TargetFailureKind::MessageFailed,
     };
     Some(Standing::Bad(TargetFailure {
         kind,
@@ -321,6 +339,15 @@ fn standing(
         requested,
         limits,
     }))
+}
+
+/// The first and the longest pause of a partner that leaves messages in doubt.
+pub(super) fn doubt_pauses(schedule: Option<Schedule>) -> Limits {
+    Limits {
+        base_delay: schedule.map_or(Duration::from_secs(5), |own| own.first_delay),
+        max_delay: schedule.map_or(Duration::from_mins(15), |own| own.max_delay),
+        ..Limits::default()
+    }
 }
 
 fn damaged() -> Answer {
@@ -392,6 +419,25 @@ fn late(claim: &Claim, owner: &str) -> Settling {
             ..image(claim, owner)
         },
         pause: millis(LATE),
+        evidence: None,
+    }
+}
+
+/// Given back without an attempt, until the message with the key `original` has ended. Its patience begins then.
+fn held(claim: &Claim, owner: &str, original: String) -> Settling {
+    Settling {
+        image: Image {
+            round_attempts: 0,
+            rounds_since: None,
+            unsure_since: claim.unsure_before.then_some(claim.unsure_since),
+            last: Last {
+                rule: Some(AWAITING_ORIGINAL.to_owned()),
+                detail: Some(original),
+                ..Last::default()
+            },
+            ..image(claim, owner)
+        },
+        pause: UNTIL_RELEASED,
         evidence: None,
     }
 }

@@ -18,8 +18,9 @@ pub(super) struct DrainProgress {
 impl DrainProgress {
     /// `work_in` is the time until there is something to do: zero while attempts are under way.
     pub(super) fn is_over(&mut self, settled: &[Made], work_in: Option<Duration>, now: Duration) -> bool {
-        let has_progressed =
-            |made: &Made| made.settling.image.state != State::Pending || made.awaits_receipt();
+        let has_progressed = |made: &Made| {
+            made.settling.image.state != State::Pending || made.awaits_receipt() || made.awaits_original()
+        };
         if settled.iter().any(has_progressed) {
             self.failing_since = None;
         } else if !settled.is_empty() && now >= *self.failing_since.get_or_insert(now) + LONGEST_FAILURE {

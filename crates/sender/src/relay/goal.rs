@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::outbox::State;
-use crate::outbox::step::Standing;
+use crate::outbox::step::{Standing, UNTIL_RELEASED};
 
 use super::attempt::millis;
 
@@ -32,7 +32,7 @@ pub enum Fate {
     Refused,
     /// Kept for an operator.
     Parked,
-    /// It is still pending: an earlier message of its group does not get through.
+    /// It is still pending: an earlier message of its group, or its original, does not get through.
     Held {
         /// That message's key.
         by: String,
@@ -109,12 +109,23 @@ impl These {
                 State::Delivered => self.end(id, Fate::Delivered),
                 State::Refused => self.end(id, Fate::Refused),
                 State::Parked => self.end(id, Fate::Parked),
-                State::Pending => match &standing.holder {
+                State::Pending => match standing.holder.as_ref().or(standing.original.as_ref()) {
                     Some(holder) if holder.state == State::Parked => self.end(
                         id,
                         Fate::Held {
                             by: holder.key.clone(),
                             parked: true,
+                        },
+                    ),
+                    // The fate of that one is open, and decides.
+                    Some(holder)
+                        if (standing.holder.is_none() || holder.due_in == UNTIL_RELEASED)
+                            && self.left.contains(&holder.id) => {}
+                    Some(original) if standing.holder.is_none() => self.end(
+                        id,
+                        Fate::Held {
+                            by: original.key.clone(),
+                            parked: false,
                         },
                     ),
                     // It rests between its rounds, and is not one of those that are to be sent.

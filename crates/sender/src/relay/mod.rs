@@ -11,8 +11,11 @@ pub(crate) mod attempt;
 mod drain;
 mod goal;
 mod observer;
+mod pause;
 mod policy;
+mod probe;
 mod traffic;
+mod window;
 mod work;
 
 use std::collections::BTreeMap;

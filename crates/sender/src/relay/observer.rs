@@ -27,6 +27,11 @@ pub trait Observer: Send + Sync {
         let _ = (target, pause);
     }
 
+    /// A [probe](crate::transport::Transport::probe) has ended. Without a `failure`, the partner is back.
+    fn probed(&self, target: &str, failure: Option<&Answer>) {
+        let _ = (target, failure);
+    }
+
     /// The database has failed over or was restored, and so many more messages may have arrived.
     fn database_changed(&self, messages: u64) {
         let _ = messages;

@@ -20,7 +20,7 @@ pub struct Policy {
     /// A no to the sender (a token that is not given, a producer that is not registered). By default nothing is refused for it: the round is over,
     /// the whole target pauses for [`Policy::target_pause`], and then one message tries. Where there is one round only, nothing is parked for it
     /// either: the message stays pending, for whoever comes when the sender is mended. A pause of zero makes it a round like any other.
-    /// After an [ambiguous](Answer::is_ambiguous) answer only its message pauses, until five have got one in a row.
+    /// After an [ambiguous](Answer::is_ambiguous) answer only its message pauses, unless five have got one and the target has taken none.
     pub on_sender: OnSender,
     /// How long a target pauses after a no to the sender.
     pub target_pause: Duration,

@@ -17,7 +17,9 @@ use super::attempt::{Made, Standing, millis};
 use super::drain::DrainProgress;
 use super::goal::Goal;
 use super::observer::{Ended, StepTaken};
+use super::pause::{TargetFailure, TargetFailureKind};
 use super::policy::{Policy, Rounds};
+use super::probe::FinishedProbe;
 use super::traffic::Traffic;
 use crate::outbox::step::{self, Claim, DatabaseWatch, Step, Stepped, Want};
 use crate::outbox::{FAR, OutboxError, Own, State, Trouble};
@@ -41,9 +43,11 @@ struct Work {
     traffic: BTreeMap<String, Traffic>,
     /// What came back and is not settled.
     back: Vec<Made>,
+    /// The probes that have ended since the last step began.
+    probed: Vec<FinishedProbe>,
     /// The ids of what is claimed and not settled.
     busy: BTreeSet<i64>,
-    /// Attempts under way to targets with their own schedule, which may take minutes.
+    /// Probes, and attempts to targets with their own schedule, which may take minutes.
     slow: usize,
     failures: u32,
     failing_since: Option<Duration>,
@@ -51,6 +55,12 @@ struct Work {
     singly: bool,
     /// The ids of what cannot be written, as far as it was told.
     stuck: BTreeSet<i64>,
+}
+
+/// A request to a partner that has ended.
+enum FinishedRequest {
+    Attempt(Box<Made>),
+    Probe(FinishedProbe),
 }
 
 /// A relay at work.
@@ -61,8 +71,8 @@ struct Run<'a> {
     foreign: &'a Policy,
     stop: Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>,
     stopping: bool,
-    /// Attempts under way.
-    running: FuturesUnordered<BoxFuture<'a, Made>>,
+    /// Attempts and probes under way.
+    running: FuturesUnordered<BoxFuture<'a, FinishedRequest>>,
     work: Work,
     watches: DatabaseWatch,
     drain: DrainProgress,
@@ -106,6 +116,7 @@ impl Relay {
                 session: None,
                 traffic: traffic.collect(),
                 back: Vec::new(),
+                probed: Vec::new(),
                 busy: BTreeSet::new(),
                 slow: 0,
                 failures: 0,
@@ -114,6 +125,7 @@ impl Relay {
                 stuck: BTreeSet::new(),
             },
         };
+        run.resume_probes().await;
         while !run.is_done() {
             let next = run.step().await?;
             run.wait(next.wait).await;
@@ -138,6 +150,37 @@ impl Run<'_> {
         self.is_over() && self.running.is_empty() && self.work.back.is_empty()
     }
 
+    async fn resume_probes(&mut self) {
+        let probes = tokio::select! {
+            biased;
+            () = &mut self.stop => {
+                self.stopping = true;
+                return;
+            }
+            probes = self.relay.unfinished_probes() => probes,
+        };
+        let now = self.relay.clock.elapsed();
+        for (target, left) in probes {
+            if let Some(traffic) = self.work.traffic.get_mut(&target) {
+                traffic.pause.probe_until(now, now + left);
+            }
+        }
+    }
+
+    fn begin_probes(&mut self) {
+        let relay = self.relay;
+        let now = relay.clock.elapsed();
+        for (target, transport) in &relay.transports {
+            if let Some(traffic) = self.work.traffic.get_mut(target)
+                && traffic.pause.begin_probe(now)
+            {
+                self.work.slow += 1;
+                let probe = relay.probe(target, &**transport);
+                self.running.push(probe.map(FinishedRequest::Probe).boxed());
+            }
+        }
+    }
+
     /// Settles the attempts that have ended, and claims and begins others.
     async fn step(&mut self) -> Result<Next, OutboxError> {
         let relay = self.relay;
@@ -146,6 +189,11 @@ impl Run<'_> {
         let offset = relay.outbox.offset();
         let began = relay.clock.elapsed();
         let settling = std::mem::take(&mut self.work.back);
+        for probe in self.work.probed.drain(..) {
+            if let Some(traffic) = self.work.traffic.get_mut(&probe.target) {
+                traffic.pause.probed(probe.has_succeeded, began);
+            }
+        }
         let asked = if over {
             Some(Vec::new())
         } else {
@@ -181,7 +229,11 @@ impl Run<'_> {
         match stepped {
             Ok(stepped) => {
                 self.work.session = session;
-                Ok(self.after_step(stepped, began, asked.as_deref(), &settling))
+                let next = self.after_step(stepped, began, asked.as_deref(), &settling);
+                if !self.is_over() {
+                    self.begin_probes();
+                }
+                Ok(next)
             }
             Err(error) => Ok(Next {
                 wait: self.after_failure(error, settling)?,
@@ -219,7 +271,8 @@ impl Run<'_> {
         let has_more = stepped.more && !work.singly;
         let claims = relay.learn(work, self.goal, asked, settling, stepped);
         if relay.ends_when_empty {
-            let at_once = (has_more || !work.busy.is_empty()).then_some(Duration::ZERO);
+            let is_probing = work.traffic.values().any(|it| it.pause.is_probe_under_way());
+            let at_once = (has_more || is_probing || !work.busy.is_empty()).then_some(Duration::ZERO);
             let work_in = [
                 at_once,
                 due_in.filter(|_| !work.singly),
@@ -243,8 +296,12 @@ impl Run<'_> {
                 self.foreign
             };
             work.slow += usize::from(transport.schedule().is_some());
-            self.running
-                .push(relay.attempt(claim, &**transport, policy, began).boxed());
+            let attempt = relay.attempt(claim, &**transport, policy, began);
+            self.running.push(
+                attempt
+                    .map(|made| FinishedRequest::Attempt(Box::new(made)))
+                    .boxed(),
+            );
         }
         Next {
             wait,
@@ -292,7 +349,7 @@ impl Run<'_> {
                     _ => running,
                 };
                 let enough = back * 4 >= expected + back;
-                if (over && running == 0) || (back > 0 && enough) {
+                if (over && running == 0) || (back > 0 && enough) || !self.work.probed.is_empty() {
                     return;
                 }
                 if back > 0 && !gathering {
@@ -342,7 +399,7 @@ impl Relay {
             .filter(|_| !over)
             .filter_map(|(target, transport)| {
                 let traffic = work.traffic.get(target)?;
-                if traffic.paused_until(now).is_some() {
+                if traffic.pause.paused_until(now).is_some() {
                     return None;
                 }
                 let schedule = transport.schedule();
@@ -373,7 +430,7 @@ impl Relay {
                             .unwrap_or(self.policy.span()),
                     ),
                     parked_turn: self.policy.parked_turn(),
-                    is_probe: traffic.needs_probe(),
+                    prefers_newest: traffic.prefers_newest(),
                 })
             })
             .filter(|want| want.slots > 0 && want.bytes > 0)
@@ -480,7 +537,7 @@ impl Relay {
             let given_up = work
                 .traffic
                 .iter()
-                .filter(|(_, traffic)| traffic.is_given_up(now, patience))
+                .filter(|(_, traffic)| traffic.pause.is_given_up(now, patience))
                 .map(|(target, _)| target.clone())
                 .collect();
             let waits = (self.limits.max_delay, patience);
@@ -513,19 +570,24 @@ impl Relay {
 }
 
 impl Work {
-    fn came_back(&mut self, relay: &Relay, goal: &mut Goal, mut made: Made) {
+    fn came_back(&mut self, relay: &Relay, goal: &mut Goal, request: FinishedRequest) {
+        let mut made = match request {
+            FinishedRequest::Attempt(made) => *made,
+            FinishedRequest::Probe(probe) => {
+                self.slow = self.slow.saturating_sub(1);
+                self.probed.push(probe);
+                return;
+            }
+        };
         self.slow = self.slow.saturating_sub(usize::from(made.schedule.is_some()));
         if let Some(traffic) = self.traffic.get_mut(&made.target) {
-            let now = relay.clock.elapsed();
             let id = made.settling.image.id;
             match made.sender {
-                Some(Standing::Good) => traffic.delivered(id, now),
+                Some(Standing::Good) => traffic.delivered(),
                 Some(Standing::Bad(failure)) => {
-                    let is_send = matches!(goal, Goal::These(_));
-                    match (
-                        traffic.failed(id, &failure, is_send, (now, fraction(&*relay.random))),
-                        goal,
-                    ) {
+                    let failure = failure_for_goal(failure, goal, id);
+                    let now = relay.clock.elapsed();
+                    match (traffic.failed(id, &failure, now, fraction(&*relay.random)), goal) {
                         (Some(pause), _) => relay.observer.paused(&made.target, pause),
                         // Only this message pauses. A program that sends and ends leaves it due for its next run.
                         (None, Goal::Everything) if made.kept => {
@@ -541,14 +603,30 @@ impl Work {
         self.back.push(made);
     }
 
-    /// How long until a target that pauses may be sent to again.
+    /// How long until a target that pauses may be sent to again, or probed.
     fn pause_ends_in(&self, now: Duration) -> Option<Duration> {
-        let ends = self
+        let changes = self
             .traffic
             .values()
-            .filter_map(|traffic| traffic.paused_until(now));
-        ends.min().map(|until| until - now)
+            .map(|traffic| traffic.pause.next_change_in(now));
+        changes.flatten().min()
     }
+}
+
+/// What the failure of the message `id` means to a relay that may end with its given messages.
+fn failure_for_goal(failure: TargetFailure, goal: &Goal, id: i64) -> TargetFailure {
+    let kind = match (goal, failure.kind) {
+        // The rounds of the messages end an outage.
+        (Goal::These(_), TargetFailureKind::Outage { .. }) => TargetFailureKind::MessageFailed,
+        // Given messages wait behind this one, so it would be claimed again at once.
+        (Goal::These(_), TargetFailureKind::AmbiguouslyRefused | TargetFailureKind::Doubt)
+            if !goal.wants(id) && failure.requested.is_some() =>
+        {
+            TargetFailureKind::Refused
+        }
+        (_, kind) => kind,
+    };
+    TargetFailure { kind, ..failure }
 }
 
 /// How long a step is followed by none. SQLite has no queue for its write lock: who wants it looks again after a while, and would hardly ever find it

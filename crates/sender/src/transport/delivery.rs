@@ -40,6 +40,12 @@ pub enum Delivery {
         /// Whether the partner says that this was also its answer to the earlier attempts.
         covers_earlier_attempts: bool,
     },
+    /// Nothing was sent, because the message corrects an earlier one that is pending or parked. It is
+    /// claimed again when that one has ended.
+    AwaitingOriginal {
+        /// The key of the earlier message, which has the same target.
+        key: String,
+    },
     /// The partner took the request, and its receipt comes later. The message stays pending.
     AwaitingReceipt {
         /// The HTTP status.

@@ -51,6 +51,13 @@ pub trait Transport: Send + Sync {
         Delivery::Answered(self.attempt(claimed.message, how).await)
     }
 
+    /// Asks whether the partner is back, without sending a message. After 502, 503, 504 or no answer
+    /// has left a message in doubt, a relay sends the next one only when this succeeds, or after its
+    /// longest pause. The relay sets the time limit. By default it succeeds at once.
+    async fn probe(&self) -> Result<(), Answer> {
+        Ok(())
+    }
+
     /// The times of this target, if they differ from the relay's.
     fn schedule(&self) -> Option<Schedule> {
         None

@@ -11,6 +11,7 @@ mod journal;
 mod later;
 mod leases;
 mod lines;
+mod migration_locks;
 mod odd_rows;
 mod operator;
 mod outage;

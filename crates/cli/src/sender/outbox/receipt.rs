@@ -18,7 +18,7 @@ use crate::sender::{edi, partners, settings};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file is an MDN with its header, or interchanges with CONTRL, APERAK, 997, 999 or TA1. An MDN
+The file is an MDN with its header, or interchanges with CONTRL, APERAK, 824, 997, 999 or TA1. An MDN
 decides its message's state. An acknowledgment delivers a message that was in doubt. It is safe to give the
 same file again.
 
@@ -70,7 +70,7 @@ pub(super) async fn run(args: &ReceiptArgs, outbox: &Outbox, json: bool) -> Resu
     };
     if results.is_empty() {
         return Err(Failure::unusable(format_args!(
-            "{name} has no CONTRL, APERAK, 997, 999 or TA1"
+            "{name} has no CONTRL, APERAK, 824, 997, 999 or TA1"
         )));
     }
     let (mut done, mut failed, mut lines) = (Vec::new(), Vec::new(), String::new());

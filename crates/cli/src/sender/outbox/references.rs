@@ -60,10 +60,17 @@ pub(super) async fn number(args: &NumberArgs, outbox: &Outbox, json: bool) -> Re
     if outbox.file().is_some() {
         edi::prepare(outbox, &store).await?;
     }
-    let number = store
-        .next_number(&target, args.at_least)
-        .await
-        .map_err(|error| edi::failed(&outbox.address(), &error))?;
+    let number = match store.next_number(&target, args.at_least).await {
+        Ok(number) => number,
+        Err(Error::NoTables) if store.probe().await.is_ok() => {
+            return Err(Failure::unusable(format_args!(
+                "{}: this role may not count control numbers\n\
+                 As the database's owner, run: GRANT SELECT, INSERT, UPDATE ON edi_numbers TO ROLE",
+                outbox.address()
+            )));
+        }
+        Err(error) => return Err(edi::failed(&outbox.address(), &error)),
+    };
     let text = format!("{number:00$}", usize::from(args.digits));
     match json {
         true => output::value(&json!({"target": args.partner, "number": number, "text": text}))?,

@@ -7,7 +7,9 @@ use anyhow::anyhow;
 use clap::Args;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, PayloadHash, Target};
-use storybus_sender::outbox::{ArrivalStatus, Entry, Filter, OperatorError, Outbox, OutboxError, State};
+use storybus_sender::outbox::{
+    AWAITING_ORIGINAL, ArrivalStatus, Entry, Filter, OperatorError, Outbox, OutboxError, State,
+};
 
 use super::exchange::Exchange;
 use super::list::{advice, document, flag, last_answer, state, time};
@@ -15,8 +17,8 @@ use super::{TargetArgs, answers};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell};
-use crate::sender::rules;
 use crate::sender::settings::{self, failed, not_done};
+use crate::sender::{edi, rules};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
@@ -87,8 +89,12 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
     let exchange = Exchange::of(outbox, &entry).await?;
     let records = answers::read(outbox, &entry).await?;
     let arrival = exchange.as_ref().map_or(entry.arrival(), |it| it.report.arrival);
+    let original = edi::awaited_original(outbox, &entry).await?;
     if json {
         let mut document = document(&entry);
+        if let Some(original) = &original {
+            document["waits_for"] = original.as_str().into();
+        }
         document["arrival"] = serde_json::json!(arrival);
         document["evidence"] = records.iter().map(answers::document).collect();
         if let Some(exchange) = &exchange {
@@ -98,7 +104,10 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         return Ok(exit::DONE);
     }
     let before = before(outbox, &entry).await?;
-    let mut fields = fields(&entry, before.is_some());
+    let mut fields = fields(&entry, before.is_some() || original.is_some());
+    if let Some(original) = &original {
+        fields.push(("waits for", Cell::new(format!("{original}, which it corrects"))));
+    }
     let is_partial = arrival != ArrivalStatus::Accepted
         && exchange
             .as_ref()
@@ -136,7 +145,7 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
             ));
         }
     }
-    if let Some(first) = before {
+    if let Some(first) = before.or(original) {
         steps.push((
             format!("storybus outbox show {}{flags}", quoted(&first)),
             "what it waits behind",
@@ -243,7 +252,9 @@ fn fields(entry: &Entry, waits: bool) -> Vec<(&'static str, Cell)> {
     if !answer.is_empty() {
         fields.push(("last answer", Cell::new(answer)));
     }
-    if let Some(detail) = &entry.last.detail {
+    if let Some(detail) = &entry.last.detail
+        && entry.last.rule.as_deref() != Some(AWAITING_ORIGINAL)
+    {
         fields.push(("detail", Cell::new(detail)));
     }
     fields

@@ -229,9 +229,6 @@ keep_file_names = true
 # The receiver holds an XML, CSV or other file whose bytes come again under a new id within this
 # time. Remove this if the partner repeats files on purpose.
 hold_copies = "7d"
-# An answer 503 or 429 with Retry-After means that the partner has not taken the message. Remove
-# this if its gateway can answer so after it has passed the request on.
-trust_retry_after = true
 # Whether the partner recognises a repeated {id}. If it does, also set `memory` to how
 # long. If not, a message that may have arrived is parked.
 {memory}

@@ -54,6 +54,9 @@ pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
         failures.extend(failure.as_ref().map(|answer| answer.about));
         is_valid &= describe(partner, failure.and_then(|answer| answer.detail))?;
     }
+    for warning in partners.warnings() {
+        line("warning", &warning)?;
+    }
     for (_, why) in &partners.unusable {
         line("error", why)?;
     }

@@ -141,6 +141,19 @@ impl Partners {
         fault.map_or(Ok(()), |(_, why)| Err(unusable(path, anyhow!(why.clone()))))
     }
 
+    /// A line for each partner with a setting that can deliver a message twice.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let rest = self.rest.iter().filter(|(_, it)| it.risks_copies());
+        let edi = self.edi.iter().filter(|it| it.risks_copies());
+        let targets = rest.map(|(target, _)| target).chain(edi.map(|it| it.target()));
+        targets.map(|target| {
+            format!(
+                "{target}: trust_retry_after can deliver a message twice, because a proxy may answer its own \
+                 timeout with 503 and Retry-After; remove the setting"
+            )
+        })
+    }
+
     /// Logs each unusable partner, and gives it its earlier settings if it has any.
     fn keep_earlier(&mut self, earlier: &Self) {
         for (target, error) in std::mem::take(&mut self.unusable) {

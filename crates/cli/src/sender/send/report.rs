@@ -3,7 +3,7 @@
 use storybus_edi::Partner;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, Target};
-use storybus_sender::outbox::{Entry, Outbox, State};
+use storybus_sender::outbox::{AWAITING_ORIGINAL, Entry, Outbox, State};
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::relay::Fate;
 
@@ -170,7 +170,14 @@ impl Report {
                     true => ", which is parked".to_owned(),
                     false => self.due(outbox, by).await,
                 };
-                format!("waits      {key}  {name}: behind {by} of the same order group{why}")
+                let entry = self.entry(outbox, queued).await;
+                let is_correction =
+                    entry.is_some_and(|it| it.last.rule.as_deref() == Some(AWAITING_ORIGINAL));
+                let behind = match is_correction {
+                    true => format!("its original {by}"),
+                    false => format!("{by} of the same order group"),
+                };
+                format!("waits      {key}  {name}: behind {behind}{why}")
             }
             Fate::Untried
                 if self.is_edi
@@ -294,7 +301,7 @@ impl Report {
                     plain(why),
                     match self.is_edi {
                         true =>
-                            "A stored request keeps the ids and certificates that it was built with: see storybus outbox show KEY.\n",
+                            "A request that may have arrived keeps the ids and certificates that it was built with: see storybus outbox show KEY.\n",
                         false => "",
                     }
                 ),

@@ -16,23 +16,31 @@ const PLACED_AT_ONCE: i64 = 256;
 /// How many times in one step, so that a step stays short whatever waits.
 const LOOKS: usize = 5;
 
-pub(in crate::outbox) static PLACE: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
-        "UPDATE sender_log SET turn = CASE
-            WHEN order_group IS NULL THEN 'first'
-            WHEN EXISTS (SELECT 1 FROM sender_log AS f
-                         WHERE f.target = sender_log.target AND f.order_group = sender_log.order_group AND f.turn = 'first') THEN 'waiting'
-            WHEN EXISTS (SELECT 1 FROM sender_log AS l
-                         WHERE l.target = sender_log.target AND l.order_group = sender_log.order_group AND l.turn IS NOT NULL
-                           AND l.id < sender_log.id) THEN 'waiting'
-            ELSE 'first' END
-         WHERE id IN (SELECT n.id FROM sender_log AS n WHERE n.target = $1 AND n.turn = 'new' ORDER BY n.id LIMIT $2)",
-    )
+const TURN: &str = "CASE
+    WHEN order_group IS NULL THEN 'first'
+    WHEN EXISTS (SELECT 1 FROM sender_log AS f
+                 WHERE f.target = sender_log.target AND f.order_group = sender_log.order_group AND f.turn = 'first') THEN 'waiting'
+    WHEN EXISTS (SELECT 1 FROM sender_log AS l
+                 WHERE l.target = sender_log.target AND l.order_group = sender_log.order_group AND l.turn IS NOT NULL
+                   AND l.id < sender_log.id) THEN 'waiting'
+    ELSE 'first' END";
+const OLDEST_NEW: &str =
+    "id IN (SELECT n.id FROM sender_log AS n WHERE n.target = $1 AND n.turn = 'new' ORDER BY n.id LIMIT $2)";
+
+pub(in crate::outbox) static PLACE: LazyLock<Sql> =
+    LazyLock::new(|| Sql::new(&format!("UPDATE sender_log SET turn = {TURN} WHERE {OLDEST_NEW}")));
+
+/// [`PLACE`], ahead of everything that is due at `$3` or later.
+pub(in crate::outbox) static PLACE_AHEAD: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "UPDATE sender_log SET turn = {TURN}, due_at = CASE WHEN due_at < $3 THEN due_at ELSE $3 - 1 END
+         WHERE {OLDEST_NEW} RETURNING turn"
+    ))
 });
 
 const COLUMNS: &str =
     "id, fence, attempts, round_attempts, rounds_since, unsure_since, COALESCE(lease_owner, ''), key,
-    CAST(octet_length(payload) AS BIGINT), last_status, last_outcome, last_rule, last_detail";
+    CAST(octet_length(payload) AS BIGINT), last_status, last_outcome, last_rule, last_detail, due_at";
 
 pub(in crate::outbox) static DUE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
@@ -90,7 +98,7 @@ pub(super) async fn claim(
     let mut slots = want.slots;
     let mut bytes = want.bytes;
     let mut probe = Vec::new();
-    if want.is_probe && lines.is_none() {
+    if want.prefers_newest && lines.is_none() {
         conn.run(&PLACE, &[Arg::Text(want.target), Arg::Int(PLACED_AT_ONCE)])
             .await?;
         probe = conn
@@ -119,6 +127,7 @@ pub(super) async fn claim(
             }
         };
         let found = due.len();
+        let retries_since = first_due_of_retries(&due)?;
         let chosen = choose(conn, step, want, now, due, &mut bytes, done).await?;
         slots -= chosen.len();
         if step.singly {
@@ -128,6 +137,9 @@ pub(super) async fn claim(
         }
         // There may be more, for the next step, when there are slots again.
         if bytes == 0 || slots == 0 {
+            if let (Some(due_at), None) = (retries_since, lines) {
+                place_ahead(conn, want, due_at).await?;
+            }
             return Ok(());
         }
         if look == LOOKS {
@@ -149,6 +161,33 @@ pub(super) async fn claim(
         }
     }
     next::look(conn, want, now, lines, done).await
+}
+
+/// When the first of these rows was due, if they all have been attempted before.
+fn first_due_of_retries(due: &[Row]) -> Result<Option<i64>, sqlx::Error> {
+    for row in due {
+        if row.int(2)? == 0 {
+            return Ok(None);
+        }
+    }
+    due.first().map(|row| row.int(13)).transpose()
+}
+
+/// After retries have taken all slots, new messages get the next ones. Otherwise a new message would
+/// wait for as long as any retry is due.
+async fn place_ahead(conn: &mut Conn<'_>, want: &Want<'_>, due_at: i64) -> Result<(), sqlx::Error> {
+    let mut limit = count(want.slots);
+    for _ in 0..LOOKS {
+        let args = [Arg::Text(want.target), Arg::Int(limit), Arg::Int(due_at)];
+        let placed = conn.rows(&PLACE_AHEAD, &args).await?;
+        let is_first = |row: &Row| row.text(0).is_ok_and(|turn| turn == "first");
+        if placed.is_empty() || placed.iter().any(is_first) {
+            break;
+        }
+        // These all wait in their groups, perhaps behind the failing messages.
+        limit = PLACED_AT_ONCE;
+    }
+    Ok(())
 }
 
 /// A message that is to be sent.

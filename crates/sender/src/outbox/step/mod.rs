@@ -1,6 +1,7 @@
 //! A relay's step: one transaction that settles what came back, moves the lines up, places what is new, and claims.
 
 mod claim;
+mod held;
 mod next;
 mod only;
 mod rewind;
@@ -22,7 +23,10 @@ use super::write::{self, Image, Last, Turn, rows};
 use super::{OutboxError, State, Trouble};
 
 #[cfg(test)]
-pub(super) use claim::{CLAIM, DUE, ONLY_DUE, PLACE, PROBE};
+pub(super) use claim::{CLAIM, DUE, ONLY_DUE, PLACE, PLACE_AHEAD, PROBE};
+#[cfg(test)]
+pub(super) use held::RELEASE;
+pub(crate) use held::UNTIL_RELEASED;
 #[cfg(test)]
 pub(super) use next::{FAR_AHEAD, NEARER, NEXT_DUE, ONLY_NEXT_DUE};
 #[cfg(test)]
@@ -51,8 +55,8 @@ pub(crate) struct Want<'a> {
     pub(crate) far: i64,
     /// The place of what is parked.
     pub(crate) parked_turn: Option<Turn>,
-    /// Whether the target has paused. The message that it refused may be bad, so another one goes first.
-    pub(crate) is_probe: bool,
+    /// Whether the target has paused, perhaps for bad messages. Then the newest message goes first.
+    pub(crate) prefers_newest: bool,
 }
 
 /// What a step is to do.
@@ -147,9 +151,11 @@ pub(crate) struct Standing {
     pub(crate) leased: bool,
     /// The one that is first in its line, when that is another.
     pub(crate) holder: Option<Holder>,
+    /// The message that it corrects, while it waits for that.
+    pub(crate) original: Option<Holder>,
 }
 
-/// The first of a line.
+/// A message that another one waits for.
 #[derive(Debug, Clone)]
 pub(crate) struct Holder {
     pub(crate) id: i64,
@@ -242,7 +248,12 @@ pub(crate) async fn step(
     done.rewound = watches.clock.rewind(conn, now).await?;
 
     let lines = match step.only {
-        Some(only) => Some(only::standings(conn, only, now, step.far, &mut done).await?),
+        Some(only) => {
+            for want in step.wants {
+                held::release(conn, want.target, now).await?;
+            }
+            Some(only::standings(conn, only, now, step.far, &mut done).await?)
+        }
         None => None,
     };
     let wants = step
@@ -258,7 +269,14 @@ pub(crate) async fn step(
         None if !step.wants.is_empty() => {
             let waiting = targets::waiting(conn).await?;
             for want in wants {
-                match waiting.get(want.target).and_then(|of| of.due_in(now, want.far)) {
+                let Some(of_target) = waiting.get(want.target) else {
+                    continue;
+                };
+                let mut due_in = of_target.due_in(now, want.far);
+                if of_target.has_held && held::release(conn, want.target, now).await? {
+                    due_in = Some(0);
+                }
+                match due_in {
                     Some(0) => claim::claim(conn, step, want, now, None, &mut done).await?,
                     Some(due_in) => done.is_due_in(due_in),
                     None => {}

@@ -4,42 +4,44 @@ use std::sync::LazyLock;
 
 use super::super::OutboxError;
 use super::super::conn::{Arg, Conn, Row, Sql};
-use super::{Stepped, Want, ids};
+use super::{Stepped, UNTIL_RELEASED, Want, ids};
 
 /// How many rows are brought nearer by one step.
 const NEARER_AT_ONCE: i64 = 256;
 
 pub(in crate::outbox) static NEXT_DUE: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
-        "SELECT (SELECT min(n.due_at) FROM sender_log AS n WHERE n.target = $1 AND n.turn = 'first' AND n.state = 'pending'),
-            (SELECT max(l.due_at) FROM sender_log AS l WHERE l.target = $1 AND l.turn = 'first' AND l.state = 'pending')",
-    )
+    let placed =
+        format!("target = $1 AND turn = 'first' AND state = 'pending' AND due_at < {UNTIL_RELEASED}");
+    Sql::new(&format!(
+        "SELECT (SELECT min(due_at) FROM sender_log WHERE {placed}), (SELECT max(due_at) FROM sender_log WHERE {placed})"
+    ))
 });
 
 /// The same of given messages.
 pub(in crate::outbox) static ONLY_NEXT_DUE: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
+    Sql::new(&format!(
         "SELECT min(due_at), max(due_at) FROM sender_log
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND COALESCE(target, '') = $2 AND COALESCE(turn, '') = 'first'
-           AND state || '' = 'pending'",
-    )
+         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}}) AND COALESCE(target, '') = $2 AND COALESCE(turn, '') = 'first'
+           AND state || '' = 'pending' AND COALESCE(due_at, 0) < {UNTIL_RELEASED}"
+    ))
 });
 
 pub(in crate::outbox) static FAR_AHEAD: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
-        "SELECT id FROM sender_log WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at > $2 ORDER BY due_at DESC LIMIT $3",
-    )
+    Sql::new(&format!(
+        "SELECT id FROM sender_log WHERE target = $1 AND turn = 'first' AND state = 'pending'
+           AND due_at > $2 AND due_at < {UNTIL_RELEASED} ORDER BY due_at DESC LIMIT $3"
+    ))
 });
 
 /// What nobody has is due now; what somebody has is due when a lease that began now would be over. Written so that no index but that of the ids can
 /// be taken.
 pub(in crate::outbox) static NEARER: LazyLock<Sql> = LazyLock::new(|| {
-    Sql::new(
+    Sql::new(&format!(
         "UPDATE sender_log SET due_at = CASE WHEN lease_owner IS NULL THEN $2 ELSE $4 END,
             lease_until = CASE WHEN lease_owner IS NULL THEN NULL ELSE $4 END
-         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {rows}) AND COALESCE(turn, '') = 'first' AND state || '' = 'pending'
-           AND COALESCE(due_at, 0) > $3",
-    )
+         WHERE id IN (SELECT CAST(value ->> 'id' AS BIGINT) FROM {{rows}}) AND COALESCE(turn, '') = 'first' AND state || '' = 'pending'
+           AND COALESCE(due_at, 0) > $3 AND COALESCE(due_at, 0) < {UNTIL_RELEASED}"
+    ))
 });
 
 /// Looks when the next of the target is due, of these lines or of all. What is due so far ahead that no pause and no lease can have put it there

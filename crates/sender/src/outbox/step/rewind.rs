@@ -10,8 +10,10 @@ const TOLERANCE: i64 = 60_000;
 const LOOK_EVERY: i64 = 10_000;
 const AT_ONCE: u64 = 5_000;
 
-/// A pending message that was attempted, enqueued or resent after `$1`.
-const PENDING: &str = "state = 'pending' AND due_at > $1 AND (last_attempt_at > $1 OR rounds_since IS NULL)";
+/// A pending message that was attempted, enqueued or resent after `$1`. The largest `due_at` is no
+/// time, but [`UNTIL_RELEASED`](super::UNTIL_RELEASED).
+const PENDING: &str = "state = 'pending' AND due_at > $1 AND due_at < 9223372036854775807
+    AND (last_attempt_at > $1 OR rounds_since IS NULL)";
 
 /// A message that was parked after `$1` because its time seemed to be over. The relay judges it
 /// again. The partner's memory needs a wider margin: it may be the present time that is wrong.

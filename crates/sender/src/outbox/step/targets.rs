@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use super::super::OutboxError;
 use super::super::conn::{Conn, Sql};
+use super::UNTIL_RELEASED;
 
 /// A recursive query for the targets of the rows that are so, each found by one search in the index behind the one before. `name` is the query's own.
 pub(in crate::outbox) fn target_names(name: &str, index: &str, so: &str) -> String {
@@ -20,10 +21,12 @@ pub(in crate::outbox) fn target_names(name: &str, index: &str, so: &str) -> Stri
 pub(in crate::outbox) static TARGETS: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
         "WITH RECURSIVE new_ones(target) AS ({}), firsts(target) AS ({})
-         SELECT n.target, CAST(NULL AS BIGINT), CAST(NULL AS BIGINT) FROM new_ones AS n WHERE n.target IS NOT NULL
+         SELECT n.target, CAST(NULL AS BIGINT), CAST(NULL AS BIGINT), CAST(NULL AS BIGINT) FROM new_ones AS n WHERE n.target IS NOT NULL
          UNION ALL
          SELECT f.target,
             (SELECT min(d.due_at) FROM sender_log AS d WHERE d.target = f.target AND d.turn = 'first' AND d.state = 'pending'),
+            (SELECT max(d.due_at) FROM sender_log AS d
+             WHERE d.target = f.target AND d.turn = 'first' AND d.state = 'pending' AND d.due_at < {UNTIL_RELEASED}),
             (SELECT max(d.due_at) FROM sender_log AS d WHERE d.target = f.target AND d.turn = 'first' AND d.state = 'pending')
          FROM firsts AS f WHERE f.target IS NOT NULL",
         target_names("new_ones", "sender_log_new", "s.turn = 'new'"),
@@ -38,6 +41,8 @@ pub(super) struct Waiting {
     new: bool,
     /// When the first and the last of what is placed are due.
     due: Option<(i64, i64)>,
+    /// Some message waits for its original.
+    pub(super) has_held: bool,
 }
 
 impl Waiting {
@@ -59,8 +64,10 @@ pub(super) async fn waiting(conn: &mut Conn<'_>) -> Result<HashMap<String, Waiti
         let waiting = targets.entry(row.text(0)?).or_default();
         match (row.int_or_null(1)?, row.int_or_null(2)?) {
             (Some(first), Some(last)) => waiting.due = Some((first, last)),
-            _ => waiting.new = true,
+            (Some(_), None) => {}
+            (None, _) => waiting.new = true,
         }
+        waiting.has_held |= row.int_or_null(3)? == Some(UNTIL_RELEASED);
     }
     Ok(targets)
 }

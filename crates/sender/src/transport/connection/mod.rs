@@ -4,6 +4,7 @@ mod credentials;
 mod doubt;
 pub(super) mod header;
 mod oauth2;
+mod probe;
 
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ pub use credentials::{CredentialHeaders, PartnerCredentials};
 pub use doubt::DoubtGuard;
 pub use doubt::prevent_retry;
 pub use oauth2::{OAuth2Client, OAuth2Config};
+pub(crate) use probe::is_gateway_failure;
+pub use probe::probe_result;
 use storybus_client::http::Reply;
 pub use storybus_client::http::Tls;
 
@@ -31,7 +34,8 @@ pub struct ConnectionSettings {
     pub concurrency: Option<usize>,
     /// Whether the partner recognises a repetition. If not, a message that may have arrived is parked.
     pub dedupes: bool,
-    /// Whether the partner has not taken a request that it [puts off](is_put_off).
+    /// Whether the partner has not taken a request that it [puts off](is_put_off). A proxy may answer
+    /// its own timeout like that, so this can deliver a message twice.
     pub trust_retry_after: bool,
     /// Pinned certificates, and our client certificate.
     pub tls: Option<Tls>,

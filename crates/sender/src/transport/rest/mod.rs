@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::header::{CONTENT_TYPE, HeaderName};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, Method};
 use serde::Deserialize;
 use storybus_client::http::{Http, LONGEST_WAIT, NoReply, Reply, Request, Sending, seconds, within};
@@ -27,7 +27,7 @@ pub use span::Span;
 
 use self::answers::{Meaning, Table, Word};
 use super::connection::{
-    ConnectionSettings, CredentialHeaders, PartnerCredentials, is_put_off, prevent_retry,
+    ConnectionSettings, CredentialHeaders, PartnerCredentials, is_put_off, prevent_retry, probe_result,
 };
 use super::{Attempt, Claimed, Delivery, Outgoing, Transport};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
@@ -102,6 +102,12 @@ impl RestTransport {
     /// Gets a token, if the partner has OAuth 2 settings. It sends no message.
     pub async fn check_credentials(&self) -> Result<(), Answer> {
         self.credentials.check().await
+    }
+
+    /// Whether it sends a message again after 503 with `Retry-After`, although the partner does not deduplicate.
+    #[must_use]
+    pub fn risks_copies(&self) -> bool {
+        self.trusts_retry_after && !self.dedupes
     }
 
     async fn exchange(&self, message: Outgoing<'_>, how: Attempt) -> RequestOutcome {
@@ -277,6 +283,22 @@ impl Transport for RestTransport {
             answer,
             response,
             covers_earlier_attempts: is_replayed_refusal,
+        }
+    }
+
+    /// A `HEAD` request to the URL, with `probe` as its key.
+    async fn probe(&self) -> Result<(), Answer> {
+        // Without credentials or a URL, the next attempt sends nothing either, and says why.
+        let Ok(credentials) = self.credentials.headers().await else {
+            return Ok(());
+        };
+        let request = Url::parse(&self.url.replace(KEY, "probe")).ok().and_then(|url| {
+            let request = self.http.request(Method::HEAD, url).headers(credentials.headers);
+            request.header(CACHE_CONTROL, "no-cache").build().ok()
+        });
+        match request {
+            Some(request) => probe_result(self.http.exchange(request, MAX_ANSWER).await),
+            None => Ok(()),
         }
     }
 

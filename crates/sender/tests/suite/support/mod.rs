@@ -244,10 +244,14 @@ impl Db {
 
     /// Lets the relays' time go on, a little with each look at the outbox, while something else is waited for: for what pauses of their own come before.
     pub(crate) async fn while_time_passes<T>(&self, work: impl Future<Output = T>) -> T {
+        self.while_time_passes_by(Duration::from_millis(5), work).await
+    }
+
+    pub(crate) async fn while_time_passes_by<T>(&self, step: Duration, work: impl Future<Output = T>) -> T {
         let passing = async {
             loop {
                 self.outbox.probe().await.expect("the outbox is there");
-                self.clock.advance(Duration::from_millis(5));
+                self.clock.advance(step);
             }
         };
         tokio::select! {

@@ -28,6 +28,9 @@ pub(crate) struct Partner {
     gate: Semaphore,
     memory: Duration,
     longest_wait: Option<Duration>,
+    /// What its probes fail with, and how many it has had.
+    probe_failure: Mutex<Option<Answer>>,
+    probes: watch::Sender<usize>,
 }
 
 impl Partner {
@@ -57,6 +60,8 @@ impl Partner {
             gate: Semaphore::new(permits),
             memory,
             longest_wait,
+            probe_failure: Mutex::default(),
+            probes: watch::Sender::default(),
         })
     }
 
@@ -78,6 +83,16 @@ impl Partner {
     /// The answer where there is none in the script.
     pub(crate) fn always(&self, answer: Option<Answer>) {
         *self.always.lock().expect("the answer") = answer;
+    }
+
+    pub(crate) fn fails_probes(&self, failure: Option<Answer>) {
+        *self.probe_failure.lock().expect("the answer") = failure;
+    }
+
+    pub(crate) async fn was_probed(&self, times: usize) {
+        let mut probes = self.probes.subscribe();
+        let waited = tokio::time::timeout(super::SOON, probes.wait_for(|probes| *probes >= times)).await;
+        assert!(waited.is_ok(), "the partner had fewer than {times} probes");
     }
 
     pub(crate) fn got(&self) -> Vec<Got> {
@@ -120,6 +135,12 @@ impl Transport for Partner {
             .and_then(VecDeque::pop_front);
         let always = self.always.lock().expect("the answer").clone();
         scripted.or(always).unwrap_or_else(yes)
+    }
+
+    async fn probe(&self) -> Result<(), Answer> {
+        let failure = self.probe_failure.lock().expect("the answer").clone();
+        self.probes.send_modify(|probes| *probes += 1);
+        failure.map_or(Ok(()), Err)
     }
 
     fn memory(&self) -> Duration {

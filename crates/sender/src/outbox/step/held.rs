@@ -1,0 +1,31 @@
+//! Messages that wait for an earlier one outside of their order group, as a correction waits for its original.
+//!
+//! Such a row is due at [`UNTIL_RELEASED`], has the rule [`AWAITING_ORIGINAL`], and the earlier
+//! message's key as its detail. So the index of due messages finds it, and no relay polls it.
+//!
+//! [`AWAITING_ORIGINAL`]: super::super::AWAITING_ORIGINAL
+
+use std::sync::LazyLock;
+
+use super::super::conn::{Arg, Conn, Sql};
+
+/// The `due_at` of a held message.
+pub(crate) const UNTIL_RELEASED: i64 = i64::MAX;
+
+/// Whether the row `o` still holds messages. A document that was built twice is no original.
+pub(super) const HOLDS: &str = "(o.state || '' = 'pending'
+    OR o.state || '' = 'parked' AND COALESCE(o.last_rule, '') <> 'edi.reference_reused')";
+
+pub(in crate::outbox) static RELEASE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "UPDATE sender_log SET due_at = $2
+         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND due_at = {UNTIL_RELEASED}
+           AND NOT EXISTS (SELECT 1 FROM sender_log AS o
+                           WHERE o.target = sender_log.target AND o.key = sender_log.last_detail AND {HOLDS})"
+    ))
+});
+
+/// Makes the target's messages due whose originals have ended. Returns whether there were any.
+pub(super) async fn release(conn: &mut Conn<'_>, target: &str, now: i64) -> Result<bool, sqlx::Error> {
+    Ok(conn.run(&RELEASE, &[Arg::Text(target), Arg::Int(now)]).await? > 0)
+}
