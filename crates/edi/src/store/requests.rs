@@ -154,7 +154,7 @@ impl Request {
             };
             let record = Record {
                 kind: SIGNED,
-                fingerprint: "",
+                fingerprint: settings_hash,
                 result,
                 detail: "",
                 content,

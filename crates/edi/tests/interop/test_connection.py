@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote
 
 import pytest
 from gateway import document
-from hub import psql, toml, until
+from hub import Hub, psql, toml, until
 from server import Handler, Server
 
 SECRET = "word1/word2+[x]"
@@ -162,7 +162,8 @@ def test_behind_a_gateway_that_is_down_one_message_is_left_in_doubt(sides):
     server.handler = lambda it: it.answer({"Retry-After": "1"}, status=503)
     server.probe_status = 503
     for key in [1, 2]:
-        hub.send(document(key), 4, f"--key {key}")
+        # The hub for AS4 sets a key by itself.
+        Hub.send(hub, document(key), 4, f"--key {key}")
     probes = server.probes
     hub.relay(listens=False)
     until(lambda: server.probes > probes)
