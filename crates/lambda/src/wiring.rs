@@ -84,6 +84,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("ledger", grants::LEDGER),
             ("topic", grants::TOPIC),
             ("archive, for late retries", grants::ARCHIVE_ONE),
+            ("snapshots, to explain a refusal", grants::SNAPSHOT_ONE),
             ("activity", grants::ACTIVITY_NOTE),
             ("workspaces", grants::REGISTRY_LOOK),
             ("connections", grants::REGISTRY_LOOK),

@@ -99,6 +99,31 @@ fn a_snapshot_is_kept_as_long_as_the_workspace_says() {
 }
 
 #[test]
+fn a_conflict_with_an_expired_snapshot_says_how_to_go_on() {
+    for (days, kept) in [(None, 30), (Some(2), 2), (Some(400), 400)] {
+        let world = World::new();
+        let room = world.room();
+        set(&world, &room, json!({"snapshot_days": days}));
+        world.accept(&room, &snapshot_of(1, 7));
+        let says_expired = || {
+            let answer = world.publish_as(&room, &room.producer, &snapshot_of(1, 1));
+            assert_eq!(answer.status, 409);
+            answer
+                .json
+                .to_string()
+                .contains("has expired, so it cannot be read")
+        };
+        assert!(!says_expired());
+        world.clock.advance(kept * DAY - Duration::from_secs(1));
+        assert!(!says_expired());
+        world.clock.advance(Duration::from_secs(1));
+        assert!(says_expired());
+        world.accept(&room, &snapshot_of(1, 8));
+        assert!(!says_expired());
+    }
+}
+
+#[test]
 fn a_time_far_ahead_is_tolerated_and_never_blocks() {
     let world = World::new();
     let mut room = world.room();

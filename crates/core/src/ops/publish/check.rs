@@ -1,5 +1,7 @@
 //! The checks that need no stored data: stages 2 to 4 of the table in `docs/http-api.md`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use storybus_json::{Document, Value};
 use storybus_protocol::id::{CorrelationId, MessageId};
@@ -7,7 +9,7 @@ use storybus_protocol::{Source, Violation, rule};
 use storybus_som::{Checked, Family, Options};
 
 use super::PublishRequest;
-use crate::domain::connection::{Producer, Role};
+use crate::domain::connection::{Producer, Role, Workspace};
 use crate::domain::message::{
     About, Attributes, Body, Claim, MAX_BODY, MAX_DEPTH, MAX_WITH_ATTRIBUTES, Publication,
 };
@@ -54,8 +56,7 @@ pub(super) struct Snapshot<'d> {
     pub(super) story: StoryKey,
     pub(super) story_id: &'d str,
     pub(super) payload: Value<'d>,
-    /// Whether only the owner of the story may publish it.
-    pub(super) needs_owner: bool,
+    pub(super) workspace: Arc<Workspace>,
 }
 
 /// A body that is JSON.
@@ -262,7 +263,7 @@ fn assemble<'d>(
                 },
                 story_id,
                 payload: checked.payload,
-                needs_owner: caller.workspace.enforce_story_owner,
+                workspace: Arc::clone(&caller.workspace),
             })
         }
         _ => None,

@@ -135,7 +135,7 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     }
     // The owner is stored even where it is not enforced, so that the setting can be turned on later.
     let owner = last.and_then(StoryState::owner).unwrap_or(producer);
-    if snapshot.needs_owner && owner != producer {
+    if snapshot.workspace.enforce_story_owner && owner != producer {
         let why = format!("this story belongs to the producer {owner}; an operator can hand it over");
         return Step::Refuse(
             Refusal::policy(RefusalKind::Forbidden, rule::STORY_NOT_OWNER, why).at(STORY_ID),

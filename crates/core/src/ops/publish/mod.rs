@@ -10,6 +10,7 @@ mod batch;
 mod check;
 mod commit;
 mod decide;
+mod expired;
 mod kill;
 mod late_retry;
 mod offline;
