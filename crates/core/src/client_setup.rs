@@ -5,6 +5,9 @@
 use crate::domain::filter::TypePattern;
 use crate::examples;
 
+/// The variable for the id of a client's workspace, which most of its routes have in their path.
+pub const WORKSPACE: &str = "STORYBUS_WORKSPACE";
+
 /// A command that shows that a client works. It changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirstCommand(String);

@@ -25,6 +25,7 @@ pub struct LoginFile {
 /// All that the commands need besides the client's id and secret.
 pub(super) struct VendorSetup<'a> {
     url: &'a str,
+    workspace_id: String,
     ca_file: Option<String>,
     command: FirstCommand,
 }
@@ -46,6 +47,7 @@ impl LoginFile {
         }
         Ok(Some(VendorSetup {
             url: &api.url,
+            workspace_id: api.workspace_id()?.to_string(),
             ca_file: env::ca_file(bus)?,
             command,
         }))
@@ -55,6 +57,7 @@ impl LoginFile {
 impl VendorSetup<'_> {
     pub(super) fn commands(&self, client_id: &str, secret: &str) -> String {
         let mut variables = client_setup::variables(self.url, client_id, secret);
+        variables.push((client_setup::WORKSPACE, &self.workspace_id));
         variables.extend(self.ca_file.as_deref().map(|file| (env::CA_FILE, file)));
         self.command.with_variables(&variables)
     }

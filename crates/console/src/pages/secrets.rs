@@ -30,7 +30,9 @@ impl Shown<'_> {
             Role::Operator(_) => FirstCommand::for_operator(),
         };
         let (url, secret) = (self.v.api_url()?, &self.secret.as_ref()?.secret);
-        Some(command.with_variables(&client_setup::variables(&url, self.client.id.as_str(), secret)))
+        let mut variables = client_setup::variables(&url, self.client.id.as_str(), secret);
+        variables.extend((self.client.workspace.as_ref()).map(|id| (client_setup::WORKSPACE, id.as_str())));
+        Some(command.with_variables(&variables))
     }
 }
 

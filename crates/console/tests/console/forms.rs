@@ -231,5 +231,6 @@ fn the_page_of_a_new_secret_has_the_commands_to_hand_over() {
         )
         .says("export STORYBUS_URL='https://bus.example/v1/';")
         .says(&format!("export STORYBUS_CLIENT_ID='{}';", room.producer.id))
+        .says(&format!("export STORYBUS_WORKSPACE='{}';", room.id))
         .says(r"--system-id='Bob'\''s <b>' | storybus publish --dry-run -");
 }

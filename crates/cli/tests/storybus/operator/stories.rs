@@ -296,6 +296,7 @@ fn the_commands_for_a_new_client_work_in_an_empty_shell() {
         let commands = std::fs::read_to_string(&file).unwrap();
         let secret = commands.lines().nth(2).unwrap().split('\'').nth(1).unwrap();
         assert!(!out.contains(secret));
+        assert!(commands.contains("export STORYBUS_WORKSPACE='w"), "{words:?}");
         let (folder, programs) = (
             tempfile::tempdir().unwrap(),
             std::path::Path::new(crate::bus::BINARY).parent().unwrap(),
