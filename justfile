@@ -102,6 +102,10 @@ libraries: (ci "program")
     clients/check --long target/quick/storybus
     cargo test --no-default-features --test bus ten_times -- --ignored
 
+# The Java of docs/java-dotnet.md, and its traps; needs Java 17, Maven and PostgreSQL
+test-java: (ci "program")
+    clients/check-java target/quick/storybus
+
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
 libraries-released COMMIT="276bbc35": (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
@@ -159,6 +163,11 @@ bench-large *ARGS:
 bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
+
+# A save of a story next to an enqueue, in three languages and with up to 100,000 stories
+bench-saves *ARGS: (ci "program")
+    cargo build --profile quick --no-default-features --example save_benchmark
+    clients/bench-saves target/quick/storybus target/quick/examples/save_benchmark {{ ARGS }}
 
 # What docs/benchmarks.md reports of batches, in three minutes
 bench-batches *ARGS:

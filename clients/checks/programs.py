@@ -12,7 +12,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
 from devtools.install import install_group as install_group
+from devtools.servers import free_port as free_port
 from devtools.servers import postgres as postgres
+from devtools.servers import postgres_program as postgres_program
 from devtools.servers import serving as serving
 
 Command = Sequence[str | Path]
@@ -91,3 +93,14 @@ def dynamodb(root: Path) -> Iterator[str]:
         if not (address := emulator.stdout and emulator.stdout.readline().strip()):
             raise Failed("the emulator of AWS did not start")
         yield address
+
+
+def oldest_python() -> str:
+    """Python 3.10 if it is installed, also by pyenv, or else this one."""
+    of_pyenv = sorted(Path.home().glob(".pyenv/versions/3.10.*/bin/python3.10"))
+    for candidate in [*map(str, of_pyenv), "python3.10"]:
+        with contextlib.suppress(Failed, OSError):
+            return run(
+                [candidate, "-c", "import sys, ensurepip; print(sys.executable)"], Path.cwd()
+            ).strip()
+    return sys.executable

@@ -68,12 +68,13 @@ def create_postgres_cluster(folder: Path, owner: str) -> str | None:
 
 
 @contextlib.contextmanager
-def postgres(owner: str = "postgres") -> Iterator[str]:
-    """The address of an empty PostgreSQL server that does not sync, without a database's name."""
+def postgres(owner: str = "postgres", *, syncs: bool = False) -> Iterator[str]:
+    """The address of an empty PostgreSQL server, without a database's name."""
     with tempfile.TemporaryDirectory() as folder:
         user, port = create_postgres_cluster(Path(folder), owner), free_port()
         pg_ctl = [str(postgres_program("pg_ctl")), "-Ddb"]
-        start = ["start", "--log=log", f"--options=-F -h 127.0.0.1 -p {port} -k {folder}"]
+        options = f"-c fsync={syncs} -h 127.0.0.1 -p {port} -k {folder}"
+        start = ["start", "--log=log", f"--options={options}"]
         subprocess.check_output([*pg_ctl, *start], cwd=folder, user=user)
         try:
             yield f"postgres://{owner}@127.0.0.1:{port}"

@@ -11,6 +11,7 @@ from pathlib import Path
 import httpx
 import psycopg
 import pytest
+import storybus
 from support import story
 
 EXAMPLES = Path(os.environ["TEST_EXAMPLES"])
@@ -57,12 +58,25 @@ def follow_a_story_across_a_lost_connection(bus, db, headline):
     until(lambda: headline() == "second")
 
 
-def test_django(bus, db):
+def test_django(bus, db, postgres):
     manage = EXAMPLES / "django/manage.py"
     subprocess.run([sys.executable, manage, "migrate"], check=True)
     query = "SELECT max(headline) FROM desk_story"
     with running(manage, "consume"):
         follow_a_story_across_a_lost_connection(bus, db, lambda: db.execute(query).fetchone()[0])
+
+    def plan(*arguments):
+        command = [sys.executable, manage, "plan", "regatta", *arguments]
+        return subprocess.run(command, capture_output=True, text=True).stderr
+
+    variables = os.environ | bus.producer.env | {"STORYBUS_OUTBOX": postgres}
+    subprocess.run([storybus.binary(), "outbox", "migrate"], env=variables, check=True)
+    assert not plan("On", "--picture", "start-1") and not plan("Off", "--kill")
+    assert "new story_id" in plan("On again")
+    assert db.execute("SELECT headline FROM desk_plan").fetchall() == [("Off",)]
+    relay = [storybus.binary(), "relay", "--no-listen", "--until-empty"]
+    subprocess.run(relay, env=variables, check=True)
+    assert db.execute("SELECT state FROM sender_log").fetchall() == [("delivered",)] * 2
 
 
 def test_fastapi(bus, db):

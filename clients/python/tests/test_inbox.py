@@ -22,18 +22,20 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from standardwebhooks import Webhook
 from storybus_client import (
     AsyncInbox,
+    AsyncStoryOutbox,
     Consumer,
     DatabaseAdapter,
     Inbox,
     Received,
     Reject,
+    StoryOutbox,
     TransactionError,
     enqueue,
     enqueue_async,
     verify_webhook,
 )
 from storybus_client.aws import sqs_handler
-from support import around_resets, snapshots, story
+from support import SYSTEM, around_resets, snapshots, story
 
 FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
 inbox = Inbox()
@@ -152,6 +154,14 @@ def test_each_message_has_one_committed_effect(name, address, caplog):
         assert inbox.handle(db, message, enqueue) == is_taken, number
     assert inbox.reset_story(db, "b") and inbox.handle(db, story("b"), enqueue)
 
+    stories = StoryOutbox(SYSTEM)
+    stories.create_table(db)
+    for it in snapshots(2, "c"):
+        inbox.handle(db, it, lambda tx, it: stories.save(tx, FIRST.story | {"slug": it.message_id}))
+    status = stories.status(db, FIRST.story["story_id"])
+    assert status.snapshot.story["sequence_number"] == 2 and status.state == "pending"
+    assert status.snapshot.message_id in committed(address)
+
 
 @pytest.mark.parametrize("name", ASYNC_SOURCES)
 def test_the_same_with_tasks_that_share_the_database(name, address):
@@ -170,6 +180,16 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
         with pytest.raises(TypeError, match="async"):
             Inbox().handle(db, THIRD, enqueue)
         assert committed(address) == [SECOND.message_id]
+
+        stories = AsyncStoryOutbox(SYSTEM)
+        await stories.create_table(db)
+        for it in snapshots(2, "c"):
+            await inbox.handle(
+                db, it, lambda tx, it: stories.save(tx, it.story | {"slug": it.message_id})
+            )
+        status = await stories.status(db, "c")
+        assert status.snapshot.story["sequence_number"] == 2
+        assert status.snapshot.message_id in committed(address)
 
     asyncio.run(work())
 

@@ -95,3 +95,21 @@ def test_a_private_authority_is_trusted_only_when_it_is_named(tmp_path, monkeypa
             publishes(**bus.producer.login)
         monkeypatch.setenv("STORYBUS_CA_FILE", str(tmp_path / "cert.pem"))
         assert publishes(**bus.producer.login)
+
+
+def test_a_secret_file_goes_before_the_variable_and_is_read_again(bus, storybus_env, monkeypatch):
+    storybus_env(bus.producer)
+    file = Path("p.secret")
+    file.write_text("wrong\n")
+    with Producer(client_secret_file=file) as producer:
+        with pytest.raises(LoginError):
+            producer.validate(story())
+        file.write_text(f"{bus.producer.client_secret}\r\n", "utf-16")
+        assert not producer.validate(story()).duplicate
+    for text in ("\n", "export STORYBUS_CLIENT_SECRET='hunter2';"):
+        file.write_text(text)
+        with pytest.raises(ConfigError, match="^p.secret must contain only the secret[^2]*$"):
+            Producer(client_secret_file=file)
+    file.write_text(bus.producer.client_secret)
+    with pytest.raises(ConfigError, match="client_secret_file"):
+        Producer(credentials_file=file)

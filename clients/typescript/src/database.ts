@@ -5,11 +5,13 @@
 
 import { noteHandling, noteRecord } from "./commit-guard.js";
 import {
+  createTable,
   type Database,
   type Driver,
   driverOf,
+  type Result,
   requireTransaction,
-  type SqliteDatabase,
+  run,
   type TransactionOf,
   type Value,
   type Work,
@@ -25,8 +27,6 @@ import {
 } from "./keys.js";
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
 import type { Logger } from "./settings.js";
-
-type Result<D, T> = D extends SqliteDatabase ? T : Promise<T>;
 
 const TABLES = {
   storybus_inbox:
@@ -65,22 +65,26 @@ export function enqueue<D extends Database>(
 ): Result<D, boolean> {
   return run(database, function* (driver) {
     const message = asMessage(content);
-    const key = uuidKey("message_id", message.messageId);
-    const orderGroup = uuidKey("correlation_id", message.correlationId);
-    const payload = Buffer.from(message.body);
     yield* requireTransaction(driver);
-    const insert =
-      "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)" +
-      " ON CONFLICT (target, key) DO NOTHING";
-    if (yield [insert, target, key, payload, orderGroup]) return true;
-    // In SQLite another program may have inserted the payload as text.
-    const column = driver.isSqlite ? "CAST(payload AS BLOB)" : "payload";
-    const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;
-    if (yield [same, target, key, payload]) return false;
-    throw new KeyReusedError(
-      `the outbox has ${key} with other bytes: a changed message needs a new id`,
-    );
+    return yield* writeToOutbox(driver, message, target);
   });
+}
+
+export function* writeToOutbox(driver: Driver, message: Message, target: string): Work<boolean> {
+  const key = uuidKey("message_id", message.messageId);
+  const orderGroup = uuidKey("correlation_id", message.correlationId);
+  const payload = Buffer.from(message.body);
+  const insert =
+    "INSERT INTO sender_log (target, key, payload, order_group) VALUES (?, ?, ?, ?)" +
+    " ON CONFLICT (target, key) DO NOTHING";
+  if (yield [insert, target, key, payload, orderGroup]) return true;
+  // In SQLite another program may have inserted the payload as text.
+  const column = driver.isSqlite ? "CAST(payload AS BLOB)" : "payload";
+  const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;
+  if (yield [same, target, key, payload]) return false;
+  throw new KeyReusedError(
+    `the outbox has ${key} with other bytes: a changed message needs a new id`,
+  );
 }
 
 /** Gives each message one effect. Consumers that share a database need a name each. */
@@ -98,13 +102,7 @@ export class Inbox {
   createTable<D extends Database>(database: D): Result<D, void> {
     return run(database, function* (driver) {
       for (const [table, columns] of Object.entries(TABLES)) {
-        const create = `CREATE TABLE IF NOT EXISTS ${table} (${columns})`;
-        // In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once, and without the
-        // right to create the table.
-        const careful =
-          `DO $$ BEGIN PERFORM pg_advisory_xact_lock(7310869571); IF to_regclass('${table}') IS NULL` +
-          ` OR has_schema_privilege(current_schema(), 'CREATE') THEN ${create}; END IF; END $$`;
-        yield [driver.isSqlite ? create : careful];
+        yield* createTable(driver, table, columns);
       }
     });
   }
@@ -196,11 +194,6 @@ export class Inbox {
       return yield [sql, name, before.getTime()];
     });
   }
-}
-
-function run<D extends Database, T>(database: D, work: (driver: Driver) => Work<T>): Result<D, T> {
-  const driver = driverOf(database);
-  return driver.run(work(driver)) as Result<D, T>;
 }
 
 /** A row that has survived the rollback would make the retry a duplicate, in silence. */

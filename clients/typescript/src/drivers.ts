@@ -54,10 +54,24 @@ export type TransactionOf<D> =
       : D;
 
 /** Yields statements with `?` as placeholder, and gets how many rows each changed or found. */
-export type Work<T> = Generator<[sql: string, ...values: Value[]], T, number>;
+export type Work<T> = Generator<Statement | RowRequest, T, number>;
+
+type Statement = [sql: string, ...values: Value[]];
+
+/** A query whose first row the driver puts into `row`. */
+interface RowRequest {
+  statement: Statement;
+  row?: unknown;
+}
+
+/** With better-sqlite3 a call returns its result, and otherwise a promise of it. */
+export type Result<D, T> = D extends SqliteDatabase ? T : Promise<T>;
 
 type Body = (driver: Driver, transaction: unknown) => Promise<void>;
 
+type SqliteStatement = ReturnType<SqliteDatabase["prepare"]>;
+
+const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
 const turns = new WeakMap<object, Slots>();
 const enclosing = new AsyncLocalStorage<Set<object>>();
 
@@ -70,14 +84,15 @@ export abstract class Driver {
 
   abstract count(sql: string, values: Value[]): number | Promise<number>;
 
+  abstract firstRow(sql: string, values: Value[]): unknown;
+
   abstract transaction(body: Body, signal: Signal): Promise<unknown>;
 
   run<T>(work: Work<T>): T | Promise<T> {
     const steps = async () => {
       let step = work.next();
       while (!step.done) {
-        const [sql, ...values] = step.value;
-        step = await Promise.resolve(this.count(sql, values)).then(
+        step = await this.#execute(step.value).then(
           (it) => work.next(it),
           (error) => work.throw(error),
         );
@@ -85,6 +100,13 @@ export abstract class Driver {
       return step.value;
     };
     return steps();
+  }
+
+  async #execute(request: Statement | RowRequest): Promise<number> {
+    const [sql, ...values] = Array.isArray(request) ? request : request.statement;
+    if (Array.isArray(request)) return this.count(sql, values);
+    request.row = await this.firstRow(sql, values);
+    return 0;
   }
 
   /** A transaction on a single connection. Calls that share it take turns. */
@@ -123,7 +145,7 @@ class Sqlite extends Driver {
   }
 
   count(sql: string, values: Value[]): number {
-    const statement = this.database.prepare(sql);
+    const statement = this.#prepare(sql);
     const isQuery = sql.startsWith("SELECT");
     const count = Number(
       isQuery ? Boolean(statement.get(...values)) : statement.run(...values).changes,
@@ -132,13 +154,29 @@ class Sqlite extends Driver {
     return count;
   }
 
+  firstRow(sql: string, values: Value[]): unknown {
+    return this.#prepare(sql).get(...values);
+  }
+
+  /** Preparing a statement takes longer than running it. */
+  #prepare(sql: string): SqliteStatement {
+    // The others are rare, and a savepoint's name differs each time.
+    if (!/^(SELECT|INSERT|UPDATE|DELETE)/.test(sql)) return this.database.prepare(sql);
+    const statements = prepared.get(this.database) ?? new Map<string, SqliteStatement>();
+    const statement = statements.get(sql) ?? this.database.prepare(sql);
+    prepared.set(this.database, statements.set(sql, statement));
+    return statement;
+  }
+
   override run<T>(work: Work<T>): T {
     let step = work.next();
     while (!step.done) {
-      const [sql, ...values] = step.value;
-      let count: number;
+      const request = step.value;
+      const [sql, ...values] = Array.isArray(request) ? request : request.statement;
+      let count = 0;
       try {
-        count = this.count(sql, values);
+        if (Array.isArray(request)) count = this.count(sql, values);
+        else request.row = this.firstRow(sql, values);
       } catch (error) {
         step = work.throw(error);
         continue;
@@ -166,15 +204,17 @@ class Postgres extends Driver {
   }
 
   async count(sql: string, values: Value[]): Promise<number> {
-    let number = 0;
-    const result = await this.client.query(
-      sql.replaceAll("?", () => `$${++number}`),
-      values,
-    );
+    const result = await this.client.query(numbered(sql), values);
     // Another library's `query` has another result, which must not pass for a duplicate.
     if (/^(SELECT|INSERT|UPDATE|DELETE)/.test(sql) && typeof result?.rowCount !== "number")
       throw unsupported();
     return result?.rowCount ?? 0;
+  }
+
+  async firstRow(sql: string, values: Value[]): Promise<unknown> {
+    const { rows } = Object(await this.client.query(numbered(sql), values));
+    if (!Array.isArray(rows)) throw unsupported();
+    return rows[0];
   }
 
   async transaction(body: Body, signal: Signal): Promise<void> {
@@ -225,7 +265,13 @@ class Adapted extends Driver {
     const rows = await this.adapter.query(isChange ? `${sql} RETURNING 1` : sql, values);
     if (Array.isArray(rows)) return rows.length;
     if (!isChange && !sql.startsWith("SELECT")) return 0;
-    throw new TypeError("the query of a DatabaseAdapter must return an array of rows");
+    throw noRows();
+  }
+
+  async firstRow(sql: string, values: Value[]): Promise<unknown> {
+    const rows = await this.adapter.query(sql, values);
+    if (!Array.isArray(rows)) throw noRows();
+    return rows[0];
   }
 
   async transaction(body: Body): Promise<unknown> {
@@ -245,6 +291,31 @@ export function driverOf(database: Database): Driver {
   if (has("prepare") && !has("unsafe")) return new Sqlite(database as SqliteDatabase);
   if (has("query")) return new Postgres(database as PostgresClient);
   throw unsupported();
+}
+
+export function run<D extends Database, T>(
+  database: D,
+  work: (driver: Driver) => Work<T>,
+): Result<D, T> {
+  const driver = driverOf(database);
+  return driver.run(work(driver)) as Result<D, T>;
+}
+
+/** The values of a query's first row, in the order of its columns. */
+export function* firstRow(...statement: Statement): Work<unknown[] | undefined> {
+  const request: RowRequest = { statement };
+  yield request;
+  return request.row ? Object.values(request.row) : undefined;
+}
+
+export function* createTable(driver: Driver, table: string, columns: string): Work<void> {
+  const create = `CREATE TABLE IF NOT EXISTS ${table} (${columns})`;
+  // In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once, and without the right to
+  // create the table.
+  const careful =
+    `DO $$ BEGIN PERFORM pg_advisory_xact_lock(7310869571); IF to_regclass('${table}') IS NULL` +
+    ` OR has_schema_privilege(current_schema(), 'CREATE') THEN ${create}; END IF; END $$`;
+  yield [driver.isSqlite ? create : careful];
 }
 
 /** A row that commits by itself would outlive a failure of the program's own work. */
@@ -276,6 +347,15 @@ function* hasTransaction(driver: Driver): Work<boolean> {
 function* probeTransaction(): Work<boolean> {
   yield ["SELECT set_config('storybus.transaction', 'open', true)"];
   return (yield ["SELECT 1 WHERE current_setting('storybus.transaction', true) = 'open'"]) > 0;
+}
+
+function numbered(sql: string): string {
+  let number = 0;
+  return sql.replaceAll("?", () => `$${++number}`);
+}
+
+function noRows(): Error {
+  return new TypeError("the query of a DatabaseAdapter must return an array of rows");
 }
 
 function alreadyOpen(): Error {

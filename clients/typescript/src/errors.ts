@@ -34,6 +34,18 @@ export class KeyReusedError extends StorybusError {
   override name = "KeyReusedError";
 }
 
+/** The story's order forbids this. `rule` is the id that the bus would refuse it with. */
+export class StoryConflictError extends StorybusError {
+  override name = "StoryConflictError";
+
+  constructor(
+    text: string,
+    readonly rule: string,
+  ) {
+    super(text);
+  }
+}
+
 /** A webhook is not from the bus, or is too old. Answer it with 401. */
 export class SignatureError extends StorybusError {
   override name = "SignatureError";

@@ -12,6 +12,7 @@ export {
   Reject,
   SignatureError,
   StorybusError,
+  StoryConflictError,
   TransactionError,
   UnavailableError,
 } from "./errors.js";
@@ -25,4 +26,6 @@ export type { Published, Violation } from "./results.js";
 export type { RunOptions } from "./run-options.js";
 export type { CallOptions, ClientOptions, Logger, PublishOptions } from "./settings.js";
 export type * as som from "./som.js";
+export { type SaveStatus, StoryOutbox } from "./story-outbox.js";
+export { type SaveOptions, snapshotFromState } from "./story-state.js";
 export { verifyWebhook, type WebhookHeaders } from "./webhook.js";

@@ -28,7 +28,9 @@ export interface MessageOptions {
   extensions?: Record<string, unknown> | undefined;
 }
 
-type PayloadOf<T extends string> = T extends keyof Payloads ? Payloads[T] : Record<string, unknown>;
+export type PayloadOf<T extends string> = T extends keyof Payloads
+  ? Payloads[T]
+  : Record<string, unknown>;
 
 /** A SOM message. Its text is fixed when it is made: changing `envelope` changes no retry. */
 export class Message {
@@ -97,12 +99,9 @@ export class Message {
         `a ${this.messageType} has no next snapshot: use a story.context`,
       );
     }
-    const [now, last] = [Date.now(), instant(story.updated_at)];
-    const isAhead = now <= last && last <= now + FAR_FUTURE_MS;
     const payload: StoryContext = {
       ...story,
-      sequence_number: story.sequence_number + 1,
-      updated_at: isAhead ? story.updated_at : new Date(now).toJSON(),
+      ...nextStamps(story),
       ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
     };
     if (changes.assets) {
@@ -115,14 +114,7 @@ export class Message {
     }
     if (payload.story_type !== "ACTIVE" && !changes.lifecycle) delete payload.lifecycle;
     refuseRoundedNumbers(payload, "/payload");
-    const next = Message.create("story.context", payload, {
-      system: options.system ?? envelope.originating_system,
-      cause: options.cause,
-      correlationId: envelope.correlation_id,
-      topic: envelope.topic,
-    });
-    // The members of a later minor version are valid only under its number.
-    return new Message({ ...next.envelope, som_version: envelope.som_version });
+    return snapshotAfter(envelope, payload, options);
   }
 
   /** The text on the wire. */
@@ -191,6 +183,37 @@ export function asMessage(content: MessageLike): Message {
   return content instanceof Message ? content : new Message(content);
 }
 
+/** The number and the time of the snapshot after this payload, or of a first one. */
+export function nextStamps(
+  story?: StoryContext,
+): Pick<StoryContext, "sequence_number" | "updated_at"> {
+  const now = Date.now();
+  if (!story) return { sequence_number: 1, updated_at: new Date(now).toJSON() };
+  const last = instant(story.updated_at);
+  const isAhead = now <= last && last <= now + FAR_FUTURE_MS;
+  return {
+    sequence_number: story.sequence_number + 1,
+    updated_at: isAhead ? story.updated_at : new Date(now).toJSON(),
+  };
+}
+
+/** A snapshot with the correlation id, the topic and the version of the one before it. */
+export function snapshotAfter(
+  before: Envelope,
+  payload: StoryContext,
+  options: Partial<Pick<MessageOptions, "system" | "cause">>,
+): Message {
+  const next = Message.create("story.context", payload, {
+    system: options.system ?? before.originating_system,
+    cause: options.cause,
+    correlationId: before.correlation_id,
+    topic: before.topic,
+  });
+  // The members of a later minor version are valid only under its number.
+  if (before.som_version === next.envelope.som_version) return next;
+  return new Message({ ...next.envelope, som_version: before.som_version });
+}
+
 function textOf(content: MessageLike): string {
   if (content instanceof Message) return content.body;
   if (typeof content === "string") return content.replace(/^\ufeff/, "");
@@ -217,7 +240,7 @@ function instant(text: string): number {
 }
 
 /** JSON.parse rounds large integers, such as another vendor's 64-bit ids. */
-function refuseRoundedNumbers(value: unknown, path: string): void {
+export function refuseRoundedNumbers(value: unknown, path: string): void {
   if (Number.isInteger(value) && !Number.isSafeInteger(value)) {
     throw new InvalidMessageError(
       `the number at ${path} is too large for JavaScript to copy exactly: make it a string`,

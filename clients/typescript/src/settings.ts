@@ -17,6 +17,8 @@ export interface ClientOptions {
   url?: string;
   clientId?: string;
   clientSecret?: string;
+  /** A file with only the secret, as `--secret-file` writes it. */
+  clientSecretFile?: string;
   credentialsFile?: string;
   /** Authorities to trust in addition to Node's, in PEM. */
   caFile?: string;
@@ -53,7 +55,8 @@ export function variable(name: string): string | undefined {
 }
 
 export function check(options: ClientOptions): void {
-  for (const name of ["url", "clientId", "clientSecret", "credentialsFile"] as const) {
+  const names = ["url", "clientId", "clientSecret", "clientSecretFile", "credentialsFile"] as const;
+  for (const name of names) {
     // An unset variable of the program's own must not lead to another bus.
     if (name in options && !options[name]?.trim()) {
       throw new ConfigError(`${name} is empty: give it a value, or leave it out`);
@@ -104,9 +107,13 @@ export function findLogin(kind: Kind, options: ClientOptions): Login {
   const isOfVariable = (variable("CLIENT_ID") ?? clientId) === clientId;
   const ofVariable = isOfVariable ? variable("CLIENT_SECRET") : undefined;
   const secret =
-    options.clientSecret ?? (fileGoesFirst ? (ofFile ?? ofVariable) : (ofVariable ?? ofFile));
+    options.clientSecret ??
+    readSecret(options.clientSecretFile) ??
+    (fileGoesFirst ? (ofFile ?? ofVariable) : (ofVariable ?? ofFile));
   if (!secret) {
-    throw new ConfigError(`the secret of ${clientId} is missing: set STORYBUS_CLIENT_SECRET`);
+    throw new ConfigError(
+      `the secret of ${clientId} is missing: set STORYBUS_CLIENT_SECRET, or give clientSecretFile`,
+    );
   }
   return { url: baseUrl(url), clientId: clientId.trim(), clientSecret: secret.trim() };
 }
@@ -119,10 +126,22 @@ export function readText(path: string): string {
   }
 }
 
+function readSecret(path: string | undefined): string | undefined {
+  if (path === undefined) return;
+  const secret = readText(path).trim();
+  if (!/^\S+$/.test(secret)) {
+    throw new ConfigError(`${path} must contain only the secret: use the file of --secret-file`);
+  }
+  return secret;
+}
+
 function read(path: string, kind: Kind): { [Name in keyof Login]?: string | undefined } {
   const saved = membersOf(readText(path));
   if (typeof saved.base_url !== "string") {
-    throw new ConfigError(`${path} is not a credentials file: use the one that the bus wrote`);
+    throw new ConfigError(
+      `${path} is not a credentials file: use the one that the bus wrote, or give a file with only` +
+        " a secret as clientSecretFile",
+    );
   }
   const client: Members = isObject(saved[kind]) ? saved[kind] : {};
   const text = (value: unknown) => (typeof value === "string" ? value : undefined);

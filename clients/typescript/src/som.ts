@@ -491,6 +491,31 @@ export type TellingEvent = {
   transforms?: TellingEventTransform[];
 };
 
+export type StoryState = {
+  story_id: string;
+  slug: string;
+  headline: string;
+  story_type: StoryType;
+  tags?: StoryTag[] | null | undefined;
+  lifecycle?: Lifecycle | null | undefined;
+  newsroom_id?: string | null | undefined;
+  story_owner?: string | Record<string, unknown> | null | undefined;
+  priority?: Priority | null | undefined;
+  premise?: Premise | null | undefined;
+  compliance?: ComplianceFlag[] | null | undefined;
+  editorial_gates?: EditorialGate[] | null | undefined;
+  story_meaning?: StoryMeaning | null | undefined;
+  government_approval?: GovernmentApproval | null | undefined;
+  editorial_source?: EditorialSourceEntry[] | null | undefined;
+  assets?: Asset[] | null | undefined;
+  skills_config?: SkillsConfig | null | undefined;
+  content_refs?: ContentRef[] | null | undefined;
+  relations?: Relation[] | null | undefined;
+  collaboration?: Collaboration | null | undefined;
+  extensions?: Record<string, unknown> | null | undefined;
+  assertions?: Assertion[] | null | undefined;
+};
+
 /** The payload of each message type. */
 export type Payloads = {
   "delivery.media_available": DeliveryMediaAvailable;
@@ -509,4 +534,20 @@ export const SYSTEM_TYPES: readonly OriginatingSystemType[] = [
   "ncs", "mos_device", "graphics", "automation", "wire_service", "ai_agent",
   "compliance_engine", "editorial_dashboard", "archive", "prompter", "camera", "audio",
   "skill_worker", "custom"
+];
+
+export const STORY_MEMBERS: readonly string[] = [
+  "story_id", "slug", "headline", "story_type", "tags", "lifecycle", "newsroom_id",
+  "story_owner", "priority", "premise", "compliance", "editorial_gates", "story_meaning",
+  "government_approval", "editorial_source", "assets", "skills_config", "content_refs",
+  "relations", "collaboration", "extensions", "assertions"
+];
+
+export const STORY_TYPES: readonly string[] = [
+  "PLANNED", "ACTIVE", "KILLED", "SPIKED", "ARCHIVED", "ORPHAN"
+];
+
+export const ASSET_TYPES: readonly string[] = [
+  "VIDEO", "AUDIO", "GRAPHIC", "STILL", "CG", "SCRIPT", "PROMPTER", "LOWER_THIRD", "FULL_FRAME",
+  "MAP", "SOCIAL_CARD", "TRANSCRIPT", "SUMMARY", "SOCIAL_POST", "ARTICLE", "ANALYSIS", "CUSTOM"
 ];

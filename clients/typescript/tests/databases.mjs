@@ -1,6 +1,7 @@
 // Empty databases with an outbox.
 
 import { execFileSync } from "node:child_process";
+import Database from "better-sqlite3";
 import pg from "pg";
 import { binary } from "storybus";
 import { temporaryFolder } from "./support.mjs";
@@ -19,4 +20,17 @@ export async function createOutbox(t, { isSqlite }) {
   if (!isSqlite) await queryPostgres(`${home}/postgres`, `CREATE DATABASE ${name}`);
   execFileSync(binary(), ["outbox", "migrate", "--outbox", `${home}/${name}`]);
   return `${home}/${name}`;
+}
+
+/** One connection to either database. `query` gives the rows of a statement. */
+export async function connect(address) {
+  if (address.startsWith("postgres")) {
+    const db = new pg.Client(address);
+    await db.connect();
+    const query = async (text) => (await db.query(text)).rows;
+    return { db, query, close: () => db.end(), isSqlite: false };
+  }
+  const db = new Database(address, { timeout: 100_000 });
+  const query = (text) => (text.startsWith("SELECT") ? db.prepare(text).all() : db.exec(text));
+  return { db, query, close: () => db.close(), isSqlite: true };
 }

@@ -11,11 +11,11 @@ import knex from "knex";
 import pg from "pg";
 import postgres from "postgres";
 import { Webhook } from "standardwebhooks";
-import { enqueue, fromDrizzle, Inbox, Received, verifyWebhook } from "storybus-client";
+import { enqueue, fromDrizzle, Inbox, Received, StoryOutbox, verifyWebhook } from "storybus-client";
 import { sqsHandler } from "storybus-client/aws";
 import { fromPostgresJs } from "../adapter.mjs";
 import { createOutbox, queryPostgres } from "./databases.mjs";
-import { AROUND_RESETS, logger, snapshots, story } from "./support.mjs";
+import { AROUND_RESETS, logger, snapshots, story, system } from "./support.mjs";
 
 const [first, second, third] = snapshots(3, `it's ? \0${"é".repeat(5000)}`);
 const inbox = new Inbox("desk", { logger });
@@ -94,6 +94,14 @@ for (const name of Object.keys(SOURCES)) {
       assert.equal(await inbox.handle(db, message, store), isTaken, `${number}`);
     }
     assert((await inbox.resetStory(db, "b")) && (await inbox.handle(db, story("b"), store)));
+
+    const stories = new StoryOutbox(system);
+    await stories.createTable(db);
+    const save = (tx, it) => stories.save(adapt(tx), { ...first.story, slug: it.messageId });
+    for (const it of snapshots(2, "c")) await inbox.handle(db, it, save);
+    const { state, snapshot } = await stories.status(db, first.story.story_id);
+    assert.deepEqual([state, snapshot.story.sequence_number], ["pending", 2]);
+    assert((await committed()).includes(snapshot.messageId));
   });
 }
 

@@ -126,3 +126,19 @@ test("requests go to the proxy of the environment, and follow no redirect", asyn
   assert(error instanceof ConfigError && /with 302: check the URL/.test(error), error);
   assert.deepEqual(asked, ["http://bus.invalid/v1/oauth/token"]);
 });
+
+test("a secret file goes before the variable, and is read again", async (t) => {
+  const bus = await startBus(t);
+  Object.assign(env, bus.producer.env);
+  const options = { clientSecretFile: "p.secret" };
+  writeFileSync("p.secret", "wrong\n");
+  const producer = new Producer(options);
+  await assert.rejects(producer.validate(story()), LoginError);
+  writeFileSync("p.secret", `\ufeff${bus.producer.login.clientSecret}\r\n`, "utf16le");
+  await producer.validate(story());
+  assert.throws(() => new Producer({ credentialsFile: "p.secret" }), /clientSecretFile/);
+  for (const text of ["\n", "export STORYBUS_CLIENT_SECRET='hunter2';"]) {
+    writeFileSync("p.secret", text);
+    assert.throws(() => new Producer(options), /must contain only the secret[^2]*$/);
+  }
+});

@@ -2,7 +2,7 @@
 
 import type Database from "better-sqlite3";
 import type { Pool, PoolClient } from "pg";
-import { enqueue, Inbox, Message, type som } from "storybus-client";
+import { enqueue, Inbox, Message, StoryOutbox, type som } from "storybus-client";
 
 const system: som.OriginatingSystem = { system_id: "a", system_type: "ncs" };
 
@@ -26,4 +26,15 @@ export function drivers(db: Database.Database, client: PoolClient, pool: Pool, m
 export async function handlers(db: Database.Database, pool: Pool, message: Message) {
   await new Inbox().handle(db, message, (tx) => tx.pragma("user_version"));
   await new Inbox().handle(pool, message, async (tx, it) => (await tx.query(it.messageId)).rows);
+}
+
+export function stories(db: Database.Database, client: PoolClient, state: som.StoryState) {
+  const outbox = new StoryOutbox(system);
+  const now: Message | undefined = outbox.save(db, { ...state, story_type: "KILLED", tags: null });
+  const later: Promise<Message | undefined> = outbox.save(client, state);
+  // @ts-expect-error: not in the enumeration
+  outbox.save(db, { ...state, story_type: "KILED" });
+  // @ts-expect-error: the payload of another type
+  outbox.enqueueEvent(db, "harbour", "link.committed", state);
+  return [now, later];
 }

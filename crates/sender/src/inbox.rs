@@ -9,7 +9,7 @@ use serde_json::Value;
 use sqlx::Connection;
 use storybus_protocol::id::MessageId;
 
-use crate::message::PayloadHash;
+use crate::keys::story_key;
 use crate::outbox::Conn;
 use crate::outbox::extension::{Arg, Sql};
 
@@ -116,15 +116,6 @@ impl Envelope {
         // JSON Schema also takes `1.0` for an integer.
         let number = (self.payload.sequence_number.as_f64()? as i64).min(HIGHEST_SEQUENCE);
         (self.message_type == "story.context").then_some((self.payload.story_id.as_str()?, number))
-    }
-}
-
-/// PostgreSQL can neither store a NUL nor index a long text.
-fn story_key(story_id: &str) -> String {
-    if story_id.len() > 256 || story_id.contains('\0') {
-        format!("sha256:{}", PayloadHash::of(story_id.as_bytes()))
-    } else {
-        story_id.to_owned()
     }
 }
 

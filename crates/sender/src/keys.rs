@@ -29,6 +29,8 @@
 use storybus_protocol::id::{CorrelationId, MessageId};
 use uuid::Uuid;
 
+use crate::message::PayloadHash;
+
 /// A vendor's own room of names: other vendors' names lead to other UUIDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Namespace(Uuid);
@@ -69,6 +71,15 @@ impl Namespace {
             .map(|part| part.replace('%', "%25").replace('/', "%2F"))
             .collect();
         Uuid::new_v5(&self.0, parts.join("/").as_bytes()).into_bytes()
+    }
+}
+
+/// PostgreSQL can neither store a NUL nor index a long text.
+pub(crate) fn story_key(story_id: &str) -> String {
+    if story_id.len() > 256 || story_id.contains('\0') {
+        format!("sha256:{}", PayloadHash::of(story_id.as_bytes()))
+    } else {
+        story_id.to_owned()
     }
 }
 

@@ -41,6 +41,7 @@
 //!
 //! - [`message`], [`envelope`], [`keys`]: messages, SOM envelopes, and message ids that are derived from your own keys.
 //! - [`outbox`]: the table, on SQLite and PostgreSQL: enqueue, list, show, resend, drop.
+//! - [`stories`]: from a story's present state to its next snapshot in the outbox.
 //! - [`relay`]: sends what is in an outbox. [`transport`]: one attempt, to a bus or to a REST partner.
 //! - [`inbox`]: the consumer's side, which gives each message one effect.
 //! - [`answer`]: the result of an attempt. [`ports`]: time and randomness.
@@ -67,6 +68,7 @@ pub mod message;
 pub mod outbox;
 #[cfg(feature = "relay")]
 pub mod relay;
+pub mod stories;
 #[cfg(feature = "relay")]
 pub mod transport;
 
@@ -75,6 +77,7 @@ pub use message::{Group, Key, Message, Target};
 pub use outbox::{Outbox, enqueue};
 #[cfg(feature = "relay")]
 pub use relay::Relay;
+pub use stories::StoryOutbox;
 pub use storybus_client::{answer, ports};
 #[cfg(feature = "relay")]
 pub use transport::{BusConfig, BusTransport, RestConfig, RestTransport, Secret};

@@ -16,6 +16,7 @@ from ._errors import (
     Reject,
     SignatureError,
     StorybusError,
+    StoryConflict,
     TransactionError,
     Unavailable,
 )
@@ -24,12 +25,15 @@ from ._ids import new_id
 from ._message import Message, Received
 from ._producer import AsyncProducer
 from ._results import Published, Violation
+from ._story_outbox import AsyncStoryOutbox, SaveStatus, StoryOutbox
+from ._story_state import snapshot_from_state
 from ._webhook import verify_webhook
 
 __all__ = [
     "AsyncConsumer",
     "AsyncInbox",
     "AsyncProducer",
+    "AsyncStoryOutbox",
     "BatchError",
     "ConfigError",
     "Consumer",
@@ -46,7 +50,10 @@ __all__ = [
     "Received",
     "Refused",
     "Reject",
+    "SaveStatus",
     "SignatureError",
+    "StoryConflict",
+    "StoryOutbox",
     "StorybusError",
     "TransactionError",
     "Unavailable",
@@ -54,6 +61,7 @@ __all__ = [
     "enqueue",
     "enqueue_async",
     "new_id",
+    "snapshot_from_state",
     "som",
     "verify_webhook",
 ]

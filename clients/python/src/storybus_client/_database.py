@@ -1,9 +1,8 @@
 """The outbox and the inbox: rows that commit or roll back with the program's own work."""
 
 import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from contextvars import ContextVar
+from collections.abc import Callable
+from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
 from typing import Any, TypeVar
 
@@ -19,7 +18,8 @@ from ._keys import (
     uuid_key,
 )
 from ._message import Message, MessageLike, as_message
-from ._runtime import ASYNCIO, BLOCKING, Future, Runtime, complete
+from ._runtime import ASYNCIO, BLOCKING, complete
+from ._transactions import create_tables, exclusive, joined_or_committed
 
 M = TypeVar("M", bound=Message)
 
@@ -36,13 +36,6 @@ _CREATE_STORIES = (
     " story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL, PRIMARY KEY (consumer, story_id))"
 )
 _TABLES = {"storybus_inbox": _CREATE, "storybus_inbox_stories": _CREATE_STORIES}
-# In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once.
-_LOCK_CREATION = "SELECT 1 FROM pg_advisory_xact_lock(7310869571)"
-# PostgreSQL asks for the right to create a table before it looks at `IF NOT EXISTS`.
-_IS_PROVIDED = (
-    "SELECT 1 WHERE to_regclass(?) IS NOT NULL"
-    " AND NOT has_schema_privilege(current_schema(), 'CREATE')"
-)
 # A story's epoch is the number of a second row, so that the tables of every release serve.
 _EPOCHS = "{}#story_epoch"
 _UPSERT = (
@@ -69,22 +62,18 @@ _RECORD = (
 )
 _PURGE = "DELETE FROM storybus_inbox WHERE consumer = ? AND recorded_at < ?"
 
-# The connections on which `handle` runs, and those on which it runs around the present code.
-_in_use: dict[tuple[object, int], Future[None]] = {}
-_enclosing: ContextVar[tuple[Future[None], ...]] = ContextVar("storybus_enclosing", default=())
-
 
 def enqueue(connection: object, message: MessageLike, *, target: str = "bus") -> bool:
     """Writes a message into the outbox, in the open transaction. `storybus relay` sends it.
 
     Returns False if the outbox has these bytes already. Raises KeyReused if it has others.
     """
-    return complete(_enqueue(database_of(BLOCKING, connection), as_message(message), target))
+    return complete(write_to_outbox(database_of(BLOCKING, connection), as_message(message), target))
 
 
 async def enqueue_async(connection: object, message: MessageLike, *, target: str = "bus") -> bool:
     """`enqueue` for an async connection or session."""
-    return await _enqueue(database_of(ASYNCIO, connection), as_message(message), target)
+    return await write_to_outbox(database_of(ASYNCIO, connection), as_message(message), target)
 
 
 class Inbox:
@@ -129,12 +118,7 @@ class AsyncInbox:
         self._name = name
 
     async def create_table(self, connection: object) -> None:
-        async with _joined_or_committed(self._runtime, connection, is_setup=True) as database:
-            if not database.is_sqlite:
-                await database.query(_LOCK_CREATION)
-            for table, create in _TABLES.items():
-                if database.is_sqlite or not await database.query(_IS_PROVIDED, table):
-                    await database.query(create)
+        await create_tables(self._runtime, connection, _TABLES)
 
     async def handle(
         self, connection: object, message: M, handler: Callable[[Any, M], object]
@@ -142,7 +126,7 @@ class AsyncInbox:
         key = self._name, uuid_key("message_id", message.message_id)
         async with (
             connected(self._runtime, connection) as database,
-            _exclusive(database) as is_nested,
+            exclusive(database) as is_nested,
         ):
             if is_nested or await database.has_work():
                 raise TransactionError(
@@ -180,12 +164,12 @@ class AsyncInbox:
         return is_new
 
     async def reset_story(self, connection: object, story_id: str) -> bool:
-        async with _joined_or_committed(self._runtime, connection) as database:
+        async with joined_or_committed(self._runtime, connection) as database:
             names = self._name, _EPOCHS.format(self._name)
             return await database.change(_RESET, *names, story_key(story_id)) > 0
 
     async def purge(self, connection: object, older_than: timedelta) -> int:
-        async with _joined_or_committed(self._runtime, connection) as database:
+        async with joined_or_committed(self._runtime, connection) as database:
             return await database.change(_PURGE, self._name, _millis(older_than))
 
     async def _advance(self, database: Database, version: SnapshotVersion) -> bool:
@@ -211,7 +195,7 @@ class _BlockingInbox(AsyncInbox):
     _runtime = BLOCKING
 
 
-async def _enqueue(database: Database, message: Message, target: str) -> bool:
+async def write_to_outbox(database: Database, message: Message, target: str) -> bool:
     key = uuid_key("message_id", message.message_id)
     order_group = uuid_key("correlation_id", message.correlation_id)
     await database.require_transaction()
@@ -223,39 +207,6 @@ async def _enqueue(database: Database, message: Message, target: str) -> bool:
     if await database.query(same, target, key, message.body):
         return False
     raise KeyReused(f"the outbox has {key} with other bytes: a changed message needs a new id")
-
-
-@asynccontextmanager
-async def _joined_or_committed(
-    runtime: Runtime, source: object, *, is_setup: bool = False
-) -> AsyncIterator[Database]:
-    """Leaves no transaction open: the program's next one would be only a savepoint in it."""
-    async with connected(runtime, source) as database, _exclusive(database):
-        # sqlite3 can be in a transaction at all times. Then only the setup may commit it.
-        if await database.has_work() or (not is_setup and await database.is_open()):
-            yield database
-        else:
-            async with database.transaction():
-                yield database
-
-
-@asynccontextmanager
-async def _exclusive(database: Database) -> AsyncIterator[bool]:
-    """Lets threads or tasks that share a connection take turns. True inside the own turn."""
-    runtime = database.runtime
-    key, own = (runtime.owner(), id(database.connection)), runtime.future()
-    if _in_use.get(key) in _enclosing.get():
-        yield True
-        return
-    while (other := _in_use.setdefault(key, own)) is not own:
-        await runtime.wait([other])
-    token = _enclosing.set((*_enclosing.get(), own))
-    try:
-        yield False
-    finally:
-        _enclosing.reset(token)
-        del _in_use[key]
-        own.set_result(None)
 
 
 async def _reject_if_committed(database: Database, key: tuple[str, str], recorded_at: int) -> None:

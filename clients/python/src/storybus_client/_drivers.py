@@ -17,7 +17,9 @@ from ._runtime import Runtime
 
 # PQTRANS_IDLE and PQTRANS_UNKNOWN of libpq.
 _NO_TRANSACTION = (0, 4)
-_IS_ASYNC = "the connection or the handler is async: use enqueue_async or AsyncInbox"
+_IS_ASYNC = (
+    "the connection or the handler is async: use enqueue_async or AsyncInbox, or AsyncStoryOutbox"
+)
 
 
 class DatabaseAdapter(ABC):

@@ -37,6 +37,14 @@ class KeyReused(StorybusError):
     """The outbox has this `message_id` with other bytes."""
 
 
+class StoryConflict(StorybusError):
+    """The story's order forbids this. `rule` is the id that the bus would refuse it with."""
+
+    def __init__(self, text: str, rule: str = "") -> None:
+        super().__init__(text)
+        self.rule = rule
+
+
 class SignatureError(StorybusError):
     """A webhook is not from the bus, or is too old. Answer it with 401."""
 

@@ -105,31 +105,14 @@ class Message:
         story = before.story
         if story is None:
             raise InvalidMessage(f"a {self.message_type} has no next snapshot: use a story.context")
-        now, last = _now(), _instant(story.get("updated_at"))
-        # Instants are rounded to microseconds, so a tie keeps the old text.
-        is_ahead = last is not None and now <= last <= now + _FAR_FUTURE
-        payload = {
-            **story,
-            "sequence_number": int(story["sequence_number"]) + 1,
-            "updated_at": story["updated_at"] if is_ahead else _format(now),
-            **changes,
-        }
+        payload = {**story, **next_stamps(story), **changes}
         if "assets" in changes:
             changed = {asset["asset_id"]: asset for asset in changes["assets"]}
             kept = [changed.pop(asset["asset_id"], asset) for asset in story.get("assets", [])]
             payload["assets"] = [*kept, *changed.values()]
         if payload.get("story_type") != "ACTIVE" and "lifecycle" not in changes:
             payload.pop("lifecycle", None)
-        message = Message.create(
-            "story.context",
-            payload,
-            system=system or before.envelope["originating_system"],
-            cause=cause,
-            correlation_id=before.correlation_id,
-            topic=before.envelope["topic"],
-        )
-        # The members of a later minor version are valid only under its number.
-        return Message({**message.envelope, "som_version": before.envelope["som_version"]})
+        return snapshot_after(before, payload, system, cause)
 
     @property
     def body(self) -> bytes:
@@ -193,6 +176,42 @@ class Received(Message):
 
 def as_message(content: MessageLike) -> Message:
     return content if isinstance(content, Message) else Message(content)
+
+
+def next_stamps(story: Mapping[str, Any] | None) -> dict[str, Any]:
+    """The number and the time of the snapshot after this payload, or of a first one."""
+    now = _now()
+    if story is None:
+        return {"sequence_number": 1, "updated_at": _format(now)}
+    last = _instant(story.get("updated_at"))
+    # Instants are rounded to microseconds, so a tie keeps the old text.
+    is_ahead = last is not None and now <= last <= now + _FAR_FUTURE
+    return {
+        "sequence_number": int(story["sequence_number"]) + 1,
+        "updated_at": story["updated_at"] if is_ahead else _format(now),
+    }
+
+
+def snapshot_after(
+    before: Message,
+    payload: Mapping[str, Any],
+    system: som.OriginatingSystem | None,
+    cause: Message | None,
+) -> Message:
+    """A snapshot with the correlation id, the topic and the version of the one before it."""
+    message = Message.create(
+        "story.context",
+        payload,
+        system=system or before.envelope["originating_system"],
+        cause=cause,
+        correlation_id=before.correlation_id,
+        topic=before.envelope["topic"],
+    )
+    # The members of a later minor version are valid only under its number.
+    version = before.envelope["som_version"]
+    if version == message.envelope["som_version"]:
+        return message
+    return Message({**message.envelope, "som_version": version})
 
 
 def _as_json(value: object) -> object:

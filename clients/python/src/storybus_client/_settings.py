@@ -37,6 +37,8 @@ class Options(RequestOptions, total=False):
 
     client_id: str
     client_secret: str
+    #: A file with only the secret, as `--secret-file` writes it.
+    client_secret_file: str | os.PathLike[str]
     credentials_file: str | os.PathLike[str]
 
 
@@ -97,10 +99,27 @@ def find_login(kind: Kind, options: Options) -> Login:
         raise ConfigError(
             f'{client_id} is no {kind}, whose id begins with "{kind[0]}": check STORYBUS_CLIENT_ID'
         )
+    if secret_file := options.get("client_secret_file"):
+        secrets.insert(0, _read_secret(Path(secret_file)))
     secret = options.get("client_secret") or next(filter(None, secrets), None)
     if not secret:
-        raise ConfigError(f"the secret of {client_id} is missing: set STORYBUS_CLIENT_SECRET")
+        raise ConfigError(
+            f"the secret of {client_id} is missing: set STORYBUS_CLIENT_SECRET,"
+            " or give client_secret_file"
+        )
     return Login(base_url(url), client_id.strip(), secret.strip())
+
+
+def _read_secret(path: Path) -> str:
+    try:
+        words = decode(path.read_bytes()).split()
+    except OSError as error:
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from None
+    except ValueError:
+        words = []
+    if len(words) != 1:
+        raise ConfigError(f"{path} must contain only the secret: use the file of --secret-file")
+    return words[0]
 
 
 def _read(path: Path) -> dict[str, Any]:
@@ -112,7 +131,10 @@ def _read(path: Path) -> dict[str, Any]:
         # The parser's error holds the text, and so the secrets.
         saved = None
     if not (isinstance(saved, dict) and isinstance(saved.get("base_url"), str)):
-        raise ConfigError(f"{path} is not a credentials file: use the one that the bus wrote")
+        raise ConfigError(
+            f"{path} is not a credentials file: use the one that the bus wrote, or give a file"
+            " with only a secret as client_secret_file"
+        )
     return saved
 
 

@@ -555,3 +555,28 @@ class TellingEvent(TypedDict):
     scheduled_start: NotRequired[str]
     extensions: NotRequired[dict[str, Any]]
     transforms: NotRequired[list[TellingEventTransform]]
+
+
+class StoryState(TypedDict):
+    story_id: str
+    slug: str
+    headline: str
+    story_type: StoryType
+    tags: NotRequired[list[StoryTag] | None]
+    lifecycle: NotRequired[Lifecycle | None]
+    newsroom_id: NotRequired[str | None]
+    story_owner: NotRequired[str | dict[str, Any] | None]
+    priority: NotRequired[Priority | None]
+    premise: NotRequired[Premise | None]
+    compliance: NotRequired[list[ComplianceFlag] | None]
+    editorial_gates: NotRequired[list[EditorialGate] | None]
+    story_meaning: NotRequired[StoryMeaning | None]
+    government_approval: NotRequired[GovernmentApproval | None]
+    editorial_source: NotRequired[list[EditorialSourceEntry] | None]
+    assets: NotRequired[list[Asset] | None]
+    skills_config: NotRequired[SkillsConfig | None]
+    content_refs: NotRequired[list[ContentRef] | None]
+    relations: NotRequired[list[Relation] | None]
+    collaboration: NotRequired[Collaboration | None]
+    extensions: NotRequired[dict[str, Any] | None]
+    assertions: NotRequired[list[Assertion] | None]

@@ -105,8 +105,12 @@ fn a_conflict_with_an_expired_snapshot_says_how_to_go_on() {
         let room = world.room();
         set(&world, &room, json!({"snapshot_days": days}));
         world.accept(&room, &snapshot_of(1, 7));
+        let publish = |sequence| {
+            let producer = world.logged_in(&room.producer.id, &room.producer.secret);
+            world.publish_as(&room, &producer, &snapshot_of(1, sequence))
+        };
         let says_expired = || {
-            let answer = world.publish_as(&room, &room.producer, &snapshot_of(1, 1));
+            let answer = publish(1);
             assert_eq!(answer.status, 409);
             answer
                 .json
@@ -118,7 +122,7 @@ fn a_conflict_with_an_expired_snapshot_says_how_to_go_on() {
         assert!(!says_expired());
         world.clock.advance(Duration::from_secs(1));
         assert!(says_expired());
-        world.accept(&room, &snapshot_of(1, 8));
+        assert_eq!(publish(8).status, 202);
         assert!(!says_expired());
     }
 }

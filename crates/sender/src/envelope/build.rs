@@ -51,6 +51,7 @@ pub struct Cause {
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct Draft {
+    som_version: Option<String>,
     message_type: String,
     message_id: Option<String>,
     correlation_id: Option<String>,
@@ -96,6 +97,15 @@ impl Draft {
             message_type: message_type.into(),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn message_type(&self) -> &str {
+        &self.message_type
+    }
+
+    pub(crate) fn som_version(mut self, version: &str) -> Self {
+        self.som_version = Some(version.to_owned());
+        self
     }
 
     /// What the message says. Required.
@@ -201,7 +211,7 @@ impl Draft {
             parsed::<MessageId>("causation_id", id)?;
         }
         let envelope = Envelope {
-            som_version: SOM_VERSION,
+            som_version: self.som_version.as_deref().unwrap_or(SOM_VERSION),
             message_id: &message_id,
             correlation_id: &correlation_id,
             causation_id: self.causation_id.as_deref(),

@@ -210,7 +210,7 @@ impl Conn<'_> {
         Self { open: true, ..self }
     }
 
-    fn is_postgres(&self) -> bool {
+    pub(crate) fn is_postgres(&self) -> bool {
         match self.kind {
             #[cfg(feature = "sqlite")]
             Kind::Sqlite(_) => false,

@@ -29,6 +29,7 @@ mod place;
 mod plans;
 mod state;
 pub(crate) mod step;
+pub(crate) mod story_refusals;
 pub(crate) mod write;
 
 use std::fmt;
@@ -283,6 +284,7 @@ impl Outbox {
     /// It goes in short transactions. How many were deleted.
     pub async fn purge(&self, older: Duration) -> Result<u64, OutboxError> {
         let older = older.max(MEMORY);
+        at_desk!(self, conn => story_refusals::keep(conn))?;
         let mut purged = 0;
         for state in [State::Delivered, State::Refused] {
             loop {

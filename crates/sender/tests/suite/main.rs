@@ -20,5 +20,6 @@ mod rights;
 mod scale;
 mod send;
 mod sender_refused;
+mod stories;
 mod stuck;
 mod transports;

@@ -1,0 +1,63 @@
+"""How the inbox and the story outbox share a connection with the program."""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+from ._drivers import Database, connected
+from ._runtime import Future, Runtime
+
+# In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once.
+_LOCK_CREATION = "SELECT 1 FROM pg_advisory_xact_lock(7310869571)"
+# PostgreSQL asks for the right to create a table before it looks at `IF NOT EXISTS`.
+_IS_PROVIDED = (
+    "SELECT 1 WHERE to_regclass(?) IS NOT NULL"
+    " AND NOT has_schema_privilege(current_schema(), 'CREATE')"
+)
+
+# The connections on which a call runs, and those on which it runs around the present code.
+_in_use: dict[tuple[object, int], Future[None]] = {}
+_enclosing: ContextVar[tuple[Future[None], ...]] = ContextVar("storybus_enclosing", default=())
+
+
+async def create_tables(runtime: Runtime, source: object, tables: Mapping[str, str]) -> None:
+    """`tables` has the statement that creates each table, by its name."""
+    async with joined_or_committed(runtime, source, is_setup=True) as database:
+        if not database.is_sqlite:
+            await database.query(_LOCK_CREATION)
+        for table, create in tables.items():
+            if database.is_sqlite or not await database.query(_IS_PROVIDED, table):
+                await database.query(create)
+
+
+@asynccontextmanager
+async def joined_or_committed(
+    runtime: Runtime, source: object, *, is_setup: bool = False
+) -> AsyncIterator[Database]:
+    """Leaves no transaction open: the program's next one would be only a savepoint in it."""
+    async with connected(runtime, source) as database, exclusive(database):
+        # sqlite3 can be in a transaction at all times. Then only the setup may commit it.
+        if await database.has_work() or (not is_setup and await database.is_open()):
+            yield database
+        else:
+            async with database.transaction():
+                yield database
+
+
+@asynccontextmanager
+async def exclusive(database: Database) -> AsyncIterator[bool]:
+    """Lets threads or tasks that share a connection take turns. True inside the own turn."""
+    runtime = database.runtime
+    key, own = (runtime.owner(), id(database.connection)), runtime.future()
+    if _in_use.get(key) in _enclosing.get():
+        yield True
+        return
+    while (other := _in_use.setdefault(key, own)) is not own:
+        await runtime.wait([other])
+    token = _enclosing.set((*_enclosing.get(), own))
+    try:
+        yield False
+    finally:
+        _enclosing.reset(token)
+        del _in_use[key]
+        own.set_result(None)

@@ -1,0 +1,174 @@
+"""The story outbox. The scenarios also test the libraries for TypeScript and Rust."""
+
+import asyncio
+import contextlib
+import copy
+import json
+import os
+import sqlite3
+import subprocess
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import psycopg
+import pytest
+import storybus
+from storybus_client import (
+    AsyncStoryOutbox,
+    InvalidMessage,
+    Producer,
+    StoryConflict,
+    StoryOutbox,
+    TransactionError,
+    snapshot_from_state,
+)
+from support import SYSTEM, story
+
+CASES = json.loads(Path(os.environ["TEST_STORY_SCENARIOS"]).read_bytes())
+STATE = CASES["state"]
+
+
+def outbox(address, *arguments):
+    command = [storybus.binary(), "outbox", *arguments, "--outbox", address]
+    subprocess.run(command, check=True, capture_output=True)
+    return address
+
+
+class Scenario:
+    def __init__(self, db, address, target):
+        self.db, self.address, self.target = db, address, target
+        self.stories = StoryOutbox(SYSTEM, target=target)
+        self.stories.create_table(db)
+
+    def count(self, table, condition="1 = 1"):
+        sql = f"SELECT count(*) FROM {table} WHERE target = '{self.target}' AND {condition}"
+        return self.db.execute(sql).fetchone()[0]
+
+    def call(self, step):
+        """Returns the message that the step has enqueued."""
+        stories, db = self.stories, self.db
+        if "save" in step:
+            return stories.save(db, STATE | step["save"], **step.get("options", {}))
+        if "event" in step:
+            return stories.enqueue_event(db, "harbour", step["event"], {})
+        if "adopt" in step:
+            payload = CASES["adopted"]["payload"] | STATE | step["adopt"]
+            members = {"payload": payload, "som_version": step.get("som_version", "1.0.0")}
+            assert stories.adopt(db, CASES["adopted"] | members) is step["gives"]
+        elif "forget" in step:
+            assert stories.forget(db, "harbour") is step["forget"]
+        elif "status" in step:
+            it, rule = stories.status(db, "harbour"), step.get("rule")
+            found = it and (it.state, it.snapshot.payload["sequence_number"], it.rule, it.detail)
+            assert found == (
+                step["status"] and (step["status"], step["number"], rule, rule and "why")
+            )
+        elif "rows" in step:
+            assert self.count("storybus_stories", "snapshot IS NOT NULL") == step["rows"]
+        else:
+            for outcome in step["outbox"]:
+                db.execute(
+                    f"UPDATE sender_log SET {CASES['outcomes'][outcome]}, turn = NULL,"
+                    " finished_at = 1, last_detail = 'why' WHERE id = (SELECT min(id)"
+                    f" FROM sender_log WHERE target = '{self.target}' AND state = 'pending')"
+                )
+
+    def step(self, step):
+        if "purge" in step:
+            outbox(self.address, "purge", "--older-than", "7d")
+            assert self.count("sender_log") == 0
+            return
+        before, message = self.count("sender_log"), None
+        if "raises" in step:
+            with pytest.raises((InvalidMessage, StoryConflict), match=step["says"]) as caught:
+                self.call(step)
+            assert getattr(caught.value, "rule", "invalid") == step["raises"]
+        else:
+            message = self.call(step)
+            assert bool(message) == ("event" in step or {"save", "number"} <= step.keys())
+        assert self.count("sender_log") == before + bool(message)
+        self.db.rollback() if "rollback" in step else self.db.commit()
+        if message:
+            expected = step.get("envelope", {}) | {"originating_system": SYSTEM}
+            assert message.envelope == message.envelope | expected
+        if message and "save" in step:
+            stamps = {"sequence_number": step["number"], "updated_at": message.story["updated_at"]}
+            assert message.payload == STATE | step.get("payload", step["save"]) | stamps
+
+
+@pytest.mark.parametrize("driver", [sqlite3, psycopg], ids=lambda it: it.__name__)
+def test_the_scenarios_hold(driver, request):
+    address = "outbox.db" if driver is sqlite3 else request.getfixturevalue("postgres")
+    with contextlib.closing(driver.connect(outbox(address, "migrate"))) as db:
+        for number, (name, steps) in enumerate(CASES["scenarios"].items()):
+            scenario = Scenario(db, address, f"bus-{number}")
+            for step in steps:
+                print(name, step)
+                scenario.step(step)
+
+
+def test_a_story_is_taken_over_and_a_refusal_is_told(bus):
+    db, stories = sqlite3.connect(outbox("outbox.db", "migrate")), StoryOutbox(SYSTEM)
+    db.executescript(Path(__file__).parents[1].joinpath("stories.sql").read_text())
+    relay = [storybus.binary(), "relay", "--no-listen", "--until-empty", "--outbox", "outbox.db"]
+
+    def saved(members):
+        with db:
+            stories.save(db, STATE | members)
+        subprocess.run(relay, env=os.environ | bus.producer.env, capture_output=True)
+        return stories.status(db, "harbour")
+
+    with Producer(**bus.producer.login) as producer:
+        asset = {"asset_id": "a", "asset_type": "STILL", "status": "READY"}
+        producer.publish(story(sequence_number=7, assets=[asset]))
+        assert saved({}).rule == "sequence_number.not_increasing"
+        with db:
+            assert stories.adopt(db, producer.snapshot("harbour"))
+        status = saved({"assets": [asset | {"asset_id": "b", "status": "REDY"}]})
+        assert status.state == "refused" and "/payload/assets/0/status" in status.detail
+        assert saved({"story_type": "KILLED"}).state == "delivered"
+        assert producer.snapshot("harbour").story["assets"] == [asset | {"status": "INVALIDATED"}]
+    db.isolation_level = None
+    with pytest.raises(TransactionError):
+        stories.save(db, STATE)
+
+
+def test_a_transaction_that_would_read_an_old_snapshot_fails(postgres):
+    stories = StoryOutbox(SYSTEM)
+    with psycopg.connect(outbox(postgres, "migrate")) as db, psycopg.connect(postgres) as late:
+        stories.create_table(db)
+        stories.save(db, STATE)
+        db.commit()
+        late.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        late.execute("SELECT 1")
+        stories.save(db, STATE | {"headline": "New"})
+        db.commit()
+        # Against the old snapshot it would count as unchanged, and be lost.
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            stories.save(late, STATE)
+        late.rollback()
+
+
+def test_tasks_that_share_a_transaction_take_turns(postgres):
+    async def work():
+        stories = AsyncStoryOutbox(SYSTEM)
+        async with await psycopg.AsyncConnection.connect(outbox(postgres, "migrate")) as db:
+            await stories.create_table(db)
+            return await asyncio.gather(*(stories.save(db, STATE | {"slug": it}) for it in "ABC"))
+
+    assert [it.story["sequence_number"] for it in asyncio.run(work())] == [1, 2, 3]
+
+
+def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_much():
+    ahead = (datetime.now(timezone.utc) + timedelta(days=1)).isoformat()
+    asset = {"asset_id": "a", "asset_type": "STILL", "status": "READY"}
+    last = story(assets=[asset], updated_at=ahead)
+    lifecycle = {"phase": "BREAKING", "phase_entered_at": datetime.now(timezone.utc)}
+    active = STATE | {"story_type": "ACTIVE", "lifecycle": lifecycle, "assets": []}
+    before = copy.deepcopy(active)
+    following = snapshot_from_state(last, active, system=SYSTEM)
+    assert following.story["updated_at"] == ahead and active == before
+    assert snapshot_from_state(following, active, system=SYSTEM) is None
+    for members in ({"headline": "é" * 120_000}, {"story_id": "other"}):
+        with pytest.raises(InvalidMessage):
+            snapshot_from_state(last, STATE | members, system=SYSTEM)

@@ -1,0 +1,182 @@
+//! The table `storybus_stories`, which the libraries for Python and TypeScript have too.
+//!
+//! It has a story's last delivered snapshot, and each later save. A new snapshot follows the newest of
+//! them that the bus may have. So a refused one demands nothing of the next.
+
+use std::ops::RangeInclusive;
+use std::sync::LazyLock;
+
+use super::error::{SaveError, invalid};
+use super::state::Snapshot;
+use crate::keys::story_key;
+use crate::message::Target;
+use crate::outbox::extension::{Arg, Sql};
+use crate::outbox::story_refusals::OUTCOME;
+use crate::outbox::{Conn, State};
+
+/// The number of the row that saves lock. It has no snapshot.
+pub(super) const LOCK_ROW: i64 = -1;
+
+macro_rules! create {
+    () => {
+        "CREATE TABLE IF NOT EXISTS storybus_stories (target TEXT NOT NULL, story_id TEXT NOT NULL,
+            sequence_number BIGINT NOT NULL, message_id TEXT, refusal TEXT, refusal_rule TEXT,
+            refusal_detail TEXT, snapshot TEXT, PRIMARY KEY (target, story_id, sequence_number))"
+    };
+}
+/// In PostgreSQL, `IF NOT EXISTS` fails if two processes start at once, and without the right to create
+/// the table.
+const CREATE_CAREFULLY: &str = concat!(
+    "DO $$ BEGIN PERFORM pg_advisory_xact_lock(7310869571);
+     IF to_regclass('storybus_stories') IS NULL OR has_schema_privilege(current_schema(), 'CREATE') THEN ",
+    create!(),
+    "; END IF; END $$"
+);
+/// It also locks a story that has no rows yet, and fails a transaction that would read old ones.
+static LOCK: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "INSERT INTO storybus_stories (target, story_id, sequence_number) VALUES ($1, $2, {LOCK_ROW})
+         ON CONFLICT (target, story_id, sequence_number) DO UPDATE SET message_id = NULL"
+    ))
+});
+static LAST: LazyLock<Sql> = LazyLock::new(|| newest_save(""));
+static LAST_UNREFUSED: LazyLock<Sql> = LazyLock::new(|| newest_save(&format!("AND {OUTCOME} <> 'refused'")));
+static INSERT: LazyLock<Sql> = LazyLock::new(|| Sql::new(INSERT_ROW));
+/// On PostgreSQL each statement is planned anew, and takes two round trips.
+static DELETE_AND_INSERT: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "WITH older AS (DELETE FROM storybus_stories
+            WHERE target = $1 AND story_id = $2 AND sequence_number BETWEEN 0 AND $6 - 1)
+         {INSERT_ROW}"
+    ))
+});
+const INSERT_ROW: &str =
+    "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot)
+    VALUES ($1, $2, $3, $4, $5)";
+static DELETE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "DELETE FROM storybus_stories WHERE target = $1 AND story_id = $2 AND sequence_number BETWEEN $3 AND $4",
+    )
+});
+
+fn newest_save(condition: &str) -> Sql {
+    Sql::new(&format!(
+        "SELECT s.snapshot, {OUTCOME}, COALESCE(o.last_rule, s.refusal_rule),
+            COALESCE(o.last_detail, s.refusal_detail)
+         FROM storybus_stories AS s LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id
+         WHERE s.target = $1 AND s.story_id = $2 AND s.sequence_number >= 0 {condition}
+         ORDER BY s.sequence_number DESC LIMIT 1"
+    ))
+}
+
+pub(super) async fn create_table(mut conn: Conn<'_>) -> Result<(), SaveError> {
+    Ok(conn.script(create!(), CREATE_CAREFULLY).await?)
+}
+
+/// What has become of a save.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The state of its message.
+    Known(State),
+    /// It is refused, but an attempt may have arrived.
+    InDoubt,
+}
+
+pub(super) struct Save {
+    pub(super) envelope: Vec<u8>,
+    pub(super) snapshot: Snapshot,
+    pub(super) outcome: Outcome,
+    pub(super) rule: Option<String>,
+    pub(super) detail: Option<String>,
+}
+
+/// The rows of one story.
+pub(super) struct StoryRows<'a> {
+    pub(super) conn: Conn<'a>,
+    target: &'a Target,
+    story: String,
+}
+
+impl<'a> StoryRows<'a> {
+    pub(super) fn new(conn: Conn<'a>, target: &'a Target, story_id: &str) -> Self {
+        Self {
+            conn,
+            target,
+            story: story_key(story_id),
+        }
+    }
+
+    /// Makes other transactions wait until the caller's ends.
+    pub(super) async fn lock(&mut self) -> Result<(), SaveError> {
+        if !self.has_transaction().await? {
+            return Err(SaveError::NoTransaction);
+        }
+        self.change(&LOCK, &[]).await
+    }
+
+    pub(super) async fn last(&mut self) -> Result<Option<Save>, SaveError> {
+        self.read(&LAST).await
+    }
+
+    pub(super) async fn last_unrefused(&mut self) -> Result<Option<Save>, SaveError> {
+        self.read(&LAST_UNREFUSED).await
+    }
+
+    /// Adds a snapshot, and deletes those with a number below `first_kept`.
+    pub(super) async fn insert(
+        &mut self,
+        number: i64,
+        message_id: &str,
+        envelope: &[u8],
+        first_kept: i64,
+    ) -> Result<(), SaveError> {
+        let text = str::from_utf8(envelope).map_err(|_| invalid("the message is not UTF-8"))?;
+        let row = [Arg::Int(number), Arg::Text(message_id), Arg::Text(text)];
+        if self.conn.is_postgres() {
+            return self
+                .change(&DELETE_AND_INSERT, &[&row[..], &[Arg::Int(first_kept)]].concat())
+                .await;
+        }
+        self.delete(0..=first_kept - 1).await?;
+        self.change(&INSERT, &row).await
+    }
+
+    pub(super) async fn delete(&mut self, numbers: RangeInclusive<i64>) -> Result<(), SaveError> {
+        self.change(&DELETE, &[Arg::Int(*numbers.start()), Arg::Int(*numbers.end())])
+            .await
+    }
+
+    /// Asks the database, since the caller may have begun one by a statement of its own.
+    async fn has_transaction(&mut self) -> Result<bool, sqlx::Error> {
+        #[cfg(feature = "postgres")]
+        if self.conn.is_postgres() {
+            return match self.conn.begin_if_outside().await? {
+                Some(own) => own.rollback().await.map(|()| false),
+                None => Ok(true),
+            };
+        }
+        // SQLite refuses BEGIN inside a transaction, which goes on.
+        Ok(self.conn.script("BEGIN; ROLLBACK", "").await.is_err())
+    }
+
+    async fn change(&mut self, sql: &Sql, values: &[Arg<'_>]) -> Result<(), SaveError> {
+        let key = [Arg::Text(self.target.as_str()), Arg::Text(&self.story)];
+        self.conn.run(sql, &[&key, values].concat()).await?;
+        Ok(())
+    }
+
+    async fn read(&mut self, sql: &Sql) -> Result<Option<Save>, SaveError> {
+        let key = [Arg::Text(self.target.as_str()), Arg::Text(&self.story)];
+        let Some(row) = self.conn.row(sql, &key).await? else {
+            return Ok(None);
+        };
+        let envelope = row.text(0)?.into_bytes();
+        Ok(Some(Save {
+            snapshot: Snapshot::parse(&envelope)?,
+            envelope,
+            outcome: State::parse(&row.text(1)?).map_or(Outcome::InDoubt, Outcome::Known),
+            rule: row.text_or_null(2)?,
+            detail: row.text_or_null(3)?,
+        }))
+    }
+}
