@@ -9,7 +9,7 @@ use storybus_core::ports::StoreError;
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::place::{Place, behind, sixteen, time};
-use super::{CORRELATION, DynamoArchive, MESSAGE, STORY, item_body, item_head, item_place};
+use super::{CORRELATION, DynamoArchive, MESSAGE, STORY, head_projection, item_body, item_head, item_place};
 use crate::call::{Failed, Outcome};
 use crate::dynamodb::item::{Item, key, s};
 use crate::dynamodb::keys;
@@ -161,7 +161,7 @@ impl DynamoArchive {
         let call = || async {
             let keys = KeysAndAttributes::builder()
                 .set_keys(Some(wanted.to_vec()))
-                .projection_expression("sk, h, t, s, c, x")
+                .projection_expression(head_projection())
                 .consistent_read(true)
                 .build();
             let keys = keys.map_err(|error| Failed::new(Outcome::NotSent, error.to_string()))?;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use futures::future::try_join_all;
 use storybus_core::ports::StoreError;
 
+use super::{BODY, head_projection};
 use crate::clients::Aws;
 use crate::dynamodb::item::{Attributes as _, Item, s};
 use crate::dynamodb::keys;
@@ -25,11 +26,11 @@ pub(super) struct Between {
 }
 
 impl Between {
-    fn projection(&self) -> &'static str {
+    fn projection(&self) -> String {
         if self.bodies {
-            "sk, h, t, s, c, x, b"
+            format!("{}, {BODY}", head_projection())
         } else {
-            "sk, h, t, s, c, x"
+            head_projection()
         }
     }
 }

@@ -57,6 +57,13 @@ const MESSAGE: &str = "m";
 const STORY: &str = "s";
 /// The partition key of `by_correlation`.
 const CORRELATION: &str = "c";
+/// Every attribute that [`item_head`] reads.
+const HEAD_ATTRIBUTES: [&str; 7] = ["sk", HEAD, TRACE, EPOCH, STORY, CORRELATION, CHECKSUMS];
+
+/// The projection of a read that needs no body.
+fn head_projection() -> String {
+    HEAD_ATTRIBUTES.join(", ")
+}
 
 /// [`Archive`] on DynamoDB. A message's place begins with the time at which it came into the archive's queue, which is its time of
 /// publication here.

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use storybus_core::domain::archived::Archived;
+use storybus_core::domain::archived::{Archived, Head, Order};
 use storybus_core::domain::delivery::Settled;
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::time::Millis;
+use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::queue_control::Redelivered;
 use storybus_core::ports::snapshots::SnapshotQuery;
 use storybus_protocol::id::WorkspaceId;
 
+use super::archive::{ever, everything};
 use super::queue_control::{drained, of_job, redeliver, redelivery};
 use super::sample::{self, Letter};
 use super::stories::key;
@@ -59,17 +61,55 @@ async fn the_epoch_travels_with_every_delivery(world: &mut World) {
         world.send(&queue.workspace, &letter).await;
         let stored = last(world, &queue.workspace, &format!("s{n}")).await.unwrap();
         assert_eq!(stored.head.attributes, letter.attributes);
+        every_read_of_the_archive_has(world, &queue.workspace, &stored).await;
         let live = world.receive(&queue, 10).await;
         world.reject(&queue, &live, "no").await;
         redeliver(world, &queue, &turn, &[redelivery(stored)]).await;
         let (again, dead) = (world.drain(&queue).await, world.dead_letters(&queue).await);
-        assert_eq!(live[0].attributes, letter.attributes);
-        assert!(dead.iter().any(|it| it.attributes == letter.attributes));
+        let sent = (letter.message_id, &letter.body, &letter.attributes);
+        assert_eq!((live[0].message_id, &live[0].body, &live[0].attributes), sent);
+        assert!(
+            dead.iter()
+                .any(|it| (it.message_id, &it.body, &it.attributes) == sent)
+        );
+        assert_eq!((again[0].message_id, &again[0].body), (sent.0, sent.1));
         assert_eq!(
             again[0].attributes.leaving_room_for_redelivery(),
             letter.attributes.leaving_room_for_redelivery()
         );
     }
+}
+
+/// Each way to read a workspace's newest message, a snapshot, returns all of it. Replays deliver what they read.
+async fn every_read_of_the_archive_has(world: &World, workspace: &WorkspaceId, newest: &Archived) {
+    let (archive, head) = (world.archive(), &newest.head);
+    // A position can also say where the read goes on, so it differs between reads.
+    let is_whole = |it: &Head| it.attributes == head.attributes && it.about == head.about;
+    let replayed = everything(world, workspace).await.pop().unwrap();
+    assert!(is_whole(&replayed.head), "by period: {replayed:?}");
+    assert_eq!(replayed.body, newest.body);
+    let by_id = archive.find(workspace, head.message_id).await.unwrap();
+    assert!(by_id.last().is_some_and(is_whole), "by id: {by_id:?}");
+    let at_position = archive.get(workspace, &by_id[0].position).await.unwrap();
+    assert!(at_position.is_some_and(|it| is_whole(&it.head)), "by position");
+    let correlation = head.attributes.correlation_id.parse().ok();
+    for query in [
+        HeadQuery::Story(head.about.story.unwrap(), None, Order::NewestFirst, None),
+        HeadQuery::Story([0; 16], correlation, Order::NewestFirst, None),
+        HeadQuery::Newest(None),
+        HeadQuery::Range(ever(world), Order::NewestFirst),
+    ] {
+        let heads = archive.heads(workspace, query.clone(), 1).await.unwrap();
+        assert!(heads.first().is_some_and(is_whole), "{query:?}: {heads:?}");
+    }
+    let by_change = world
+        .ports()
+        .stores
+        .snapshots
+        .newest_first(workspace, None, 10)
+        .await;
+    let is_listed = by_change.unwrap().iter().any(|it| is_whole(&it.head));
+    assert!(is_listed, "by the last change");
 }
 
 async fn they_are_listed_by_their_last_change(world: &mut World) {
