@@ -760,6 +760,8 @@ Resources:
                 Resource:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
+              # CloudWatch has no metric among its resources that a policy could name.
+              - {Effect: Allow, Action: [cloudwatch:GetMetricStatistics], Resource: "*"}
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
               - {Effect: Allow, Action: [lambda:ListEventSourceMappings], Resource: "*"}
               - Effect: Allow
@@ -2329,6 +2331,23 @@ Resources:
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  ProducersRefused:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-producer-refused
+      AlarmDescription: The bus has refused at least three messages of a producer, and has accepted none in the ten minutes since the first. `storybus status` and the log of `setup` name the producer and the rule.
+      Namespace: StoryBus
+      MetricName: ProducersRefused
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      DatapointsToAlarm: 1
       Threshold: 0
       ComparisonOperator: GreaterThanThreshold
       TreatMissingData: notBreaching

@@ -15,7 +15,8 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     IssuedConsumer IssuedOperator IssuedProducer IssuedSecret Job Limits Operator OperatorRole
     Producer Purged PushAttempt PushSecret PushStatus Queue Rate Received ReceivedMessage
     RedrivePreview Registration ReplayPreview RuleCounts RulePath Secret Story StoryMessage
-    StoryOwner StoryReset Tenant Ticket TypePattern"""
+    StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
+    StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {
     **{name: name for name in SAME_NAME.split()},
@@ -36,6 +37,7 @@ PAGED_LISTS = {
     "DeadLetterList": ("messages", "DeadLetter"),
     "ErasureList": ("erasures", "Job"),
     "HealthList": ("consumers", "Health"),
+    "ProducerHealthList": ("producers", "ProducerHealth"),
     "StoryHistory": ("events", "StoryEvent"),
     "StoryList": ("stories", "Story"),
 }

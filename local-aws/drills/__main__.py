@@ -10,6 +10,7 @@
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
+  health      a refused producer and slow consumers show in `status` and in the alarms
   late-retry  only with --long: a retry that the topic has forgotten is not delivered again
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
 
@@ -25,12 +26,23 @@ import sys
 import time
 from collections.abc import Callable
 
-from . import deployment, first_day, late_retry, push, rehearsal, replay, restore, teardown, upgrade
+from . import (
+    deployment,
+    first_day,
+    health,
+    late_retry,
+    push,
+    rehearsal,
+    replay,
+    restore,
+    teardown,
+    upgrade,
+)
 from .checks import Failure
 from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore"]
-DRILLS += ["replay", "recursion", "push", "late-retry", "teardown"]
+DRILLS += ["replay", "recursion", "push", "health", "late-retry", "teardown"]
 
 
 def main() -> None:
@@ -73,6 +85,7 @@ def main() -> None:
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,
+        "health": health.run,
         "late-retry": late_retry.run,
         "teardown": teardown.run,
     }

@@ -65,6 +65,33 @@ groups:
           summary: "{{ $labels.name }} in {{ $labels.workspace }} has {{ $value }} dead letters"
           runbook: docs/troubleshooting.md#return-dead-letters
 
+      - alert: StorybusDeadLettersExpired
+        expr: |
+          (storybus_queue_expired_dead_letters > 0)
+          * on (job, instance, consumer) group_left (name, workspace) storybus_consumer_info
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} dead letters of {{ $labels.name }} in {{ $labels.workspace }} have expired"
+          runbook: docs/troubleshooting.md#deliver-messages-again
+
+      - alert: StorybusProducerRefused
+        expr: |
+          (storybus_producer_refusals >= 3)
+          * on (job, instance, producer) group_left (name, workspace) storybus_producer_info
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last {{ $value }} messages of {{ $labels.name }} in {{ $labels.workspace }} were refused"
+          runbook: docs/troubleshooting.md#a-producer-cannot-publish
+
+      - alert: StorybusCertificateExpiring
+        expr: storybus_certificate_expiring == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of the bus at {{ $labels.instance }} needs renewal; storybus status says when it expires"
+          runbook: docs/operating.md#tls
+
       - alert: StorybusPublicationsFail
         expr: increase(storybus_publications_failed_total[10m]) > 0
         labels: {severity: critical}
@@ -140,4 +167,4 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The bus at {{ $labels.instance }} does not report every consumer; use storybus status"
+          summary: "The bus at {{ $labels.instance }} does not report every consumer and producer; use storybus status"

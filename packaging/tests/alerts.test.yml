@@ -35,3 +35,36 @@ tests:
         eval_time: 4m
         exp_samples:
           - {labels: '{alertname="StorybusPushEndpointDown",name="web"}', value: 1}
+  # Refusals that persist, a certificate that ends, and dead letters that have expired.
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_producer_refusals{producer="p1"}', values: 40+0x15}
+      - {series: 'storybus_producer_info{producer="p1",name="wire"}', values: 1+0x15}
+      - {series: 'storybus_certificate_expiring', values: 1+0x15}
+      - {series: 'storybus_queue_expired_dead_letters{consumer="c1"}', values: 10+0x15}
+      - {series: 'storybus_consumer_info{consumer="c1",name="web"}', values: 1+0x15}
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="StorybusProducerRefused",name="wire"}', value: 1}
+          - {labels: '{alertname="StorybusCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="StorybusDeadLettersExpired",name="web"}', value: 1}
+  # An ordinary day fires nothing: a typo that stays, typos that are corrected, a short backlog.
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_producer_refusals{producer="p1"}', values: 0 1+0x59}
+      - {series: 'storybus_producer_refusals{producer="p2"}', values: 0 1 2 3 5+0x6 0 0 4+0x8 0+0x40}
+      - {series: 'storybus_producer_info{producer="p1",name="wire"}', values: 1+0x60}
+      - {series: 'storybus_producer_info{producer="p2",name="desk"}', values: 1+0x60}
+      - {series: 'storybus_requests_total{status="400"}', values: 0+1x60}
+      - {series: 'storybus_requests_total{status="409"}', values: 0+2x60}
+      - {series: 'storybus_requests_total{status="503"}', values: 0+0x20 3+0x40}
+      - {series: 'storybus_queue_oldest_seconds{consumer="c1"}', values: 0+60x4 0+0x55}
+      - {series: 'storybus_queue_expired_dead_letters{consumer="c1"}', values: 0+0x60}
+      - {series: 'storybus_consumer_info{consumer="c1",name="web"}', values: 1+0x60}
+      - {series: 'storybus_certificate_expiring', values: 0+0x60}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 1h
+        exp_samples: []

@@ -21,6 +21,9 @@ async function tour(person, room, look) {
     const payload = { audit_id: randomUUID(), action, target, actor: { actor_id: room.system, actor_type: "user" }, reason: room.system, recorded_at: from };
     assert((await room.publish({ ...room.message("1-planned"), message_id: randomUUID(), message_type: "system.audit", payload })).accepted);
   }
+  // The newest snapshot is refused, which marks the story and the producer.
+  const corrected = room.message("4-corrected");
+  assert(!(await room.publish({ ...corrected, message_id: randomUUID(), payload: { ...corrected.payload, story_type: "KILED" } })).accepted);
   await person.page.goto(bus.console);
   await look("sign-in");
   await person.page.goto(`${bus.console}sign-in?ticket=unused`);

@@ -31,7 +31,9 @@ enum LineBody {
 /// `POST /tenants/{tenant}/messages:batch` and `POST /jwt/messages:batch`.
 pub(crate) async fn publish(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, call.path.first().map(String::as_str)).await?;
-    let results = bus.publish_batch(&caller, &request(call)?).await?;
+    let noted = |refusal| bus.note_unread_publish(&caller, refusal);
+    let batch = request(call).map_err(noted)?;
+    let results = bus.publish_batch(&caller, &batch).await.map_err(noted)?;
     outcome.lines = results.iter().filter_map(counted).collect();
     let results = results.into_iter().map(line_result).collect();
     json(StatusCode::OK, &Results { results })

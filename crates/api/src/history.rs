@@ -12,7 +12,7 @@ use crate::dead_letters::cause;
 use crate::extract::{Call, Outcome, Query, authorized};
 use crate::refusal::status;
 
-fn activity(activity: history::Activity) -> Activity {
+pub(crate) fn activity(activity: history::Activity) -> Activity {
     match activity {
         history::Activity::Published(head) => Activity {
             time: head.published_at,

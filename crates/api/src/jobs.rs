@@ -44,17 +44,21 @@ pub(crate) fn job(job: job::Job) -> JobResponse {
 
 fn erasure(job: job::Job) -> JobResponse {
     let (kind, progress) = (job.kind(), job.progress());
-    let (story_id, told, kill) = match job.work {
-        Work::Erasure(work) => (
-            work.story_id,
-            work.told,
-            work.notice.filter(|_| work.is_published),
-        ),
-        _ => Default::default(),
+    let work = match job.work {
+        Work::Erasure(work) => work,
+        _ => job::Erasure::default(),
     };
-    let mut erasure = Erasure::new(job.id, job.workspace, story_id, job.created_at, job.created_by);
+    let kill = work.notice.filter(|_| work.is_published);
+    let mut erasure = Erasure::new(
+        job.id,
+        job.workspace,
+        work.story_id,
+        job.created_at,
+        job.created_by,
+    );
     (erasure.state, erasure.finished_at) = (job.state, job.finished_at);
-    (erasure.erased, erasure.told) = (job.moved, told);
+    (erasure.erased, erasure.told) = (job.moved, work.told);
+    erasure.tell_by_hand = work.tell_by_hand.unwrap_or_default();
     erasure.kill_message_id = kill.map(|kill| kill.message_id);
     JobResponse::Erasure {
         erasure: Box::new(erasure),
@@ -117,6 +121,7 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
             message_types,
             story_ids,
             correlation_ids,
+            ..
         } => {
             shown.kind = JobKind::Replay;
             (shown.from, shown.to) = (Some(from), Some(to));

@@ -47,6 +47,7 @@ mod push;
 mod refusal;
 mod snapshots;
 mod stories;
+mod story_status;
 mod token;
 
 use std::sync::Arc;
@@ -266,6 +267,7 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}/activity" => history::activity_list, ViewActivity;
     GET "/admin/tenants/{tenant}/refusals" => history::refusal_counts, ViewActivity;
     GET "/admin/tenants/{tenant}/health" => health::list_page, ViewWorkspace;
+    GET "/admin/tenants/{tenant}/producer-health" => health::producer_list, ViewWorkspace;
     GET "/admin/tenants/{tenant}/stories" => stories::story_list, ViewWorkspace;
     GET "/admin/tenants/{tenant}/stories/{story}" => stories::story_get, ViewWorkspace;
     DELETE "/admin/tenants/{tenant}/stories/{story}" => jobs::erase, EraseStory;
@@ -274,6 +276,7 @@ static TABLE: &[Route] = table! {
     POST "/admin/tenants/{tenant}/stories/{story}/reset" => stories::reset, RepairStory;
     POST "/admin/tenants/{tenant}/stories/{story}/handover" => stories::hand_over, RepairStory;
     GET "/admin/tenants/{tenant}/story-history" => stories::story_history, ViewWorkspace;
+    GET "/admin/tenants/{tenant}/story-status" => story_status::get, ViewWorkspace;
     GET "/admin/tenants/{tenant}/messages/{message}" => history::message_trace, TraceMessage;
     GET "/admin/tenants/{tenant}/messages/{message}/envelope" => history::envelope, ReadMessage;
     GET "/admin/tenants/{tenant}/messages/{message}/difference" => history::difference, ReadStory;
@@ -289,6 +292,7 @@ static TABLE: &[Route] = table! {
 
     GET "/admin/audit" => history::audit_list, AuditBus;
     GET "/admin/me" => admin::me, ViewAccount;
+    GET "/admin/health" => health::of_bus, ViewAccount;
     GET "/admin/limits" => admin::limits, AuditBus;
     POST "/admin/tickets" => admin::ticket_create, ViewAccount;
     DELETE "/admin/sessions" => admin::sessions_delete, ManageBus;

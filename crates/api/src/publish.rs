@@ -1,14 +1,11 @@
 //! Publishes messages, and shows their state to the producer.
 
 use http::StatusCode;
-use serde::Serialize;
 use storybus_core::Bus;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::Caller;
 use storybus_core::ops::publish::{PublishRequest, Published};
-use storybus_protocol::answer::MessageState;
-use storybus_protocol::id::MessageId;
-use storybus_protocol::time::{Millis, rfc3339};
+use storybus_protocol::answer::MessageStatus;
 
 use crate::answer::{Answer, json};
 use crate::extract::{
@@ -70,10 +67,12 @@ pub(crate) fn request(call: &Call) -> Result<PublishRequest, Refusal> {
 }
 
 async fn send(bus: &Bus, call: &Call, outcome: &mut Outcome, caller: &Caller, run: Run) -> Answer {
-    let request = request(call)?;
     let published = match run {
-        Run::Real => bus.publish(caller, &request).await?,
-        Run::Dry => bus.validate(caller, &request).await?,
+        Run::Real => {
+            let request = request(call).map_err(|refusal| bus.note_unread_publish(caller, refusal))?;
+            bus.publish(caller, &request).await?
+        }
+        Run::Dry => bus.validate(caller, &request(call)?).await?,
     };
     answer(published, outcome)
 }
@@ -91,28 +90,13 @@ fn answer(published: Published, outcome: &mut Outcome) -> Answer {
     }
 }
 
-/// A message's state.
-#[derive(Serialize)]
-struct State {
-    message_id: MessageId,
-    state: MessageState,
-    #[serde(with = "rfc3339")]
-    recorded_at: Millis,
-    #[serde(with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
-    published_at: Option<Millis>,
-}
-
 /// `GET /tenants/{tenant}/messages/{message_id}`.
 pub(crate) async fn state(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let [tenant, message_id] = call.path();
     let caller = producer(bus, call, outcome, Some(tenant)).await?;
     let status = bus.message_state(&caller, message_id).await?;
     outcome.message_id = Some(status.message_id.to_string());
-    let state = State {
-        message_id: status.message_id,
-        state: status.state,
-        recorded_at: status.recorded_at,
-        published_at: status.published_at,
-    };
+    let mut state = MessageStatus::new(status.message_id, status.state, status.recorded_at);
+    state.published_at = status.published_at;
     json(StatusCode::OK, &state)
 }

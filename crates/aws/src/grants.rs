@@ -128,6 +128,8 @@ pub const QUEUES_COUNT: Grants = &[
     (On::ConsumerQueues, &["sqs:GetQueueAttributes"]),
     (On::BusTable, &["dynamodb:GetItem", "dynamodb:Query"]),
 ];
+/// The age of a queue's oldest message.
+pub const QUEUE_AGE: Grants = &[(On::Everything, &["cloudwatch:GetMetricStatistics"])];
 /// A purge, and where a message is.
 pub const QUEUE_CONTROL: Grants = &[
     (On::ConsumerQueues, &["sqs:GetQueueAttributes", "sqs:PurgeQueue"]),

@@ -20,6 +20,7 @@ mod partition;
 mod pending;
 mod ports;
 mod push_sources;
+mod queue_age;
 pub mod registry;
 pub mod resources;
 mod sns_attributes;

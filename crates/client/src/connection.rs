@@ -113,6 +113,14 @@ impl Connection {
         }
     }
 
+    /// The same connection, with paths below the client's workspace.
+    pub(crate) fn below_workspace(&self) -> Self {
+        Self {
+            root: Below::Workspace,
+            ..self.clone()
+        }
+    }
+
     /// Reads a story's last snapshot as a producer or a consumer.
     pub(crate) async fn snapshot(&self, story_id: &str) -> Result<Option<String>, Error> {
         let path = format!("stories/{}/snapshot", percent_encoded(story_id));

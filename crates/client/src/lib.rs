@@ -74,7 +74,7 @@ pub use self::{
     connection::Retrying,
     consumer::{Consumer, Message},
     error::{Error, Rejection},
-    operator::{ClientRef, Document, List, Lookup, Named, Operator, OwnQueue, Pager},
+    operator::{ClientRef, Document, List, Lookup, Named, Operator, OwnMessages, OwnQueue, Pager},
     producer::{Producer, Published, message_id_of},
     signer::Signer,
     worker::{ConsumerHealth, ConsumerState, Worker},

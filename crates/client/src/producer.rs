@@ -83,6 +83,12 @@ impl Producer {
         self.0.snapshot(story_id).await
     }
 
+    /// The producer's activity, and the state of its messages.
+    #[must_use]
+    pub fn own_messages(&self) -> crate::OwnMessages {
+        crate::OwnMessages::new(&self.0)
+    }
+
     pub(crate) async fn submit(&self, envelope: &[u8], dry_run: bool) -> Result<Published, Error> {
         let id = message_id_of(envelope);
         let mut retries = self.0.retries(true);

@@ -5,6 +5,8 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use storybus_protocol::health::BusHealth;
+
 use crate::domain::connection::Rate;
 use crate::domain::networks::Networks;
 use crate::domain::record::Token;
@@ -136,6 +138,9 @@ impl Default for Settings {
     }
 }
 
+/// Tells what only the host knows about the health of the bus.
+pub type HostHealth = Arc<dyn Fn() -> BusHealth + Send + Sync>;
+
 /// The bus. Cheap to clone; every operation is a method, in the module of [`ops`](crate::ops) that is named after it.
 #[derive(Clone)]
 pub struct Bus {
@@ -147,6 +152,7 @@ pub struct Bus {
     /// Where test requests go. Most functions on AWS post nothing, and are smaller without it.
     pub(crate) test_endpoints: Option<Arc<dyn Endpoints>>,
     observer: Option<Arc<dyn BusObserver>>,
+    host_health: HostHealth,
 }
 
 impl Bus {
@@ -160,6 +166,7 @@ impl Bus {
             recorded_calls: Arc::default(),
             test_endpoints: None,
             observer: None,
+            host_health: Arc::new(BusHealth::default),
         }
     }
 
@@ -177,6 +184,19 @@ impl Bus {
     pub fn with_observer(mut self, observer: Arc<dyn BusObserver>) -> Self {
         self.observer = Some(observer);
         self
+    }
+
+    /// The same bus, asking its host for its own health.
+    #[must_use]
+    pub fn with_host_health(mut self, host_health: HostHealth) -> Self {
+        self.host_health = host_health;
+        self
+    }
+
+    /// What concerns the whole bus.
+    #[must_use]
+    pub fn health(&self) -> BusHealth {
+        (self.host_health)()
     }
 
     pub(crate) fn notify(&self, event: BusEvent<'_>) {

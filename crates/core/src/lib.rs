@@ -14,5 +14,5 @@ mod memory_rates;
 pub mod ops;
 pub mod ports;
 
-pub use bus::{Bus, LogInLimits, Ports, Settings};
+pub use bus::{Bus, HostHealth, LogInLimits, Ports, Settings};
 pub use memory_rates::MemoryRates;

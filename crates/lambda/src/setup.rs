@@ -129,8 +129,7 @@ impl Setup {
 
     async fn sweep(&self) -> Result<(), StoreError> {
         let watched = self.watch_topics().await;
-        // The samples are only for charts and hints, and the core has logged a failure.
-        let _ = self.bus.sample_queues(SAMPLING).await;
+        self.sample().await;
         // A table that was restored by hand may lack the key that signs.
         let keys = self.aws.secret_keys().make_first(self.clock.now()).await;
         let sweeper = self
@@ -165,6 +164,24 @@ impl Setup {
         let purged = sweeper.purge_deleted_workspaces().await;
         sweeper.follow_stack().await?;
         self.report_orphans().await.and(keys).and(watched).and(purged)
+    }
+
+    /// Samples queues and traffic, and reports the producers whose refusals persist.
+    async fn sample(&self) {
+        // The core has logged a failure.
+        let refused = self.bus.sample_queues(SAMPLING).await.unwrap_or_default();
+        for health in &refused {
+            let streak = health.refusals.as_ref();
+            tracing::error!(
+                producer = %health.client_id,
+                count = streak.map(|streak| streak.count),
+                rule = streak.map(|streak| streak.rule.as_str()),
+                "a producer's messages keep being refused; `storybus activity` says why"
+            );
+        }
+        if !refused.is_empty() {
+            self.meter.count("ProducersRefused", refused.len());
+        }
     }
 
     async fn watch_topics(&self) -> Result<(), StoreError> {

@@ -139,6 +139,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("dead_letters, to delete them", grants::DEAD_LETTERS_DELETE),
             ("queues", grants::QUEUES_COUNT),
             ("queue_control", grants::QUEUE_CONTROL),
+            ("queue_control, for the oldest message", grants::QUEUE_AGE),
             ("dead_letters", grants::DEAD_LETTERS_READ),
             ("archive", grants::ARCHIVE_LISTS),
             ("stories", grants::STORIES),

@@ -5,7 +5,7 @@ use std::io;
 
 use schemars::generate::SchemaSettings;
 use storybus_protocol::admin::*;
-use storybus_protocol::health::Health;
+use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
 use storybus_protocol::pull::Received;
 use storybus_protocol::push::{PushAttempt, PushSecret};
 
@@ -25,6 +25,7 @@ fn main() -> serde_json::Result<()> {
         Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,
         Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,
         Story, StoryEvent, StoryReset, StoryOwner, HandoverMembers, Difference,
+        BusHealth, ProducerHealth, StoryStatus,
     }
     serde_json::to_writer(io::stdout(), generator.definitions())
 }

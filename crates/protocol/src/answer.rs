@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Violation;
+use crate::id::MessageId;
+use crate::time::{Millis, rfc3339};
 
 /// `202`: the message was accepted and published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,4 +56,33 @@ pub enum MessageState {
     Published,
     /// It will not be published any more.
     Superseded,
+}
+
+/// What a producer learns about one of its messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MessageStatus {
+    /// Its id.
+    pub message_id: MessageId,
+    /// What became of it.
+    pub state: MessageState,
+    /// When it was recorded, or last claimed.
+    #[serde(with = "rfc3339")]
+    pub recorded_at: Millis,
+    /// When it was published.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    pub published_at: Option<Millis>,
+}
+
+impl MessageStatus {
+    /// The status without a time of publication.
+    #[must_use]
+    pub fn new(message_id: MessageId, state: MessageState, recorded_at: Millis) -> Self {
+        Self {
+            message_id,
+            state,
+            recorded_at,
+            published_at: None,
+        }
+    }
 }

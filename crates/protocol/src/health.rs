@@ -1,4 +1,4 @@
-//! The health of a consumer: its problems and the evidence for them.
+//! The health of consumers, producers and the bus: their problems and the evidence for them.
 
 use std::time::Duration;
 
@@ -70,6 +70,10 @@ pub struct Health {
     /// How its push endpoint answers, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push: Option<PushStatus>,
+    /// Whether its problem is known only from the age of its oldest message, so that it may be slow
+    /// and not stopped. Only on AWS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub behind: bool,
 }
 
 impl Health {
@@ -87,6 +91,7 @@ impl Health {
             Problem::Disabled => "Disabled",
             Problem::Paused => "Paused",
             Problem::NoSecret => "No secret",
+            Problem::NotReading | Problem::PushStalled if self.behind => "Behind",
             Problem::NotReading if self.is_running(now) => "Behind",
             Problem::NotReading | Problem::PushStalled => "Stalled",
             Problem::NotAcknowledging => "Blocked",
@@ -123,4 +128,86 @@ pub struct Oldest {
     pub message_id: MessageId,
     /// How often it was received.
     pub receive_count: u32,
+}
+
+/// Whether a producer's messages arrive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ProducerHealth {
+    /// The producer.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::schema::ProducerId"))]
+    pub client_id: ConnectionId,
+    /// Its name.
+    pub name: String,
+    /// When its last message was accepted, if it has sent anything within 8 days.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+    pub last_accepted_at: Option<Millis>,
+    /// Whether it has published nothing for twice its longest pause. Never true of a disabled one.
+    pub silent: bool,
+    /// Its refusals since its last accepted message. A disabled producer has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusals: Option<RefusalStreak>,
+}
+
+impl ProducerHealth {
+    /// A producer that has sent nothing.
+    #[must_use]
+    pub fn new(client_id: ConnectionId, name: String) -> Self {
+        Self {
+            client_id,
+            name,
+            last_accepted_at: None,
+            silent: false,
+            refusals: None,
+        }
+    }
+}
+
+/// Refusals without an accepted message between them. Those that ask for a retry do not count, and
+/// neither do snapshots that a newer one has replaced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct RefusalStreak {
+    /// How many publishes were refused.
+    pub count: u64,
+    /// The time of the first.
+    #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
+    pub first_at: Millis,
+    /// The time of the last.
+    #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
+    pub last_at: Millis,
+    /// The first rule that the last one broke.
+    pub rule: String,
+}
+
+impl RefusalStreak {
+    /// One refusal.
+    #[must_use]
+    pub fn new(at: Millis, rule: String) -> Self {
+        Self {
+            count: 1,
+            first_at: at,
+            last_at: at,
+            rule,
+        }
+    }
+}
+
+/// What concerns the whole bus.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct BusHealth {
+    /// When the first certificate of its TLS chain expires. Absent unless the bus itself serves HTTPS.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+    pub certificate_expires_at: Option<Millis>,
+    /// Whether that certificate has expired, or has less than a fifth of its lifetime and less than
+    /// 30 days left.
+    pub certificate_expiring: bool,
 }

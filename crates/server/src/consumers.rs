@@ -5,7 +5,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 
 /// More than one machine holds, so that one page has everything.
-const ALL: usize = 1 << 30;
+pub(crate) const ALL: usize = 1 << 30;
 
 /// The first `most` consumers, each with its workspace.
 pub(crate) async fn list(bus: &Bus, most: usize) -> Result<Vec<Caller>, Refusal> {

@@ -1,4 +1,4 @@
-//! The metrics that each scrape reads from the store: queues, consumers and disk space.
+//! The metrics that each scrape reads from the store: queues, consumers, producers and disk space.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,17 +8,18 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use storybus_core::Bus;
-use storybus_core::domain::connection::Role;
+use storybus_core::domain::connection::{Role, Workspace};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
+use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::push::{PushState, PushStatus};
 use storybus_sqlite::{Store, StoreHealth};
 use tokio::time::timeout;
 
 use crate::consumers;
 
-/// How many queues the metrics show, and how long counting them may take.
+/// How many queues and producers the metrics show, and how long counting them may take.
 const QUEUES_SHOWN: usize = 1000;
 const QUEUES_TIME: Duration = Duration::from_secs(2);
 
@@ -38,9 +39,16 @@ const PUSH_STATES: [(PushState, &str); 5] = [
 /// Reads them. `data` is the data directory.
 pub(crate) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
     let mut queues = Vec::new();
-    let complete = timeout(QUEUES_TIME, count(bus, &mut queues)).await == Ok(Ok(true));
+    let mut producers = Vec::new();
+    let (has_queues, has_producers) = tokio::join!(
+        timeout(QUEUES_TIME, count(bus, &mut queues)),
+        timeout(QUEUES_TIME, check_producers(bus, &mut producers)),
+    );
+    let complete = has_queues == Ok(Ok(true)) && has_producers == Ok(Ok(true));
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues);
+    register_producers(&mut registry, &producers);
+    register_certificate(&mut registry, bus.health());
     registry.register(
         "damaged_reads",
         "Reads that found a damaged message and did not deliver it",
@@ -51,7 +59,7 @@ pub(crate) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
         |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
     gauge(
         "queue_metrics_complete",
-        "1 if these metrics show every consumer",
+        "1 if these metrics show every consumer and producer",
         complete.into(),
     );
     gauge(
@@ -117,6 +125,78 @@ async fn count(bus: &Bus, queues: &mut Vec<Counted>) -> Result<bool, Refusal> {
     Ok(complete)
 }
 
+/// The same for producers.
+async fn check_producers(
+    bus: &Bus,
+    producers: &mut Vec<(Workspace, ProducerHealth)>,
+) -> Result<bool, Refusal> {
+    let host = bus.as_host();
+    let workspaces = host.tenant_list(None, consumers::ALL).await?.entries;
+    let ids: Vec<_> = workspaces.iter().map(|workspace| &workspace.id).collect();
+    for (workspace, traffic) in workspaces.iter().zip(host.traffic(&ids).await?) {
+        let listed = match host
+            .producer_list(workspace.id.as_str(), None, QUEUES_SHOWN + 1)
+            .await
+        {
+            // The workspace was deleted meanwhile.
+            Err(refusal) if refusal.kind == RefusalKind::NotFound => continue,
+            page => page?.entries,
+        };
+        let now = bus.ports().clock.now();
+        for producer in listed {
+            if producers.len() == QUEUES_SHOWN {
+                return Ok(false);
+            }
+            producers.push((workspace.clone(), traffic.producer_health(&producer, now)));
+        }
+    }
+    Ok(true)
+}
+
+fn register_producers(registry: &mut Registry, producers: &[(Workspace, ProducerHealth)]) {
+    let refusals = Gauges::default();
+    let help = "Publishes that were refused since the producer's last accepted message";
+    registry.register("producer_refusals", help, refusals.clone());
+    let silent = Gauges::default();
+    let help = "1 if the producer has published nothing for twice its longest pause";
+    registry.register("producer_silent", help, silent.clone());
+    let info = Gauges::default();
+    registry.register(
+        "producer_info",
+        "Names of a producer and its workspace",
+        info.clone(),
+    );
+    for (workspace, health) in producers {
+        let mut labels = vec![
+            ("tenant", workspace.id.to_string()),
+            ("producer", health.client_id.to_string()),
+        ];
+        let count = health.refusals.as_ref().map_or(0, |streak| streak.count);
+        refusals.get_or_create(&labels).set(signed(count));
+        silent.get_or_create(&labels).set(health.silent.into());
+        labels.extend([
+            ("name", health.name.clone()),
+            ("workspace", workspace.name.clone()),
+        ]);
+        info.get_or_create(&labels).set(1);
+    }
+}
+
+fn register_certificate(registry: &mut Registry, health: BusHealth) {
+    registry.register(
+        "certificate_expiring",
+        "1 if the TLS certificate needs renewal",
+        ConstGauge::new(i64::from(health.certificate_expiring)),
+    );
+    if let Some(at) = health.certificate_expires_at {
+        registry.register(
+            "certificate_expiry_timestamp_seconds",
+            "When the first certificate of the TLS chain expires",
+            ConstGauge::new(at.0 / 1000),
+        );
+    }
+}
+
 fn register_queues(registry: &mut Registry, queues: &[Counted]) {
     let mut family = |name: &str, help: &str| {
         let family = Gauges::default();
@@ -127,6 +207,10 @@ fn register_queues(registry: &mut Registry, queues: &[Counted]) {
     let oldest = family(
         "queue_oldest_seconds",
         "Age of the oldest message in a consumer's queue; 0 if it is empty",
+    );
+    let expired = family(
+        "queue_expired_dead_letters",
+        "A consumer's dead letters that have expired, until a day after the last one",
     );
     let info = family("consumer_info", "Names of a consumer and its workspace");
     let paused = family("consumer_paused", "1 if the consumer is paused");
@@ -158,6 +242,7 @@ fn register_queues(registry: &mut Registry, queues: &[Counted]) {
         set(&messages, &[("state", "visible")], status.visible);
         set(&messages, &[("state", "in_flight")], status.in_flight);
         set(&messages, &[("state", "dead_lettered")], status.dead_lettered);
+        set(&expired, &[], status.expired_dead_letters);
         set(&oldest, &[], status.oldest_age.unwrap_or_default().as_secs());
         set(
             &info,

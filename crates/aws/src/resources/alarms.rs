@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use aws_sdk_cloudwatch::types::{ComparisonOperator, Dimension, Statistic};
+use storybus_core::domain::connection::Connection;
 use storybus_core::ports::StoreError;
 use storybus_protocol::id::ConnectionId;
 
@@ -13,63 +14,76 @@ use super::topic::gone_is_done;
 use crate::Aws;
 use crate::call::Failed;
 
-/// A message that waits so long has a consumer that does not come, or a story that it cannot take.
-const TOO_OLD: Duration = Duration::from_secs(3600);
+/// A message that waits so long has a consumer that is stalled or behind.
+const TOO_OLD: Duration = Duration::from_secs(300);
+/// The same for a consumer that an operator has paused or disabled.
+const TOO_OLD_WHEN_OFF: Duration = Duration::from_secs(3600);
 /// The most alarms that CloudWatch lists or deletes with one call.
 const MOST_DELETED: u8 = 100;
 const BETWEEN_DELETIONS: Duration = Duration::from_millis(500);
 /// Over how long a value is looked at.
 const PERIOD: Duration = Duration::from_secs(300);
 
-/// An alarm: its name, the queue, the metric, the value above which it tells, and what it says.
-type Alarm = (String, String, &'static str, f64, String);
+struct Alarm {
+    name: String,
+    queue: String,
+    metric: &'static str,
+    /// It rings when the metric is above this value in so many periods in a row.
+    threshold: f64,
+    periods: i32,
+    description: String,
+}
 
-fn alarms(aws: &Aws, consumer: &ConnectionId, name: &str) -> [Alarm; 2] {
+fn alarms(aws: &Aws, consumer: &Connection) -> [Alarm; 2] {
     let config = &aws.config;
-    let [age, undelivered] = aws.config.alarm_names(consumer);
+    let [age, undelivered] = config.alarm_names(&consumer.id);
+    let (too_old, periods) = match consumer.is_switched_off() {
+        true => (TOO_OLD_WHEN_OFF, 1),
+        false => (TOO_OLD, 2),
+    };
     [
-        (
-            age,
-            config.queue_name(consumer),
-            "ApproximateAgeOfOldestMessage",
-            TOO_OLD.as_secs_f64(),
-            format!("a message waits too long for the consumer {name}"),
-        ),
-        (
-            undelivered,
-            config.undelivered_name(consumer),
-            "ApproximateNumberOfMessagesVisible",
-            0.0,
-            format!("the topic could not deliver to the queue of the consumer {name}"),
-        ),
+        Alarm {
+            name: age,
+            queue: config.queue_name(&consumer.id),
+            metric: "ApproximateAgeOfOldestMessage",
+            threshold: too_old.as_secs_f64(),
+            periods,
+            description: format!("a message waits too long for the consumer {}", consumer.name),
+        },
+        Alarm {
+            name: undelivered,
+            queue: config.undelivered_name(&consumer.id),
+            metric: "ApproximateNumberOfMessagesVisible",
+            threshold: 0.0,
+            periods: 1,
+            description: format!(
+                "the topic could not deliver to the queue of the consumer {}",
+                consumer.name
+            ),
+        },
     ]
 }
 
 /// Makes them; one of the same name is replaced.
-pub(super) async fn make(
-    aws: &Aws,
-    consumer: &ConnectionId,
-    name: &str,
-    tags: &Tags,
-) -> Result<(), StoreError> {
+pub(super) async fn make(aws: &Aws, consumer: &Connection, tags: &Tags) -> Result<(), StoreError> {
     let cloudwatch = aws.cloudwatch();
-    for (alarm, queue, metric, above, says) in alarms(aws, consumer, name) {
-        let dimension = Dimension::builder().name("QueueName").value(queue).build();
+    for alarm in alarms(aws, consumer) {
+        let dimension = Dimension::builder().name("QueueName").value(&alarm.queue).build();
         aws.caller
             .for_alarm()
             .write(|| async {
                 let put = cloudwatch
                     .put_metric_alarm()
-                    .alarm_name(&alarm)
-                    .alarm_description(&says)
+                    .alarm_name(&alarm.name)
+                    .alarm_description(&alarm.description)
                     .set_tags(tags.for_cloudwatch())
                     .namespace("AWS/SQS")
-                    .metric_name(metric)
+                    .metric_name(alarm.metric)
                     .dimensions(dimension.clone())
                     .statistic(Statistic::Maximum)
                     .period(i32::try_from(PERIOD.as_secs()).unwrap_or(i32::MAX))
-                    .evaluation_periods(1)
-                    .threshold(above)
+                    .evaluation_periods(alarm.periods)
+                    .threshold(alarm.threshold)
                     .comparison_operator(ComparisonOperator::GreaterThanThreshold)
                     // an idle queue has no values
                     .treat_missing_data("notBreaching")

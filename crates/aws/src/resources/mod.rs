@@ -92,7 +92,7 @@ impl Aws {
         queue::make_undelivered(self, workspace, &connection.id, &tags).await?;
         queue::make(self, workspace, &connection.id, consumer, &tags).await?;
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
-        Ok(alarms::make(self, &connection.id, &connection.name, &tags).await?)
+        Ok(alarms::make(self, connection, &tags).await?)
     }
 
     /// Gives a consumer's queue and subscription the connection's settings, and makes what of them is not there: somebody may have
@@ -104,7 +104,7 @@ impl Aws {
         queue::make_undelivered(self, workspace, &connection.id, &tags).await?;
         queue::change(self, workspace, &connection.id, consumer, &tags).await?;
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
-        Ok(alarms::make(self, &connection.id, &connection.name, &tags).await?)
+        Ok(alarms::make(self, connection, &tags).await?)
     }
 
     /// Subscribes a consumer's queue to its workspace's topic, by its filter. Queues that are missing
@@ -132,7 +132,7 @@ impl Aws {
     pub(crate) async fn make_alarms(&self, connection: &Connection) -> Result<(), StoreError> {
         let workspace = workspace_of(connection)?;
         let tags = tags::of_stack(self).await?.of_consumer(workspace, &connection.id);
-        alarms::make(self, &connection.id, &connection.name, &tags).await
+        alarms::make(self, connection, &tags).await
     }
 
     /// Makes a topic that was deleted by hand anew, closed to publications until [`open_topic`](Self::open_topic), and lets it feed

@@ -46,6 +46,9 @@ struct Progress {
     /// Releases up to 0.3 did not escape the values of filters.
     #[serde(default)]
     escapes_filters: bool,
+    /// Releases up to 0.5 let a message wait for an hour before the alarm rang.
+    #[serde(default)]
+    has_quick_alarms: bool,
 }
 
 impl Aws {
@@ -88,15 +91,17 @@ impl Aws {
             progress.alarm_topic != aws.config.alarm_topic,
             progress.kms_key != kms_key,
         );
-        if tags != progress.tags || new_topic || new_key || !progress.escapes_filters {
+        let is_upgraded = !progress.escapes_filters || !progress.has_quick_alarms;
+        if tags != progress.tags || new_topic || new_key || is_upgraded {
             let former = progress.former.into_iter().chain(progress.tags.0.into_keys());
             progress = Progress {
                 former: former.filter(|key| !tags.0.contains_key(key)).collect(),
                 tags,
                 alarm_topic: aws.config.alarm_topic.clone(),
                 kms_key,
-                stale_settings: progress.stale_settings || new_topic || !progress.escapes_filters,
+                stale_settings: progress.stale_settings || new_topic || is_upgraded,
                 escapes_filters: true,
+                has_quick_alarms: true,
                 stale_key: progress.stale_key || new_key,
                 ..Progress::default()
             };

@@ -3,6 +3,7 @@
 
 mod archive;
 mod conformance;
+mod counts;
 mod engine;
 mod lossy;
 mod registry;

@@ -18,7 +18,7 @@ use crate::output::{self, Cell, Table, Tone, quoted};
 
 pub(super) const HELP: &str = "Lists the newest entry first. --follow prints new entries last, until Ctrl-C, with --json one line each. Duplicates and failed logins
 are not listed. Rejections are kept for 30 days; the latest may be lost in a crash. FAULT says who can fix the cause: the caller
-(the producer), an operator, the bus or no one. `storybus explain RULE` has the details.
+(the producer), an operator, the bus or no one. `storybus explain RULE` has the details. A producer that runs the command sees its own messages.
 
 Examples:
   storybus activity --limit 20
@@ -61,6 +61,14 @@ pub struct ActivityArgs {
     pub(super) common: Common,
 }
 
+/// All entries that the client may see.
+fn unfiltered(api: &Api) -> Result<Pager<Activity>, Failure> {
+    Ok(match &api.producer {
+        Some(own) => own.own_messages().activity(),
+        None => api.operator.activity(api.workspace_id()?),
+    })
+}
+
 /// The filters of the command.
 #[derive(Debug, Clone)]
 struct Choice {
@@ -71,7 +79,7 @@ struct Choice {
 impl Choice {
     /// The entries that the bus selects with these filters.
     fn pager(&self, api: &Api) -> Result<Pager<Activity>, Failure> {
-        let mut pager = api.operator.activity(api.workspace_id()?);
+        let mut pager = unfiltered(api)?;
         if let Some(rule) = &self.rule {
             pager = pager.rule(rule);
         }
@@ -113,8 +121,15 @@ pub(super) fn run(args: &ActivityArgs) -> Result<(), Failure> {
         Api::new(&args.common)?
     };
     // `names` hides its failures, so an unreachable bus would be waited for twice.
-    api.workspace_id()?;
-    let producer = args.producer.as_deref();
+    let _ = unfiltered(&api)?;
+    let mut producer = args.producer.as_deref();
+    if let Some(own) = &api.producer
+        && producer.take().is_some_and(|named| named != own.client_id())
+    {
+        return Err(Failure::unusable(
+            "a producer sees only its own messages: leave out --producer",
+        ));
+    }
     let producers = api.names::<Producer>();
     let choice = Choice {
         rule: args.rule.clone(),
@@ -150,7 +165,10 @@ pub(super) fn run(args: &ActivityArgs) -> Result<(), Failure> {
     };
     table.print(none)?;
     note_more(all.next.as_deref());
-    if api.has_default_workspace() && api.all::<Tenant>().is_ok_and(|all| all.len() > 1) {
+    if api.producer.is_none()
+        && api.has_default_workspace()
+        && api.all::<Tenant>().is_ok_and(|all| all.len() > 1)
+    {
         output::note("this is the default workspace; choose another with --workspace");
     }
     match all.entries.iter().find_map(|entry| entry.rule.as_deref()) {
@@ -177,7 +195,7 @@ fn producer_id(api: &Api, producers: &Names, text: &str) -> Result<String, Failu
 
 /// The entries of one message, among the newest.
 pub(super) fn of_message(api: &Api, id: &str) -> Result<List<Activity>, Failure> {
-    let newest = api.operator.activity(api.workspace_id()?).limit(SEARCHED);
+    let newest = unfiltered(api)?.limit(SEARCHED);
     let mut all = api.call(newest.all())?;
     all.entries.retain(|entry| {
         entry
@@ -243,7 +261,7 @@ fn follow(api: &Api, choice: &Choice, args: &ActivityArgs, producers: &Names) ->
 
 /// New entries, oldest first: reads pages from the newest on, until one has a known entry.
 fn newer(api: &Api, printed: &mut Printed) -> Result<Vec<Document<Activity>>, Failure> {
-    let mut pager = api.operator.activity(api.workspace_id()?);
+    let mut pager = unfiltered(api)?;
     let mut entries = Vec::new();
     for _ in 0..MOST_PAGES {
         let page = api.call(pager.clone().limit(100).all())?;

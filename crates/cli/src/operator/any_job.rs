@@ -45,9 +45,9 @@ impl AnyJob {
             .map(plain)
     }
 
-    /// The consumers that an erasure has told.
-    pub(super) fn told(&self) -> impl Iterator<Item = &str> {
-        self.members["told"]
+    /// The consumers in a list of an erasure: `told` or `tell_by_hand`.
+    pub(super) fn consumers(&self, member: &str) -> impl Iterator<Item = &str> {
+        self.members[member]
             .as_array()
             .into_iter()
             .flatten()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use storybus_client::ports::{Clock as _, SystemClock};
-use storybus_client::{Consumer, Error, List, Operator, Pager};
+use storybus_client::{Consumer, Error, List, Operator, Pager, Producer};
 use tokio::runtime::Runtime;
 
 use super::flags::{Common, Paging, Target};
@@ -23,6 +23,8 @@ pub(super) struct Api {
     pub(super) operator: Operator,
     /// The same client as a consumer, if it is one: it may look after its own queue.
     pub(super) consumer: Option<Consumer>,
+    /// The same client as a producer, if it is one: it may look at its own messages.
+    pub(super) producer: Option<Producer>,
     /// The base URL of the bus.
     pub(super) url: String,
     /// The workspace that was named, by id or by name.
@@ -45,6 +47,7 @@ impl Api {
             url,
             operator,
             consumer,
+            producer,
             workspace,
             narrowed,
             carried,
@@ -56,6 +59,11 @@ impl Api {
                 .on_retry(|retry| output::again(retry.reason, retry.pause)),
             consumer: consumer.map(|consumer| {
                 consumer
+                    .patience(common.patience.unwrap_or(patience))
+                    .on_retry(|retry| output::again(retry.reason, retry.pause))
+            }),
+            producer: producer.map(|producer| {
+                producer
                     .patience(common.patience.unwrap_or(patience))
                     .on_retry(|retry| output::again(retry.reason, retry.pause))
             }),

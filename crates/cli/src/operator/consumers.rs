@@ -271,9 +271,10 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
                 let queue = api.call(operator.queue(workspace, id))?;
                 output::confirm(
                     &format!(
-                        "Delete the consumer {} with {} in its queue and {}",
+                        "Delete the consumer {} with {} in its queue and {}{}",
                         found.label(),
                         output::count(queue.visible + queue.in_flight, "message", "messages"),
+                        queue.dead_letter_bound(),
                         output::count(queue.dead_lettered, "dead letter", "dead letters")
                     ),
                     false,

@@ -1,19 +1,22 @@
 //! `storybus dead-letters`.
 
-use clap::Subcommand;
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::json;
 use serde_json::value::RawValue;
-use storybus_client::Document;
-use storybus_protocol::admin::{self, Producer};
+use storybus_client::{Document, Named as _};
+use storybus_protocol::admin::{self, Consumer, Producer, RedriveMembers};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
+use super::names::Resource as _;
 use super::queue_access::QueueAccess;
+use super::resources::entries;
 use crate::exit::Failure;
 use crate::output::json::{Layout, layout, plain};
 use crate::output::refusals::refused;
-use crate::output::{self, Cell, Table, Tone, quoted};
+use crate::output::{self, Cell, Table, Tone, Yes, quoted};
 
 type DeadLetter = admin::DeadLetter<Box<RawValue>>;
 
@@ -44,6 +47,33 @@ Example:
         /// Message ID
         message_id: String,
     },
+    /// Delete dead letters without delivering them
+    #[command(
+        after_help = "The messages stay in the archive: `storybus replay` delivers them again. Dead letters that a redrive is moving stay.
+
+Examples:
+  storybus dead-letters delete rundown --message 0199b3d0-1111-7000-8000-00000000abcd
+  storybus dead-letters delete rundown --all --yes"
+    )]
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("which").required(true).args(["message_ids", "reason", "all"])))]
+pub struct DeleteArgs {
+    /// Consumer ID or name
+    consumer: String,
+    /// Message ID of a dead letter; repeatable, or a,b
+    #[arg(long = "message", value_name = "ID", value_delimiter = ',')]
+    message_ids: Vec<String>,
+    /// Those that the consumer rejected with exactly this reason
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// All current dead letters
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    yes: Yes,
 }
 
 pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
@@ -51,7 +81,49 @@ pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
     match &noun.verb {
         DeadLettersVerb::List { consumer, paging } => list(&api, consumer.as_deref(), paging, json),
         DeadLettersVerb::Show { consumer, message_id } => show(&api, consumer.as_deref(), message_id, json),
+        DeadLettersVerb::Delete(args) => delete(&api, args, json),
     }
+}
+
+fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
+    let mut selection = RedriveMembers::default();
+    if args.all || args.reason.is_some() {
+        // Letters that arrive while the question is open were not counted in it.
+        selection.until = (!args.yes.yes).then(|| output::times::now().to_rfc3339());
+        selection.reason.clone_from(&args.reason);
+    } else {
+        selection.message_ids = Some(entries(&args.message_ids));
+    }
+    if selection.message_ids.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Failure::unusable(
+            "no messages selected: give --message ID, --reason TEXT or --all",
+        ));
+    }
+    let found = api.named::<Consumer>(&args.consumer)?;
+    let workspace = found.tenant.as_str();
+    if !args.yes.yes {
+        let preview = api.call(api.operator.preview_redrive(workspace, found.id(), &selection))?;
+        let bound = if preview.complete { "" } else { "at least " };
+        let letters = output::count(preview.count, "dead letter", "dead letters");
+        output::confirm(&format!("Delete {bound}{letters} of {}", found.label()), false)?;
+    }
+    let check = format!("storybus dead-letters list {}{}", found.id(), api.carried);
+    let mut deleted = 0;
+    let mut after = None;
+    loop {
+        let request = (api.operator).delete_dead_letters(workspace, found.id(), &selection, after.as_deref());
+        let part = api.call_once(request, &check)?.into_inner();
+        deleted += part.deleted;
+        after = part.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    if json {
+        return output::value(&json!({ "deleted": deleted }));
+    }
+    let letters = output::count(deleted, "dead letter", "dead letters");
+    output::text(&format!("deleted {letters} of {}\n", found.label()))
 }
 
 fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Args, Subcommand};
-use storybus_client::{Consumer, Operator};
+use storybus_client::{Consumer, Operator, Producer};
 
 use crate::exit::{self, Failure};
 use crate::output::quoted;
@@ -68,6 +68,8 @@ pub(super) struct Target {
     pub(super) operator: Operator,
     /// The same client as a consumer, if it is one.
     pub(super) consumer: Option<Consumer>,
+    /// The same client as a producer, if it is one.
+    pub(super) producer: Option<Producer>,
     /// The workspace that was named, by id or by name.
     pub(super) workspace: Option<String>,
     /// Whether it was named for this call, and not for all calls in a file.
@@ -85,6 +87,7 @@ impl Common {
         let sources = Sources::new(&bus, &self.workspace).map_err(unusable)?;
         let authorities = sources.authorities().map_err(unusable)?;
         let mut consumer = None;
+        let mut producer = None;
         let (url, operator, workspace) = match sources.aws_login(self.aws_identity).map_err(unusable)? {
             Some(login) => {
                 let signer = crate::aws::signer()?;
@@ -97,6 +100,9 @@ impl Common {
                 if config.client_id.starts_with('c') {
                     consumer = Consumer::with_authorities(config.clone(), &authorities).ok();
                 }
+                if config.client_id.starts_with('p') {
+                    producer = Producer::with_authorities(config.clone(), &authorities).ok();
+                }
                 (
                     config.url.clone(),
                     Operator::with_authorities(config, &authorities),
@@ -108,6 +114,7 @@ impl Common {
         Ok(Target {
             url,
             consumer,
+            producer,
             operator: operator.map_err(|error| Failure::new(exit::UNUSABLE, error))?,
             narrowed: named.is_some(),
             carried: self.carried(named.as_deref()),

@@ -1,6 +1,7 @@
 //! `storybus message`: the trace of one message.
 
 use clap::Subcommand;
+use storybus_client::OwnMessages;
 use storybus_protocol::admin::{DeliveryState, MessageTrace, Producer};
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::MessageId;
@@ -19,6 +20,7 @@ pub enum MessageVerb {
     /// Show the state of a message on the bus and at each consumer
     #[command(
         after_help = "At a consumer a message is waiting, in flight, acknowledged or a dead letter. For a rejected message the rejections are shown.
+A producer that runs the command sees the state of its own messages of the last 7 days, without the consumers.
 
 Example:
   storybus message show 0199b3d0-1111-7000-8000-00000000abcd"
@@ -37,6 +39,9 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
             "{:?} is not a message ID, which is a UUID of 36 characters; storybus activity and storybus stories show list them",
             plain(message_id)
         )));
+    }
+    if let Some(own) = &api.producer {
+        return show_own(&api, &own.own_messages(), message_id, json);
     }
     let request = api.operator.message_trace(api.workspace_id()?, message_id);
     let Some(trace) = api.optional(request, &[rule::MESSAGE_NOT_FOUND])? else {
@@ -110,6 +115,21 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     )])
 }
 
+fn show_own(api: &Api, own: &OwnMessages, message_id: &str, json: bool) -> Result<(), Failure> {
+    let Some(status) = api.optional(own.status(message_id), &[rule::MESSAGE_NOT_FOUND])? else {
+        return Err(unknown(api, message_id)?);
+    };
+    if json {
+        return output::answer(status.json());
+    }
+    output::fields(&[
+        ("message", Cell::value(&status.message_id)),
+        ("state", Cell::value(&status.state)),
+        ("recorded", Cell::time(status.recorded_at)),
+        ("published", Cell::time(status.published_at)),
+    ])
+}
+
 /// What `delivered` says on AWS.
 const HANDED_OVER: &str = "handed over: the topic has passed it to the queue, and it is not a dead letter. SQS does not report whether it was received, or lost with a deleted queue";
 
@@ -146,6 +166,9 @@ fn unknown(api: &Api, message_id: &str) -> Result<Failure, Failure> {
     }
     text.push_str(&match refusals.first().and_then(|r| r.rule.as_deref()) {
         Some(named) => format!("\n  to do:   storybus explain {}", quoted(named)),
+        None if api.producer.is_some() => {
+            "\n  means:   this producer has not sent it, or more than 7 days ago".to_owned()
+        }
         None => format!(
             "\n  means:   it was not accepted here, or is too old, and is not among the newest 10,000 entries of storybus activity{}\n  to do:   try another workspace with -w: storybus workspaces list",
             api.carried

@@ -39,6 +39,7 @@ mod setup_file;
 mod status;
 mod stories;
 mod story_actions;
+mod story_status;
 mod verify;
 mod workspaces;
 

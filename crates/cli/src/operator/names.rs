@@ -166,7 +166,7 @@ impl Names {
 impl Api {
     /// The names of a kind. If the bus does not list them, the output shows ids.
     pub(super) fn names<T: Resource>(&self) -> Names {
-        if self.consumer.is_some() {
+        if self.consumer.is_some() || self.producer.is_some() {
             return Names::default();
         }
         self.all::<T>().map(|all| Names::of(&all)).unwrap_or_default()

@@ -90,6 +90,14 @@ pub(super) fn hints(
         unknown(why, "Upgrade this program, or open the console")
     });
     let mut hints: Vec<_> = known.chain(newer).collect();
+    if let Some(count) = queue.expired_dead_letters {
+        hints.push(Hint {
+            code: "dead_letters_expired",
+            why: format!("{} expired", output::count(count, "dead letter", "dead letters")),
+            command: None,
+            purpose: "Replay the messages while the archive has them",
+        });
+    }
     if queue.holds_archive {
         hints.push(Hint {
             code: "holds_archive",
@@ -129,7 +137,7 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
             Some(format!("secrets create {id}")),
             "create a secret, and configure its client with it",
         ),
-        Problem::NotReading if health.is_running(now) => (
+        Problem::NotReading if health.behind || health.is_running(now) => (
             "not_reading",
             format!("{diagnosis}, {oldest}slow, or has just stopped"),
             None,
@@ -167,7 +175,8 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
         ),
         Problem::DeadLetters => (
             "dead_letters",
-            output::count(queue.dead_lettered, "dead letter", "dead letters"),
+            queue.dead_letter_bound().to_owned()
+                + &output::count(queue.dead_lettered, "dead letter", "dead letters"),
             Some(format!("dead-letters list {id}")),
             "list them with their causes",
         ),
@@ -194,7 +203,7 @@ pub(super) fn dead_letters(queue: &Queue) -> Cell {
     } else {
         Tone::Plain
     };
-    Cell::value(&queue.dead_lettered).toned(tone)
+    Cell::new(format!("{}{}", queue.dead_letter_bound(), queue.dead_lettered)).toned(tone)
 }
 
 pub(super) fn run(args: &QueueArgs) -> Result<(), Failure> {

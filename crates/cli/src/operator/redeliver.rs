@@ -44,7 +44,7 @@ Examples:
   storybus replay rundown --latest --wait
   storybus replay rundown --last 1h --wait
   storybus replay rundown --from 10:30 --to 11:00 --type 'story.*'
-  storybus replay rundown --from \"2d ago\" --story 2026-0911-harbour";
+  storybus replay rundown --from \"2d ago\" --story 2026-0911-harbour --with-events";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["message_ids", "all"])))]
@@ -96,6 +96,9 @@ pub struct ReplayArgs {
     /// Only these stories (payload.story_id). Repeatable
     #[arg(long = "story", value_name = "STORY_ID")]
     story_ids: Vec<String>,
+    /// With --story: also the events with the stories' correlation ids, such as links and decisions
+    #[arg(long, requires = "story_ids", conflicts_with = "latest")]
+    with_events: bool,
     /// Only these correlation ids. Repeatable, or a,b
     #[arg(long = "correlation", value_name = "ID", value_delimiter = ',')]
     correlation_ids: Vec<String>,
@@ -164,6 +167,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
         to: None,
         message_types: chosen(&args.message_types),
         story_ids: chosen(&args.story_ids),
+        with_events: args.with_events.then_some(true),
         correlation_ids: chosen(&args.correlation_ids),
         latest: args.latest.then_some(true),
         skip_ended: args.skip_ended.then_some(true),
@@ -209,6 +213,11 @@ fn set_range(args: &ReplayArgs, selection: &mut ReplayMembers) -> Result<Vec<Str
         ),
         format!("{BEHIND} Messages that the consumer already processed are delivered again."),
     ];
+    if !args.story_ids.is_empty() && !args.with_events {
+        notes.push(
+            "links and decisions name no story, so they are left out: --with-events includes them".to_owned(),
+        );
+    }
     if args.to.as_ref().is_some_and(|to| to.is_after(now)) {
         notes.push(format!(
             "--to is in the future: times are UTC, and it is now {} UTC. Messages published from now on are not included",

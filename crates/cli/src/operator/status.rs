@@ -1,9 +1,10 @@
-//! `storybus status`: all consumers at a glance.
+//! `storybus status`: all consumers at a glance, and whatever else needs attention.
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{Consumer, Queue, Tenant};
+use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::rule;
 
 use super::api::Api;
@@ -12,7 +13,7 @@ use super::names::Names;
 use super::queue::{self, Hint};
 use super::resources::state;
 use crate::exit::Failure;
-use crate::output::{self, Cell, Table, Tone};
+use crate::output::{self, Cell, Table, Tone, quoted};
 
 pub(super) const HELP: &str = "When a consumer is stalled:
   storybus status                               find it, and the reason
@@ -22,9 +23,14 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus redrive CONSUMER --message MESSAGE   move it back to the queue, once the consumer is fixed
   storybus replay CONSUMER --last 1h            deliver messages from the archive again
 
+Below the consumers it names each producer that is silent, or was refused since its last accepted message, and a TLS certificate
+that expires soon.
+
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
-oldest_age_seconds?, hints: [{code, why, command?}]}]}. A code is disabled, paused, no_secret, not_reading, not_acknowledging,
-push_gone, push_stalled, dead_letters, holds_archive or unknown.
+oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
+silent, refusals?: {count, first_at, last_at, rule}, hints}], \"hints\": []}. A consumer's code is disabled, paused, no_secret,
+not_reading, not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's
+is refused or silent, and that of the bus certificate_expiring.
 
 Example:
   storybus status -w \"Harbour News\"";
@@ -60,6 +66,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     let names = Names::of(&workspaces);
     let mut documents = Vec::new();
     let mut seen = 0_u64;
+    let mut producers = TroubledProducers::new();
     for workspace in &workspaces {
         let id = workspace.id();
         let carried = if workspaces.len() > 1 {
@@ -67,6 +74,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         } else {
             api.carried.clone()
         };
+        producers.add_workspace(&api, workspace, &carried)?;
         for consumer in api.list(api.operator.consumers(id), &Paging::ALL)? {
             seen += 1;
             let request = api.operator.queue(id, consumer.id());
@@ -78,15 +86,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             if args.hints && hints.is_empty() {
                 continue;
             }
-            let sentences: Vec<String> = hints
-                .iter()
-                .map(|h| match &h.command {
-                    Some(command) => format!("{}: {command}", h.why),
-                    None => h.why.clone(),
-                })
-                .collect();
             documents.push(document(workspace, &consumer, &queue, &hints));
-            let hint = Cell::new(sentences.join("; "));
             table.row(vec![
                 Cell::value(&workspace.name),
                 Cell::value(&consumer.client_id),
@@ -96,12 +96,18 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
                 Cell::value(&queue.in_flight),
                 queue::dead_letters(&queue),
                 queue::oldest_age(&queue),
-                hint.toned(Tone::Warn),
+                hint_cell(&hints),
             ]);
         }
     }
+    let bus = api.optional(api.operator.bus_health(), &[rule::ROUTE_NOT_FOUND])?;
+    let bus_hints = Vec::from_iter(bus.and_then(|health| certificate_hint(&health)));
     if args.common.json {
-        return output::value(&json!({ "consumers": documents }));
+        return output::value(&json!({
+            "consumers": documents,
+            "producers": producers.documents,
+            "hints": hint_documents(&bus_hints),
+        }));
     }
     let none = match (workspaces.is_empty(), seen) {
         (true, _) => "there is no workspace yet: storybus workspaces create NAME".to_owned(),
@@ -111,17 +117,124 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             output::count(seen, "consumer", "consumers")
         ),
     };
-    table.print(&none)
+    table.print(&none)?;
+    if !producers.documents.is_empty() {
+        output::text("\n")?;
+        producers.table.print("")?;
+    }
+    if !bus_hints.is_empty() {
+        output::text("\n")?;
+        output::fields(&[("bus", hint_cell(&bus_hints))])?;
+    }
+    Ok(())
 }
 
-fn document(workspace: &Tenant, consumer: &Consumer, queue: &Document<Queue>, hints: &[Hint]) -> Value {
-    let hints: Vec<Value> = hints
+/// The producers that need attention, for people and for programs.
+struct TroubledProducers {
+    table: Table,
+    documents: Vec<Value>,
+}
+
+impl TroubledProducers {
+    fn new() -> Self {
+        Self {
+            table: Table::new(&["WORKSPACE", "PRODUCER", "NAME", "LAST ACCEPTED", "HINT"]),
+            documents: Vec::new(),
+        }
+    }
+
+    fn add_workspace(
+        &mut self,
+        api: &Api,
+        workspace: &Document<Tenant>,
+        carried: &str,
+    ) -> Result<(), Failure> {
+        // An older bus lacks the route, and the workspace may just have been deleted.
+        let request = api.operator.producer_health(workspace.id()).all();
+        let all = api.optional(request, &[rule::ROUTE_NOT_FOUND, rule::TENANT_NOT_FOUND])?;
+        for producer in all.into_iter().flatten() {
+            let hints = Vec::from_iter(producer_hint(&producer, carried));
+            if hints.is_empty() {
+                continue;
+            }
+            self.table.row(vec![
+                Cell::value(&workspace.name),
+                Cell::value(&producer.client_id),
+                Cell::value(&producer.name),
+                Cell::time(producer.last_accepted_at),
+                hint_cell(&hints),
+            ]);
+            let mut document: Map<_, _> = serde_json::from_str(producer.json()).unwrap_or_default();
+            document.insert("tenant".to_owned(), json!(workspace.tenant));
+            document.insert("tenant_name".to_owned(), json!(workspace.name));
+            document.insert("hints".to_owned(), hint_documents(&hints));
+            self.documents.push(document.into());
+        }
+        Ok(())
+    }
+}
+
+fn producer_hint(health: &ProducerHealth, carried: &str) -> Option<Hint> {
+    let (code, why) = match &health.refusals {
+        Some(streak) => {
+            let messages = output::count(streak.count, "message", "messages");
+            let since = streak.first_at.to_rfc3339();
+            (
+                "refused",
+                format!(
+                    "{messages} refused since {since}, last by {}",
+                    quoted(&streak.rule)
+                ),
+            )
+        }
+        None if health.silent => ("silent", "silent for twice its longest pause".to_owned()),
+        None => return None,
+    };
+    Some(Hint {
+        code,
+        why,
+        command: Some(format!(
+            "storybus activity --producer {}{carried}",
+            health.client_id
+        )),
+        purpose: "list its last messages",
+    })
+}
+
+fn certificate_hint(health: &BusHealth) -> Option<Hint> {
+    let at = health
+        .certificate_expires_at
+        .filter(|_| health.certificate_expiring)?;
+    Some(Hint {
+        code: "certificate_expiring",
+        why: format!(
+            "its TLS certificate is valid only until {}: renew it",
+            at.to_rfc3339()
+        ),
+        command: None,
+        purpose: "Replace the files of --tls-cert and --tls-key",
+    })
+}
+
+fn hint_cell(hints: &[Hint]) -> Cell {
+    let sentences = hints.iter().map(|h| match &h.command {
+        Some(command) => format!("{}: {command}", h.why),
+        None => h.why.clone(),
+    });
+    Cell::new(Vec::from_iter(sentences).join("; ")).toned(Tone::Warn)
+}
+
+fn hint_documents(hints: &[Hint]) -> Value {
+    hints
         .iter()
         .map(|h| match &h.command {
             Some(command) => json!({ "code": h.code, "why": h.why, "command": command }),
             None => json!({ "code": h.code, "why": h.why }),
         })
-        .collect();
+        .collect()
+}
+
+fn document(workspace: &Tenant, consumer: &Consumer, queue: &Document<Queue>, hints: &[Hint]) -> Value {
     let mut document = json!({
         "tenant": consumer.tenant,
         "tenant_name": workspace.name,
@@ -129,7 +242,7 @@ fn document(workspace: &Tenant, consumer: &Consumer, queue: &Document<Queue>, hi
         "name": consumer.name,
         "disabled": consumer.disabled,
         "paused": consumer.paused,
-        "hints": hints,
+        "hints": hint_documents(hints),
     });
     if let Some(members) = document.as_object_mut() {
         members.extend(serde_json::from_str::<Map<_, _>>(queue.json()).unwrap_or_default());

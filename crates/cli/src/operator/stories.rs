@@ -2,10 +2,11 @@
 
 use clap::Subcommand;
 use storybus_protocol::admin::{Producer, TimelineStory};
+use storybus_protocol::rule;
 
 use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
-use super::story_actions;
+use super::{story_actions, story_status};
 use crate::exit::Failure;
 use crate::output::{self, Cell, Fields, Table, Yes};
 
@@ -17,8 +18,11 @@ pub enum StoriesVerb {
         #[command(flatten)]
         paging: Paging,
     },
-    /// Show a story and its latest messages, oldest first
-    #[command(after_help = "Example:\n  storybus stories show 2026-0911-harbour")]
+    /// Show what holds for a story, who has it, and its latest messages
+    #[command(
+        after_help = "It prints the headline, a refusal of the newest snapshot, what is open, the decisions, and the snapshot that each consumer has.
+--json has these in `status`.\n\nExample:\n  storybus stories show 2026-0911-harbour"
+    )]
     Show {
         /// Story ID (payload.story_id)
         story_id: String,
@@ -124,12 +128,27 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     let total = all.entries.len();
     let hidden = total.saturating_sub(paging.most().unwrap_or(total));
     all.entries.drain(..hidden);
+    // An older bus lacks the route.
+    let request = api.operator.story_status(api.workspace_id()?, story_id);
+    let status = api.optional(request, &[rule::ROUTE_NOT_FOUND])?;
     if json {
-        return output::answer(&all.json());
+        let timeline = all.json();
+        return match status.zip(timeline.strip_suffix('}')) {
+            Some((status, members)) => output::answer(&format!(r#"{members},"status":{}}}"#, status.json())),
+            None => output::answer(&timeline),
+        };
     }
-    output::fields(&fields(story_id, &all.story().map_err(anyhow::Error::new)?))?;
-    output::text("\n")?;
     let producers = api.names::<Producer>();
+    let mut fields = fields(story_id, &all.story().map_err(anyhow::Error::new)?);
+    fields.splice(
+        1..1,
+        status.iter().flat_map(|it| story_status::fields(it, &producers)),
+    );
+    output::fields(&fields)?;
+    output::text("\n")?;
+    if let Some(status) = &status {
+        story_status::print_tables(status, &producers)?;
+    }
     let mut table = Table::new(&["PUBLISHED", "TYPE", "SEQUENCE", "MESSAGE", "PRODUCER", "SYSTEM"]);
     for message in &all.entries {
         table.row(vec![

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use storybus_client::{Document, Named as _};
-use storybus_protocol::admin::{ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE};
+use storybus_protocol::admin::{Consumer, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE};
+use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
 use super::api::{Api, note_more};
@@ -91,6 +92,15 @@ pub(super) fn erase(api: &Api, story_id: &str, wait: bool, yes: bool, json: bool
         return output::answer(job.json());
     }
     print(api, std::slice::from_ref(&job))?;
+    if !job.tell_by_hand.is_empty() {
+        let consumers = api.names::<Consumer>();
+        let names = job.tell_by_hand.iter().map(ConnectionId::as_str);
+        let names = Vec::from_iter(names.map(|id| consumers.only(id).unwrap_or(id))).join(", ");
+        output::note(&format!(
+            "tell by hand: {}. They get no kill, and may have the story's text from its events",
+            plain(&names)
+        ));
+    }
     let details = format!("storybus jobs show {}{}", job.job_id, api.carried);
     output::next(&Vec::from_iter(
         (!wait)

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::Value;
 use storybus_protocol::admin::{
-    Activity, AuditEntry, Difference, MessageTrace, RuleCounts, Story, StoryEvent, StoryMessage,
+    Activity, AuditEntry, Difference, MessageTrace, RuleCounts, Story, StoryEvent, StoryMessage, StoryStatus,
     TimelineStory,
 };
 use storybus_protocol::time::Millis;
@@ -48,6 +48,16 @@ impl Operator {
         let path = in_workspace(workspace, &["story-history"]);
         self.pager(path, Paging::before("events").without_size())
             .filter("story_id", story_id)
+    }
+
+    /// Reads what holds for a story now, and which snapshot each consumer has.
+    pub async fn story_status(
+        &self,
+        workspace: &str,
+        story_id: &str,
+    ) -> Result<Document<StoryStatus>, Error> {
+        let path = in_workspace(workspace, &["story-status"]);
+        self.get(&with_query(path, [("story_id", story_id)])).await
     }
 
     /// Reads where a message is, for each consumer.

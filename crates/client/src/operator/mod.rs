@@ -4,6 +4,7 @@ mod clients;
 mod document;
 mod history;
 mod lookup;
+mod own_messages;
 mod own_queue;
 mod pager;
 mod push;
@@ -30,6 +31,7 @@ use crate::text::percent_encoded;
 pub use clients::ClientRef;
 pub use document::Document;
 pub use lookup::{Lookup, Named};
+pub use own_messages::OwnMessages;
 pub use own_queue::OwnQueue;
 pub use pager::{List, Pager};
 

@@ -7,7 +7,7 @@ use storybus_protocol::admin::{
     DeadLetter, DeadLetterGroup, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers, RedrivePreview,
     ReplayMembers, ReplayPreview,
 };
-use storybus_protocol::health::Health;
+use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
 
 use super::pager::Paging;
 use super::{DELETION, Document, Operator, Pager, in_consumer, in_workspace, read, with_query, write};
@@ -41,6 +41,19 @@ impl Operator {
     /// Lists the health of all consumers of a workspace.
     pub fn workspace_health(&self, workspace: &str) -> Pager<Health> {
         self.pager(in_workspace(workspace, &["health"]), Paging::after("consumers"))
+    }
+
+    /// Lists the health of all producers of a workspace.
+    pub fn producer_health(&self, workspace: &str) -> Pager<ProducerHealth> {
+        self.pager(
+            in_workspace(workspace, &["producer-health"]),
+            Paging::after("producers"),
+        )
+    }
+
+    /// Reads what concerns the whole bus, such as the end of its certificate.
+    pub async fn bus_health(&self) -> Result<Document<BusHealth>, Error> {
+        self.get("admin/health").await
     }
 
     /// Lists a consumer's dead letters with their envelopes, oldest first.

@@ -10,6 +10,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ops::dead_letters::{Group, groups};
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_core::ops::rights::DeadLetterSummary;
+use storybus_protocol::admin::Queue;
 use storybus_protocol::rule;
 
 use crate::form::{Field, Form};
@@ -45,7 +46,7 @@ fn chosen<'a>(v: &Visit, groups: &'a [Group]) -> Option<&'a Group> {
 struct List<'a> {
     v: &'a Visit,
     name: &'a str,
-    total: u64,
+    queue: Queue,
     groups: &'a [Group],
     /// How many dead letters the groups count, if not all.
     counted: Option<usize>,
@@ -68,11 +69,7 @@ impl List<'_> {
 pub(crate) async fn list(v: &Visit) -> Answer {
     let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
 
-    let total = v
-        .principal
-        .consumer_queue(v.tenant(), v.id())
-        .await?
-        .dead_lettered;
+    let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?.into();
     let scanned = v
         .principal
         .dead_letter_scan(v.tenant(), v.id(), v.cursor())
@@ -100,7 +97,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         &List {
             v,
             name,
-            total,
+            queue,
             groups: &groups,
             counted,
             chosen,

@@ -37,6 +37,17 @@ impl Diagnosis {
             .iter()
             .map(|problem| finding(v, &health, *problem, paused))
             .collect();
+        findings.extend(health.queue.expired_dead_letters.map(|count| Finding {
+            label: "Dead letters expired",
+            class: "bad",
+            sentence: format!(
+                "{} of {} expired.",
+                text::count(count, "dead letter"),
+                health.name
+            ),
+            advice: "Dead letters are kept for 14 days. Replay the messages while the archive has them.",
+            step: v.may_operate().then(|| ("Replay", link(&health, "replay"))),
+        }));
         if findings.is_empty() {
             let sentence = match health.last_receive_at {
                 _ if health.push.as_ref().is_some_and(|push| push.failures > 0) => {
@@ -82,7 +93,12 @@ impl Diagnosis {
             .problems
             .iter()
             .any(|problem| rank(problem) == DELIBERATE);
-        let ranks = self.health.problems.iter().map(rank);
+        let expired = self
+            .health
+            .queue
+            .expired_dead_letters
+            .map(|_| &Problem::DeadLetters);
+        let ranks = self.health.problems.iter().chain(expired).map(rank);
         ranks.filter(|rank| !is_off || *rank > 0).min().unwrap_or(u8::MAX)
     }
 
@@ -163,6 +179,12 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
             "Later messages of the same story wait for it. Look for its id in the consumer's log.",
             open_oldest,
         ),
+        Problem::NotReading if health.behind => (
+            "warn",
+            "is slow or has stopped".to_owned(),
+            "Its oldest message has waited for minutes. Check that its program runs, or add instances.",
+            None,
+        ),
         Problem::NotReading if health.is_running(v.now) => (
             "warn",
             "is slow or has just stopped".to_owned(),
@@ -217,7 +239,8 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
                 label,
                 class: "bad",
                 sentence: format!(
-                    "{name} could not process {}.",
+                    "{name} could not process {}{}.",
+                    queue.dead_letter_bound(),
                     text::count(queue.dead_lettered, "message")
                 ),
                 advice: "Read the reason, fix the cause, then redrive.",

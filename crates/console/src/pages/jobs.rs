@@ -5,7 +5,7 @@ use storybus_core::domain::job::{Job, JobState, Work};
 
 use super::diagnosis::{DEMO_ADVICE, is_demo_consumer};
 use super::names::Names;
-use super::story::holders::SnapshotHolders;
+use super::story::holders::{SnapshotHolders, TELL_BY_HAND};
 use crate::form::Form;
 use crate::link::Link;
 use crate::reply::{Answer, page, redirect};
@@ -105,12 +105,12 @@ struct Details<'a> {
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let job = &v.principal.job_get(v.tenant(), v.id()).await?;
-    let told = match &job.work {
-        Work::Erasure(erasure) => &erasure.told[..],
-        _ => &[],
-    };
-    let ids = told
-        .iter()
+    let mut named = Vec::new();
+    if let Work::Erasure(erasure) = &job.work {
+        named.extend(erasure.told.iter().chain(erasure.tell_by_hand.iter().flatten()));
+    }
+    let ids = named
+        .into_iter()
         .map(|id| id.as_str())
         .chain([consumer(job), &job.created_by])
         .collect();

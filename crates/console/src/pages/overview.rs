@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use storybus_core::domain::job::Job;
+use storybus_core::domain::time::Millis;
 use storybus_protocol::health::Problem;
 
 use super::diagnosis::{DELIBERATE, Diagnosis};
@@ -25,10 +26,19 @@ struct Overview<'a> {
     stopped: Vec<Diagnosis>,
     fine: Vec<Diagnosis>,
     producers: Producers,
+    /// When the certificate of the bus expires, if that is soon.
+    certificate_end: Option<Millis>,
     /// Whether the only workspace has no story.
     is_unused: bool,
     jobs: JobTable<'a>,
     next: Option<String>,
+}
+
+impl Overview<'_> {
+    /// How many things need attention.
+    fn attention(&self) -> usize {
+        self.troubled.len() + self.producers.troubled() + usize::from(self.certificate_end.is_some())
+    }
 }
 
 /// A cursor is the workspace to continue with, and the last consumer of it that was shown.
@@ -96,7 +106,9 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             .is_empty(),
         _ => false,
     };
+    let bus = v.bus.health();
     let overview = Overview {
+        certificate_end: bus.certificate_expires_at.filter(|_| bus.certificate_expiring),
         is_unused,
         v,
         troubled: all,
@@ -106,7 +118,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         jobs: JobTable::of(v, jobs).await,
         next,
     };
-    let alert = match overview.troubled.len() + overview.producers.silent.len() {
+    let alert = match overview.attention() {
         0 => None,
         1 => Some("1 needs attention".to_owned()),
         count => Some(format!("{count} need attention")),

@@ -46,6 +46,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             from.map(Millis::to_rfc3339),
             Some(to.unwrap_or(v.now).to_rfc3339()),
         );
+        members.with_events = Some(true);
         members.message_types = Some(v.query.lines("message_types"));
     }
     let answer = async {
@@ -101,8 +102,7 @@ fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .to_vec(),
     );
-    let stories = Field::lines("story_ids", "Only these stories", &v.query.lines("story_ids"))
-        .help("One story id on each line. Empty: all.");
+    let stories = Field::lines("story_ids", "Only these stories", &v.query.lines("story_ids"));
     if is_latest(v) {
         let (meaning, is_ticked) = (
             "Leave out killed, spiked and archived stories",
@@ -110,11 +110,11 @@ fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
         );
         form.hidden.0.push(("latest".to_owned(), "yes".to_owned()));
         form.fields = vec![
-            stories,
+            stories.help("One story id on each line. Empty: all."),
             Field::checkbox("skip_ended", "Ended stories", meaning, is_ticked),
         ];
         return form
-            .says("This delivers the last snapshot of each story. You see a preview before it starts.");
+            .says("This delivers the last snapshot of each story, without events such as a suppression. You see a preview before it starts.");
     }
     form.fields = vec![
         time("from", "From", Some(from)),
@@ -125,7 +125,8 @@ fn form(v: &Visit, name: &str, from: Millis, to: Option<Millis>) -> Form {
             &v.query.lines("message_types"),
         )
         .help("One on each line, such as story.context or telling.*. Empty: all."),
-        stories,
+        stories
+            .help("One story id on each line. Their links, decisions and other events come too. Empty: all."),
     ];
     let days = text::count(v.bus.ports().archive.retention().as_secs() / 86_400, "day");
     form.says(format!(

@@ -149,7 +149,10 @@ pub(crate) async fn list(v: &Visit) -> Answer {
 
 fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {
     match trouble {
+        StoryTrouble::Refused => ("Snapshot refused", "bad"),
         StoryTrouble::Hold => ("Hold", "bad"),
+        StoryTrouble::Suppressed => ("Suppressed", "bad"),
+        StoryTrouble::Withheld => ("Withheld", "bad"),
         StoryTrouble::DeadLetter => ("Dead letter", "bad"),
         StoryTrouble::ConsumerBehind => ("Consumer behind", "warn"),
         StoryTrouble::NotChecked => ("Not checked", "plain"),

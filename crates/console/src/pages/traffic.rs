@@ -1,4 +1,4 @@
-//! The producers on the overview: their messages over time, their refusals, and who is silent.
+//! The producers on the overview: their messages over time, their refusals, and who is refused or silent.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::admin::MAX_PAGE;
 use storybus_core::ops::health::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic};
+use storybus_protocol::health::ProducerHealth;
 use storybus_protocol::id::WorkspaceId;
 
 use crate::link::Link;
@@ -48,9 +49,36 @@ pub(super) struct Producers {
     /// "at least", if some messages were not counted.
     bound: &'static str,
     rules: Vec<RuleRow>,
+    /// Those with refusals since their last accepted message.
+    pub(super) failing: Vec<Producer>,
     pub(super) silent: Vec<Producer>,
     others: Vec<Producer>,
     has_many_workspaces: bool,
+}
+
+fn sentence(v: &Visit, health: &ProducerHealth, traffic: &Traffic) -> String {
+    let time = |at: Millis| v.zone.short(at, v.now);
+    let accepted = match health.last_accepted_at {
+        Some(at) if health.silent && health.refusals.is_none() => {
+            let rhythm = traffic.producers.get(&health.client_id);
+            let pause = text::span(&rhythm.map_or(0, |it| it.pause_seconds));
+            format!(
+                "Nothing published since {}; its longest pause before was {pause}.",
+                time(at)
+            )
+        }
+        Some(at) => format!("Last published at {}.", time(at)),
+        None => "Nothing published lately.".to_owned(),
+    };
+    match &health.refusals {
+        Some(streak) => format!(
+            "The bus has refused {} since {}, last by the rule {}. {accepted}",
+            text::count(streak.count, "message"),
+            time(streak.first_at),
+            streak.rule
+        ),
+        None => accepted,
+    }
 }
 
 impl Producers {
@@ -62,6 +90,7 @@ impl Producers {
             .map(|at| (at.0, (0, 0)))
             .collect();
         let (mut rules, mut silent, mut others, mut bound) = (Vec::new(), Vec::new(), Vec::new(), "");
+        let mut failing = Vec::new();
         for (workspace, traffic) in workspaces.iter().zip(v.principal.traffic(workspaces).await?) {
             let producers = v
                 .principal
@@ -94,29 +123,16 @@ impl Producers {
                 bound = "at least ";
             }
             for producer in &producers {
-                let rhythm = traffic.producers.get(&producer.id).copied().unwrap_or_default();
-                let time = |at: Millis| v.zone.short(at, v.now);
-                let is_silent = !producer.disabled && traffic.is_silent(&producer.id, v.now);
-                let state = match rhythm.accepted_at {
-                    _ if producer.disabled => ("Disabled", "plain"),
-                    _ if rhythm.refused_at > rhythm.accepted_at => ("Refused", "bad"),
-                    _ if is_silent => ("Silent", "warn"),
-                    Some(_) => ("Fine", "good"),
-                    None => ("Idle", "plain"),
+                let health = traffic.producer_health(producer, v.now);
+                let (state, list) = match health.last_accepted_at {
+                    _ if producer.disabled => (("Disabled", "plain"), &mut others),
+                    _ if health.refusals.is_some() => (("Refused", "bad"), &mut failing),
+                    _ if health.silent => (("Silent", "warn"), &mut silent),
+                    Some(_) => (("Fine", "good"), &mut others),
+                    None => (("Idle", "plain"), &mut others),
                 };
-                let mut sentence = match rhythm.accepted_at {
-                    Some(at) if is_silent => format!(
-                        "Nothing published since {}; its longest pause before was {}.",
-                        time(at),
-                        text::span(&rhythm.pause_seconds)
-                    ),
-                    Some(at) => format!("Last published at {}.", time(at)),
-                    None => "Nothing published lately.".to_owned(),
-                };
-                if let Some(at) = rhythm.refused_at.filter(|at| Some(*at) > rhythm.accepted_at) {
-                    let _ = write!(sentence, " Its last message was refused at {}.", time(at));
-                }
-                (if is_silent { &mut silent } else { &mut others }).push(Producer {
+                let sentence = sentence(v, &health, &traffic);
+                list.push(Producer {
                     name: producer.name.clone(),
                     workspace: v.workspace_name(workspace.as_str()).to_owned(),
                     activity: activity(&producer.id),
@@ -127,8 +143,9 @@ impl Producers {
         }
         rules.sort_by_key(|rule| Reverse(rule.count));
         rules.truncate(RULES);
-        silent.sort_by_cached_key(|producer| producer.name.to_lowercase());
-        others.sort_by_cached_key(|producer| (producer.state.1 != "bad", producer.name.to_lowercase()));
+        for list in [&mut failing, &mut silent, &mut others] {
+            list.sort_by_cached_key(|producer| producer.name.to_lowercase());
+        }
         Ok(Self {
             accepted: steps.values().map(|step| step.0).sum(),
             refused: steps.values().map(|step| step.1).sum(),
@@ -137,6 +154,7 @@ impl Producers {
                 .collect(),
             bound,
             rules,
+            failing,
             silent,
             others,
             has_many_workspaces: v.workspaces.len() > 1,
@@ -144,7 +162,12 @@ impl Producers {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.silent.is_empty() && self.others.is_empty()
+        self.troubled() == 0 && self.others.is_empty()
+    }
+
+    /// How many need attention.
+    pub(super) fn troubled(&self) -> usize {
+        self.failing.len() + self.silent.len()
     }
 
     fn peak(&self) -> u64 {

@@ -12,6 +12,7 @@ mod forms;
 mod pages;
 mod provider;
 mod pushes;
+mod refusals;
 mod rights;
 mod sessions;
 mod sso;

@@ -249,3 +249,165 @@ fn empty_pages_name_the_demo_and_try_has_an_example() {
         .submit(&cookie, &world.get(&cookie, "try"), &[])
         .says("would accept");
 }
+
+#[test]
+fn the_list_follows_the_decisions() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let viewer = world.sign_in(&world.create("operators", json!({"name": "guest", "role": "viewer"})));
+    world.publish(&room, world.snapshot(&room, "Trial"));
+    let marks = |cookie: &str| {
+        let text = world.get(cookie, "stories").text();
+        let all = ["Hold", "Suppressed", "Withheld"].into_iter();
+        Vec::from_iter(all.filter(|mark| text.contains(mark))).join(" ")
+    };
+    let decide = |action, kind, id| {
+        event(&world, &room, decision(action, kind, id, "2020-01-02T10:00:00Z"));
+        assert_eq!(marks(&viewer), "");
+        marks(&cookie)
+    };
+    let mut hold = warning("desk", "names a minor", "hold");
+    hold["blocks"] = json!(["asset:intro", "cam"]);
+    event(&world, &room, hold.clone());
+    assert_eq!(decide("CLEARED", "ASSET", "another"), "Hold");
+    assert_eq!(decide("CLEARED", "ASSET", "intro"), "Hold");
+    assert_eq!(decide("WITHHELD", "ASSET", "cam"), "Hold Withheld");
+    assert_eq!(decide("SUPPRESSED", "ASSET", "cam"), "Hold Suppressed");
+    assert_eq!(decide("OVERRIDDEN", "ASSET", "cam"), "");
+
+    // Earlier decisions do not clear a new hold.
+    hold["non_overridable"] = json!(true);
+    event(&world, &room, hold);
+    assert_eq!(decide("CLEARED", "ASSET", "intro"), "Hold");
+    assert_eq!(decide("OVERRIDDEN", "ASSET", "cam"), "Hold");
+    assert_eq!(decide("CLEARED", "ASSET", "cam"), "");
+
+    event(&world, &room, gate("BLOCKED"));
+    assert_eq!(marks(&cookie), "Hold");
+    assert_eq!(decide("CLEARED", "LINK", ID), "");
+
+    event(&world, &room, warning("desk", "whole story", "hold"));
+    assert_eq!(marks(&cookie), "Hold");
+    let status = || {
+        world.manage(
+            "GET",
+            &format!("tenants/{}/story-status?story_id=desk", room.id),
+            json!({}),
+        )
+    };
+    let mut answer = world.snapshot(&room, "");
+    answer["message_type"] = json!("system.audit");
+    answer["causation_id"] = status()["open"][0]["message_id"].take();
+    answer["payload"] = decision("CLEARED", "ASSET", "script", "2020-01-02T10:00:00Z");
+    world.publish(&room, answer);
+    assert_eq!(marks(&cookie), "");
+    assert_eq!(status()["open"][0]["cleared"], true);
+}
+
+#[test]
+fn a_consumer_that_a_snapshot_no_longer_reaches_is_behind_with_the_reason() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let change =
+        |kind, id: &str, members| world.manage("PATCH", &format!("tenants/{}/{kind}/{id}", room.id), members);
+    let consumers = [
+        json!({"name": "scores", "topic_prefixes": ["som.story.context"]}),
+        json!({"name": "local", "sources": ["desk"]}),
+        json!({"name": "links"}),
+        json!({"name": "widened", "sources": ["desk"]}),
+    ]
+    .map(|members| world.consumer(&room, members));
+    world.publish(&room, world.snapshot(&room, "Striker"));
+    for consumer in consumers.iter().chain([&room.consumer]) {
+        world.settle_all(&room, consumer, None);
+    }
+    world.wait(1);
+    change(
+        "consumers",
+        &consumers[2].id,
+        json!({"message_types": ["link.*"]}),
+    );
+    change(
+        "producers",
+        &room.producer.id,
+        json!({"system_ids": ["desk", "court"]}),
+    );
+    world.wait(1);
+    let mut moved = world.snapshot(&room, "Striker");
+    moved["topic"] = json!("som.story.crime");
+    moved["originating_system"]["system_id"] = json!("court");
+    world.publish(&room, moved);
+    world.wait(1);
+    change("consumers", &consumers[3].id, json!({"sources": []}));
+    world
+        .get(&cookie, "story?id=desk")
+        .says("Behind: desk (has snapshot 1),")
+        .says("links (has snapshot 1; its filter no longer takes snapshots)")
+        .says("local (has snapshot 1; its filter leaves out the source")
+        .says("scores (has snapshot 1; its filter leaves out the topic")
+        .says("widened (has snapshot 1; its former filter");
+}
+
+#[test]
+fn a_replay_of_a_story_has_its_events_and_no_other_story() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let suppression = decision("SUPPRESSED", "ASSET", "cam", "2020-01-02T10:00:00Z");
+    world.publish(&room, world.snapshot(&room, "Trial"));
+    event(&world, &room, suppression.clone());
+    // The story changes its correlation id, and another one shares its first.
+    for (message_type, payload) in [("story.context", None), ("system.audit", Some(suppression))] {
+        let mut message = world.snapshot(&room, "Trial");
+        message["correlation_id"] = json!(ID);
+        message["message_type"] = json!(message_type);
+        message["payload"] = payload.unwrap_or(message["payload"].take());
+        world.publish(&room, message);
+    }
+    let own = world.settle_all(&room, &room.consumer, None);
+    event(&world, &room, warning("another story", "not ours", "hold"));
+    world.settle_all(&room, &room.consumer, None);
+    world.wait(1);
+
+    let from = world
+        .clock
+        .now()
+        .minus(std::time::Duration::from_secs(60))
+        .to_rfc3339();
+    let page = format!("{}&preview=yes&story_ids=desk&from={from}", room.page("replay"));
+    let preview = world.get(&cookie, &page);
+    world.submit(&cookie, preview.says("Replay 4 messages"), &[]);
+    world.finish_jobs();
+    assert_eq!(world.settle_all(&room, &room.consumer, None), own);
+
+    let members = json!({"from": from, "to": "2999-01-01T00:00:00Z", "story_ids": ["desk"]});
+    let path = format!(
+        "tenants/{}/consumers/{}/replay-previews",
+        room.id, room.consumer.id
+    );
+    assert_eq!(world.manage("POST", &path, members)["count"], 2);
+}
+
+#[test]
+fn a_takedown_names_the_consumers_of_its_events() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let alerts = world.consumer(&room, json!({"name": "alerts", "message_types": ["skill.*"]}));
+    world.consumer(&room, json!({"name": "links", "message_types": ["link.*"]}));
+    world.publish(&room, world.snapshot(&room, "Trial"));
+    event(&world, &room, warning("desk", "names a minor", "hold"));
+    world.settle_all(&room, &alerts, None);
+    for round in 0..2 {
+        let job = world.manage("DELETE", &format!("tenants/{}/stories/desk", room.id), json!({}));
+        world.finish_jobs();
+        world.settle_all(&room, &room.consumer, None);
+        let job = job["job_id"].as_str().unwrap();
+        for page in [format!("job?id={job}"), "story?id=desk".to_owned()] {
+            let page = world.get(&cookie, &page);
+            page.says("Tell by hand: alerts.").says("Filtered out: links.");
+            assert!(page.html.contains("note reach warn"));
+        }
+        let job = world.manage("GET", &format!("tenants/{}/jobs/{job}", room.id), json!({}));
+        assert!(round > 0 || job["tell_by_hand"] == json!([alerts.id]), "{job}");
+        world.wait(60);
+    }
+}

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use storybus_protocol::Violation;
 use storybus_protocol::admin::RulePath;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::rule::{self, About, Fault, Retry};
 
 use super::refusal::RefusalKind;
 use super::time::Millis;
@@ -44,6 +45,20 @@ pub struct RefusedPublish {
     /// Its `payload.story_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story_id: Option<String>,
+    /// Whether it is a snapshot that a newer one has replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_outdated: bool,
+}
+
+impl RefusedPublish {
+    /// Its first rule, if consumers lack news until someone acts. A retry mends other refusals, or
+    /// consumers have a newer snapshot.
+    #[must_use]
+    pub fn lasting_rule(&self) -> Option<&str> {
+        let first = self.rules.first().filter(|_| !self.is_outdated)?;
+        let passes = |about: &About| about.retry != Retry::No || about.fault == Fault::Nobody;
+        (!rule::about(first).is_some_and(passes)).then_some(first)
+    }
 }
 
 /// The most rules of one entry.

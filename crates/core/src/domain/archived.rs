@@ -73,6 +73,8 @@ pub struct Selection {
     pub types: Vec<TypePattern>,
     /// Digests of `payload.story_id`s (see [`story_digest`](super::record::story_digest)).
     pub stories: Vec<[u8; 16]>,
+    /// A message that names no story counts as one of `stories` if it has one of these correlation ids.
+    pub event_correlations: Vec<CorrelationId>,
     /// Correlation ids.
     pub correlations: Vec<CorrelationId>,
     /// A consumer's filter.
@@ -84,16 +86,19 @@ impl Selection {
     #[must_use]
     pub fn matches(&self, attributes: &Attributes, about: &About) -> bool {
         let of_type = || self.types.iter().any(|t| t.matches(&attributes.message_type));
-        let of_story = || about.story.is_some_and(|story| self.stories.contains(&story));
-        let correlated = || {
+        let correlated = |ids: &[CorrelationId]| {
             attributes
                 .correlation_id
                 .parse()
-                .is_ok_and(|id| self.correlations.contains(&id))
+                .is_ok_and(|id| ids.contains(&id))
+        };
+        let of_story = || match about.story {
+            Some(story) => self.stories.contains(&story),
+            None => correlated(&self.event_correlations),
         };
         (self.types.is_empty() || of_type())
             && (self.stories.is_empty() || of_story())
-            && (self.correlations.is_empty() || correlated())
+            && (self.correlations.is_empty() || correlated(&self.correlations))
             && self.filter.matches(attributes)
     }
 }

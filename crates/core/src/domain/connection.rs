@@ -83,6 +83,22 @@ pub struct Pause {
 }
 
 impl Connection {
+    /// Whether an operator has disabled or paused it.
+    #[must_use]
+    pub fn is_switched_off(&self) -> bool {
+        self.disabled || matches!(&self.role, Role::Consumer(consumer) if consumer.paused)
+    }
+
+    /// Whether it is a consumer, and its present or a former filter passes a test. A former filter
+    /// that is no longer known does.
+    pub(crate) fn ever_had_filter(&self, passes: impl Fn(&Filter) -> bool) -> bool {
+        let Role::Consumer(consumer) = &self.role else {
+            return false;
+        };
+        let mut former = consumer.former_filters.iter();
+        passes(&consumer.filter) || former.any(|former| former.filter.as_ref().is_none_or(&passes))
+    }
+
     /// The pause of a consumer, if it is known.
     #[must_use]
     pub fn pause(&self) -> Option<&Pause> {

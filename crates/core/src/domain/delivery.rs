@@ -55,6 +55,8 @@ pub struct QueueCounts {
     pub in_flight: u64,
     /// Dead letters.
     pub dead_lettered: u64,
+    /// Whether the engine has stopped counting them, because that took too long.
+    pub has_more_dead_letters: bool,
     /// When the oldest message that is not a dead letter came into the queue.
     pub oldest_at: Option<Millis>,
 }

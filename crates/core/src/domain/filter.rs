@@ -105,20 +105,39 @@ pub struct Filter {
     pub sources: Vec<String>,
 }
 
+/// One of the lists of a [`Filter`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FilterList {
+    MessageTypes,
+    TopicPrefixes,
+    Sources,
+}
+
 impl Filter {
     /// Whether a message with these attributes goes to the consumer.
     #[must_use]
     pub fn matches(&self, a: &Attributes) -> bool {
-        let any = |empty: bool, found: bool| empty || found;
-        any(
-            self.message_types.is_empty(),
-            self.message_types.iter().any(|p| p.matches(&a.message_type)),
-        ) && any(
-            self.topic_prefixes.is_empty(),
-            self.topic_prefixes
-                .iter()
-                .any(|p| a.topic.starts_with(p.as_str())),
-        ) && any(self.sources.is_empty(), self.sources.contains(&a.system_id))
+        self.first_mismatch(a).is_none()
+    }
+
+    /// The first list that leaves such a message out.
+    pub(crate) fn first_mismatch(&self, a: &Attributes) -> Option<FilterList> {
+        let types = &self.message_types;
+        if !types.is_empty() && !types.iter().any(|p| p.matches(&a.message_type)) {
+            return Some(FilterList::MessageTypes);
+        }
+        let prefixes = &self.topic_prefixes;
+        if !prefixes.is_empty() && !prefixes.iter().any(|p| a.topic.starts_with(p.as_str())) {
+            return Some(FilterList::TopicPrefixes);
+        }
+        (!self.sources.is_empty() && !self.sources.contains(&a.system_id)).then_some(FilterList::Sources)
+    }
+
+    /// Whether its types allow anything but snapshots.
+    pub(crate) fn takes_events(&self) -> bool {
+        let is_snapshot =
+            |pattern: &TypePattern| matches!(pattern, TypePattern::Exact(name) if name == "story.context");
+        self.message_types.is_empty() || !self.message_types.iter().all(is_snapshot)
     }
 
     /// How many bytes its texts have.

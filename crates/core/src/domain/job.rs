@@ -103,6 +103,9 @@ pub enum Work {
         story_ids: Vec<String>,
         /// Empty: all.
         correlation_ids: Vec<CorrelationId>,
+        /// See [`Selection::event_correlations`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        event_correlations: Vec<CorrelationId>,
     },
     /// Delivers the last snapshot of each story.
     Latest(Latest),
@@ -183,6 +186,9 @@ pub struct Erasure {
     pub recipients: Vec<ConnectionId>,
     /// The consumers in whose queues it has arrived.
     pub told: Vec<ConnectionId>,
+    /// The consumers that get no notice and may have the story's events. Releases up to 0.5 did not
+    /// record them.
+    pub tell_by_hand: Option<Vec<ConnectionId>>,
     /// Whether an older snapshot may arrive after the notice, which is then sent again at the end.
     pub may_be_overtaken: bool,
 }
@@ -210,8 +216,12 @@ impl Work {
                 message_types,
                 story_ids,
                 correlation_ids,
+                event_correlations,
                 ..
-            } => selection(message_types, story_ids, correlation_ids, filter),
+            } => Selection {
+                event_correlations: event_correlations.clone(),
+                ..selection(message_types, story_ids, correlation_ids, filter)
+            },
             Self::Latest(latest) => latest.selection(filter),
             Self::Redrive { .. } | Self::Erasure(_) => selection(&[], &[], &[], filter),
         }
@@ -228,6 +238,7 @@ fn selection(types: &[TypePattern], stories: &[String], ids: &[CorrelationId], f
     Selection {
         types: types.to_vec(),
         stories: stories.iter().map(|id| story_digest(id)).collect(),
+        event_correlations: Vec::new(),
         correlations: ids.to_vec(),
         filter,
     }

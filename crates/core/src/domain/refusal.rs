@@ -45,6 +45,8 @@ pub struct Refusal {
     pub client: Option<ConnectionId>,
     /// The message that is refused, if it has a well-formed id. For logs; the client is not told.
     pub message_id: Option<MessageId>,
+    /// Whether it refuses a snapshot that a newer one has replaced. For the health of producers.
+    pub is_outdated: bool,
 }
 
 impl Refusal {
@@ -57,6 +59,7 @@ impl Refusal {
             retry_after: None,
             client: None,
             message_id: None,
+            is_outdated: false,
         }
     }
 

@@ -145,6 +145,12 @@ pub trait DeadLetters: Send + Sync {
         Ok(false)
     }
 
+    /// How many letters have expired, until a day after the last one did. 0 if the engine does not
+    /// delete them itself.
+    async fn expired_lately(&self, _queue: &QueueKey) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
     /// Removes letters that the job has taken, after they have arrived in the queue. Skips those
     /// that are gone or that the job has not taken.
     async fn remove(&self, queue: &QueueKey, job: &JobId, positions: &[Position]) -> Result<(), StoreError>;

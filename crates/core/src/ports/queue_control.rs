@@ -1,5 +1,7 @@
 //! What operators and jobs do with the consumers' queues: redeliver, purge, trace.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use storybus_protocol::health::Oldest;
@@ -11,6 +13,7 @@ use crate::domain::archived::Position;
 use crate::domain::delivery::QueueKey;
 use crate::domain::job::Turn;
 use crate::domain::message::Attributes;
+use crate::domain::time::Millis;
 use crate::domain::trace::QueueTrace;
 
 /// The most messages of one [`redeliver`](QueueControl::redeliver).
@@ -77,6 +80,12 @@ pub trait QueueControl: Send + Sync {
     /// The oldest message that waits or is in flight, if the engine can look into its queues.
     async fn oldest(&self, _queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
         Ok(None)
+    }
+
+    /// The age of the oldest message when it was last measured, if the engine cannot look into its
+    /// queues. The value may be some minutes old, and is missing if it cannot be read.
+    async fn measured_age(&self, _queue: &QueueKey, _now: Millis) -> Option<Duration> {
+        None
     }
 
     /// Whether the queue's messages and dead letters keep the archive above its size limit.

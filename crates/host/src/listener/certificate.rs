@@ -10,6 +10,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError as Invalid, Error, RootCertStore, ServerConfig};
+use storybus_protocol::health::BusHealth;
+use storybus_protocol::time::Millis;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsAcceptor;
 
@@ -20,6 +22,13 @@ use crate::text_file;
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// Far more than any chain.
 const LONGEST: usize = 1024 * 1024;
+/// A certificate is expiring in the last fifth of its lifetime, because ACME clients renew it before
+/// the last third. One that lasts long has this time.
+const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
+/// How often the log repeats that.
+const WARN_AGAIN: Duration = Duration::from_secs(6 * 3600);
+/// Later than any date that X.509 can state.
+const END_OF_TIME: Duration = Duration::from_secs(1 << 40);
 
 /// A certificate chain and its key, from PEM files. A listener loads them again when they change.
 #[derive(Clone)]
@@ -46,8 +55,51 @@ struct Pem {
 struct Loaded {
     pem: Pem,
     own: CertificateDer<'static>,
+    /// Of the certificate in the chain that expires first.
+    validity: Option<Validity>,
     /// Has its own sessions, so that no client resumes one of an earlier certificate.
     acceptor: TlsAcceptor,
+}
+
+/// Seconds since 1970. The first to end is the least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Validity {
+    not_after: u64,
+    not_before: u64,
+}
+
+impl Validity {
+    fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let fault_at = |time| match verify_against_itself(certificate, UnixTime::since_unix_epoch(time)) {
+            Err(Error::InvalidCertificate(fault)) => Some(fault),
+            _ => None,
+        };
+        let Invalid::ExpiredContext { not_after, .. } = fault_at(END_OF_TIME)? else {
+            return None;
+        };
+        let not_before = match fault_at(Duration::ZERO) {
+            Some(Invalid::NotValidYetContext { not_before, .. }) => not_before.as_secs(),
+            _ => 0,
+        };
+        Some(Self {
+            not_after: not_after.as_secs(),
+            not_before,
+        })
+    }
+
+    fn is_ending(self) -> bool {
+        let lifetime = self.not_after.saturating_sub(self.not_before);
+        UnixTime::now().as_secs() + LONGEST_WARNING.as_secs().min(lifetime / 5) >= self.not_after
+    }
+}
+
+/// rustls has no accessors for dates and issuers, but its verifier reports on both, dates first.
+fn verify_against_itself(certificate: &CertificateDer<'_>, at: UnixTime) -> Result<(), Error> {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.clone())?;
+    let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+    let parsed = ParsedCertificate::try_from(certificate)?;
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], at, algorithms.all)
 }
 
 impl Certificate {
@@ -85,9 +137,20 @@ impl Certificate {
     /// The file that clients must trust, if no authority has issued the certificate.
     #[must_use]
     pub fn self_signed_file(&self) -> Option<&Path> {
-        let verified = self.loaded().verify_against_itself();
+        let verified = verify_against_itself(&self.loaded().own, UnixTime::now());
         let has_issuer = verified == Err(Invalid::UnknownIssuer.into());
         (!has_issuer).then_some(&self.0.chain_file)
+    }
+
+    /// When the chain that is loaded now expires, and whether that is soon.
+    #[must_use]
+    pub fn health(&self) -> BusHealth {
+        let mut health = BusHealth::default();
+        if let Some(validity) = self.loaded().validity {
+            health.certificate_expires_at = i64::try_from(validity.not_after * 1000).ok().map(Millis);
+            health.certificate_expiring = validity.is_ending();
+        }
+        health
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
@@ -98,11 +161,21 @@ impl Certificate {
         self.0.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Loads each renewal. Never returns.
+    /// Loads each renewal, and warns when one is overdue. Never returns.
     pub(super) async fn follow_renewals(&self) {
         let (mut previous, mut logged) = (None, None);
+        let mut next_warning = Instant::now();
         loop {
             sleep_until(Instant::now() + LOOK_AGAIN).await;
+            let health = self.health();
+            if health.certificate_expiring && Instant::now() >= next_warning {
+                next_warning = Instant::now() + WARN_AGAIN;
+                tracing::warn!(
+                    file = %self.0.chain_file.display(),
+                    valid_until = health.certificate_expires_at.map(Millis::to_rfc3339),
+                    "the TLS certificate needs renewal"
+                );
+            }
             let files = self.0.clone();
             let read = tokio::task::spawn_blocking(move || Pem::read(&files.chain_file, &files.key_file));
             let Ok(found) = read.await else { continue };
@@ -175,6 +248,7 @@ impl Loaded {
             .map_err(|_| fault(chain_file, "its PEM is damaged or incomplete"))?;
         let own = chain.first().cloned();
         let own = own.ok_or_else(|| fault(chain_file, "it has no certificate (BEGIN CERTIFICATE)"))?;
+        let validity = chain.iter().filter_map(Validity::from_certificate).min();
         let key = PrivateKeyDer::from_pem_slice(pem.key.as_bytes()).map_err(|_| {
             let why = match pem.key.contains("ENCRYPTED") {
                 true => "the key has a password; remove it with openssl pkey",
@@ -200,21 +274,13 @@ impl Loaded {
         Ok(Self {
             pem,
             own,
+            validity,
             acceptor: Arc::new(config).into(),
         })
     }
 
-    /// rustls has no accessors for dates and issuers, but its verifier reports on both, dates first.
-    fn verify_against_itself(&self) -> Result<(), Error> {
-        let mut roots = RootCertStore::empty();
-        roots.add(self.own.clone())?;
-        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
-        let own = ParsedCertificate::try_from(&self.own)?;
-        verify_server_cert_signed_by_trust_anchor(&own, &roots, &[], UnixTime::now(), algorithms.all)
-    }
-
     fn check_dates(&self, file: &Path) -> Result<(), CertificateError> {
-        match self.verify_against_itself() {
+        match verify_against_itself(&self.own, UnixTime::now()) {
             Err(Error::InvalidCertificate(Invalid::Expired | Invalid::ExpiredContext { .. })) => {
                 Err(fault(file, "the certificate has expired; renew it"))
             }

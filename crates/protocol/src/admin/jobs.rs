@@ -125,6 +125,9 @@ pub struct Erasure {
     /// The consumers in whose queues an erasure has put the snapshot that kills the story.
     #[serde(default)]
     pub told: Vec<ConnectionId>,
+    /// The consumers that get no kill, and may have the story's events. Tell their operators yourself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tell_by_hand: Vec<ConnectionId>,
     /// The id of the snapshot that kills the story, once it is published. Its trace shows who has acknowledged it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kill_message_id: Option<MessageId>,
@@ -144,6 +147,7 @@ impl Erasure {
             finished_at: None,
             created_by: by,
             told: Vec::new(),
+            tell_by_hand: Vec::new(),
             kill_message_id: None,
         }
     }
@@ -242,6 +246,9 @@ members! {
         /// Values of `payload.story_id`. Empty: all.
         #[schema(with = "UniqueList<String>", length(max = 100), inner(length(min = 1, max = 1024)))]
         story_ids: Vec<String>,
+        /// With `story_ids` and a range: also delivers the events that name no story and have a
+        /// correlation id of these stories, such as links and decisions.
+        with_events: bool,
         /// Correlation ids. Empty: all.
         #[schema(with = "UniqueList<CorrelationId>", length(max = 100))]
         correlation_ids: Vec<String>,

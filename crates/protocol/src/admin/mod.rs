@@ -26,6 +26,7 @@ mod producers;
 mod queues;
 mod secrets;
 mod stories;
+mod story_status;
 mod workspaces;
 
 pub use activity::*;
@@ -40,6 +41,7 @@ pub use producers::*;
 pub use queues::*;
 pub use secrets::*;
 pub use stories::*;
+pub use story_status::*;
 pub use workspaces::*;
 
 #[cfg(test)]

@@ -18,7 +18,13 @@ pub struct Queue {
     pub in_flight: u64,
     /// Dead letters.
     pub dead_lettered: u64,
-    /// The age of the oldest message.
+    /// Whether there may be more dead letters. On AWS the count stops after two seconds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub more_dead_letters: bool,
+    /// Dead letters that have expired. The count ends a day after the last one; only on one machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_dead_letters: Option<u64>,
+    /// The age of the oldest message. On AWS it is some minutes late, and can be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_age_seconds: Option<u64>,
     /// The address of the queue on AWS.
@@ -27,6 +33,14 @@ pub struct Queue {
     /// Whether its messages keep the archive above `--archive-bytes`; only on one machine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds_archive: bool,
+}
+
+impl Queue {
+    /// The words before its number of dead letters: `at least ` or none.
+    #[must_use]
+    pub fn dead_letter_bound(&self) -> &'static str {
+        if self.more_dead_letters { "at least " } else { "" }
+    }
 }
 
 /// The answer to a purge.

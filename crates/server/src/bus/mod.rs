@@ -262,7 +262,10 @@ async fn prepare_after(
         ..Settings::with_window(options.in_flight)
     };
     let http = Arc::new(HttpEndpoints::new(options.push_networks.clone()).with_connections(for_pushes));
+    let certificate = options.certificate.clone();
+    let host_health = move || certificate.as_ref().map(Certificate::health).unwrap_or_default();
     let bus = Bus::new(ports, settings)
+        .with_host_health(Arc::new(host_health))
         .with_observer(Arc::new(observer))
         .with_test_endpoints(http.clone());
 

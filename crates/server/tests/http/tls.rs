@@ -239,3 +239,31 @@ async fn swapped_links_are_followed_each_time() {
         wait_for_certificate(name, &server).await;
     }
 }
+
+#[tokio::test]
+async fn the_first_certificate_of_the_loaded_chain_to_expire_counts() {
+    let folder = tempfile::tempdir().unwrap();
+    let chain = folder.path().join("chain");
+    let read = |name| fs::read(fixture(name)).unwrap();
+    fs::write(&chain, [read("first.pem"), read("expired.pem")].concat()).unwrap();
+    let certificate = Certificate::load(&chain, &fixture("first.key")).unwrap();
+    assert!(certificate.health().certificate_expiring);
+
+    let served = Some(certificate.clone());
+    let _server = Running::with_certificate(Limits::default(), short_requests(), Vec::new(), served).await;
+    fs::write(&chain, read("first.pem")).unwrap();
+    for _ in 0..10 {
+        if certificate.health().certificate_expiring {
+            let_it_look().await;
+        }
+    }
+    let health = certificate.health();
+    assert!(!health.certificate_expiring);
+    assert!(
+        health
+            .certificate_expires_at
+            .unwrap()
+            .to_rfc3339()
+            .starts_with("2120-")
+    );
+}

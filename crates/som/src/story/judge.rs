@@ -57,6 +57,19 @@ impl StoryState {
         judgement
     }
 
+    /// Whether a snapshot is an earlier version than this one: it has a lower number and no later
+    /// time, and it is not the first to end the story.
+    pub fn replaces(&self, payload: Value<'_>) -> bool {
+        let snapshot = Snapshot(payload);
+        let numbers =
+            (self.sequence_number.as_deref().and_then(Number::parse)).zip(snapshot.sequence_number());
+        let last_time = self.updated_at.as_deref().and_then(Timestamp::parse);
+        let times = last_time.zip(snapshot.updated_at().and_then(Timestamp::parse));
+        numbers.is_some_and(|(last, number)| number < last)
+            && times.is_some_and(|(last, time)| time <= last)
+            && (self.end.is_some() || !super::has_ended(payload))
+    }
+
     /// Judges a snapshot against the last accepted one, by all rules at once.
     ///
     /// - Sequence numbers compare as exact decimals of any size, times as instants to their last digit, correlation

@@ -1,7 +1,9 @@
 //! The consumers' dead letters.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use rusqlite::Row;
@@ -21,11 +23,14 @@ use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
 use crate::error::Failure;
 use crate::inner::Inner;
 use crate::messages;
-use crate::ports::jobs;
 use crate::ports::queues::row::Counters;
+use crate::ports::{jobs, memos};
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
 use crate::write::tx::Tx;
+
+/// How long the count of a consumer's expired letters is kept after the last one.
+const EXPIRY_SHOWN: Duration = Duration::from_secs(24 * 3600);
 
 /// [`DeadLetters`] on SQLite.
 ///
@@ -61,6 +66,13 @@ impl SqliteDeadLetters {
 
 #[async_trait]
 impl DeadLetters for SqliteDeadLetters {
+    async fn expired_lately(&self, key: &QueueKey) -> Result<u64, StoreError> {
+        let memo = expired_key(key.consumer.as_str());
+        let now = self.inner.clock.now();
+        let read = self.inner.history.read(move |view| memos::find(view, &memo, now));
+        Ok(read.await?.and_then(|count| count.parse().ok()).unwrap_or(0))
+    }
+
     async fn list(
         &self,
         key: &QueueKey,
@@ -505,9 +517,36 @@ pub(crate) fn drop_expired(tx: &mut Tx<'_>, budget: usize) -> Result<bool, Failu
         (rows::before(tx.now(), RETENTION).0, rows::limit(budget)),
         |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)),
     )?;
+    let mut by_queue = BTreeMap::<i64, u64>::new();
     for key in &over {
         tx.execute("DELETE FROM dead_letter WHERE queue = ?1 AND position = ?2", *key)?;
         tx.count(key.0, Counters::dead(-1));
+        *by_queue.entry(key.0).or_default() += 1;
+    }
+    for (queue, letters) in by_queue {
+        note_expired(tx, queue, letters)?;
     }
     Ok(over.len() == budget)
+}
+
+fn expired_key(consumer: &str) -> String {
+    format!("expired-dead-letters/{consumer}")
+}
+
+/// Counts in the transaction that deletes, so that a restart loses nothing. Only the first ones are logged.
+fn note_expired(tx: &Tx<'_>, queue: i64, letters: u64) -> Result<(), Failure> {
+    let sql = "SELECT consumer FROM queue WHERE id = ?1 AND NOT closed";
+    let Some(consumer) = tx.find(sql, [queue], |row| row.get::<_, String>(0))? else {
+        return Ok(());
+    };
+    let key = expired_key(&consumer);
+    let earlier = memos::find(tx, &key, tx.now())?.and_then(|count| count.parse::<u64>().ok());
+    if earlier.is_none() {
+        tracing::warn!(
+            consumer,
+            "dead letters have expired, and `storybus status` counts them; replay them while the archive has them"
+        );
+    }
+    let count = earlier.unwrap_or(0) + letters;
+    memos::write(tx, &key, &count.to_string(), tx.now().plus(EXPIRY_SHOWN))
 }

@@ -6,8 +6,10 @@ use async_trait::async_trait;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Memos, StoreError};
 
+use crate::error::Failure;
 use crate::inner::Inner;
-use crate::rows::{self, Rows as _};
+use crate::rows::{self, Rows};
+use crate::write::tx::Tx;
 
 /// [`Memos`] on SQLite.
 #[derive(Clone)]
@@ -26,6 +28,16 @@ const WRITE: &str = "INSERT OR REPLACE INTO memo VALUES (?1, ?2, ?3)";
 /// Each write removes more expired memos than it adds.
 const REMOVE_EXPIRED: &str =
     "DELETE FROM memo WHERE rowid IN (SELECT rowid FROM memo WHERE expires_at <= ?1 LIMIT ?2)";
+
+/// Reads a memo that the engine keeps for itself.
+pub(crate) fn find(rows: &impl Rows, key: &str, now: Millis) -> Result<Option<String>, Failure> {
+    rows.find(FIND, (key, now.0), |row| row.get(0))
+}
+
+/// Writes one.
+pub(crate) fn write(tx: &Tx<'_>, key: &str, value: &str, expires_at: Millis) -> Result<(), Failure> {
+    tx.execute(WRITE, (key, value, expires_at.0)).map(drop)
+}
 
 #[async_trait]
 impl Memos for SqliteMemos {

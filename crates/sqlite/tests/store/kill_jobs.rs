@@ -141,6 +141,7 @@ async fn prepare(store: &Store, clock: &FakeClock) -> [(QueueKey, Job); 2] {
         message_types: Vec::new(),
         story_ids: Vec::new(),
         correlation_ids: Vec::new(),
+        event_correlations: Vec::new(),
     };
     for job in [&redrive, &replay] {
         let audit = sample::audit("job.create", &[], clock.now());

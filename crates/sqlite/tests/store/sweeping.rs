@@ -195,6 +195,28 @@ fn handles_attempts_and_old_queue_rows_go() {
 }
 
 #[test]
+fn dead_letters_that_expire_are_counted_for_a_day() {
+    run(async {
+        let place = Place::new();
+        let world = place.world();
+        let queue = world.queue().await;
+        for n in 1..=3 {
+            world.send_to(&queue, n, n).await;
+            let held = world.receive(&queue, 1).await;
+            world.reject(&queue, &held, "no").await;
+            place.clock.advance(Duration::from_secs(3600));
+        }
+        let day = Duration::from_secs(86_400);
+        for (span, expired) in [(RETENTION - day, 0), (day - day / 8, 1), (day / 8, 3), (day, 0)] {
+            place.clock.advance(span);
+            place.left("dead_letter").await;
+            assert_eq!(world.letters().expired_lately(&queue).await.unwrap(), expired);
+        }
+        place.store.close().await;
+    });
+}
+
+#[test]
 fn a_deleted_workspaces_stories_go() {
     run(async {
         let place = Place::new();

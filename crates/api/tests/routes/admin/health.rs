@@ -1,13 +1,20 @@
 //! The problems of consumers, on queues that know the age of their oldest message and on SQS.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
+use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::job::Turn;
+use storybus_core::domain::time::Millis;
+use storybus_core::domain::trace::QueueTrace;
+use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::queue_control::{Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
-use storybus_core::ports::{Queues, StoreError};
+use storybus_core::ports::{QueueControl, Queues, StoreError};
+use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_testkit::executor::run;
 
 use crate::world::{Room, World, ask};
@@ -44,6 +51,37 @@ impl Queues for LikeSqs {
             oldest_at: None,
             ..self.0.counts(queue).await?
         })
+    }
+}
+
+/// Reports the ages that a test has measured, three minutes late.
+#[derive(Default)]
+struct LikeCloudWatch(Mutex<Vec<Duration>>);
+
+#[async_trait]
+impl QueueControl for LikeCloudWatch {
+    async fn measured_age(&self, _: &QueueKey, _: Millis) -> Option<Duration> {
+        self.0.lock().expect("no panic").iter().rev().nth(3).copied()
+    }
+    async fn redeliver(
+        &self,
+        _: &QueueKey,
+        _: &Turn,
+        _: &str,
+        _: &[Redelivery],
+    ) -> Result<Redelivered, StoreError> {
+        Ok(Redelivered::NoQueue)
+    }
+    async fn purge(&self, _: &QueueKey, _: &AuditEntry) -> Result<Option<u64>, StoreError> {
+        Ok(None)
+    }
+    async fn trace(
+        &self,
+        _: &WorkspaceId,
+        _: MessageId,
+        _: &[Position],
+    ) -> Result<Vec<QueueTrace>, StoreError> {
+        Ok(Vec::new())
     }
 }
 
@@ -122,6 +160,79 @@ fn both_kinds_of_queue_get_the_same_diagnosis() {
         );
         has(&["disabled", "paused", "no_secret", "dead_letters"]);
     }
+}
+
+#[test]
+fn on_sqs_a_slow_consumer_is_behind_within_ten_minutes() {
+    for (taken_each_minute, is_behind) in [(1, true), (10, false)] {
+        let mut world = World::new();
+        let (metric, queues) = (Arc::new(LikeCloudWatch::default()), world.memory.stores().queues);
+        world.api = world.with(|ports| {
+            ports.queues = Arc::new(LikeSqs(ports.queues.clone()));
+            ports.queue_control = metric.clone();
+        });
+        let room = world.room();
+        let key = QueueKey {
+            workspace: room.tenant.parse().unwrap(),
+            consumer: room.consumer.id.parse().unwrap(),
+        };
+        for minute in 0..10 {
+            for n in 0..10 {
+                world.note(&room, minute * 10 + n);
+            }
+            pass(&world, 1);
+            let oldest_at = run(queues.counts(&key)).unwrap().oldest_at.unwrap();
+            metric.0.lock().unwrap().push(oldest_at.until(world.clock.now()));
+            assert!(is_behind || health(&world, &room)["problems"] == json!([]));
+            let received = world.receive(&room, &format!("?max={taken_each_minute}"));
+            let handles = Vec::from_iter(received.iter().map(|it| &it["receipt_handle"]));
+            let body = json!({"receipt_handles": handles});
+            world.send(ask("POST", room.pull("ack")).of(&room.consumer).json(&body));
+        }
+        let health = health(&world, &room);
+        assert_eq!(health["behind"] == true, is_behind, "{health}");
+        assert_eq!(
+            health["problems"] == json!(["not_reading"]),
+            is_behind,
+            "{health}"
+        );
+    }
+}
+
+#[test]
+fn the_answers_about_producers_stories_and_the_bus_are_as_documented() {
+    let world = World::new();
+    let room = world.room();
+    let mut message = crate::world::snapshot(1, 1);
+    message["payload"]["editorial_gates"] =
+        json!([{"gate_id": "g", "gate_type": "LEGAL", "status": "PENDING"}]);
+    world.accept(&room, &message);
+    world.clock.advance(Duration::from_secs(1));
+    world.publish_as(&room, &room.producer, &crate::world::snapshot(2, 2));
+    let get = |path: &str| world.operate("GET", &room.of_tenant(path), None);
+    assert_eq!(
+        get("producer-health").json["producers"][0]["refusals"]["count"],
+        1
+    );
+    let status = get("story-status?story_id=story-1");
+    for (pointer, text) in [
+        ("/headline", "Headline"),
+        ("/refused_snapshot/rule", "snapshot.members_missing"),
+        ("/refusals/0/rule", "snapshot.members_missing"),
+        ("/open/0/subject", "LEGAL"),
+        ("/consumers/0/state", "no_snapshot"),
+    ] {
+        assert_eq!(status.text(pointer), text);
+    }
+    get("story-status?story_id=unknown").is_refused(404, "story.not_found");
+    let viewer = world.client("/v1/admin/operators", json!({"name": "guest", "role": "viewer"}));
+    let seen = world.send(ask("GET", room.of_tenant("story-status?story_id=story-1")).of(&viewer));
+    assert_eq!(
+        (&seen.json["headline"], &seen.json["open"]),
+        (&Value::Null, &json!([]))
+    );
+    let bus = world.send(ask("GET", "/v1/admin/health").of(&viewer));
+    assert_eq!(bus.json, json!({"certificate_expiring": false}));
 }
 
 #[test]

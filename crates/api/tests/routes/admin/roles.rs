@@ -61,7 +61,7 @@ fn no_route_shows_a_viewer_what_a_message_says() {
         );
     }
     world.reject_all(&room, "no");
-    for (role, revealing) in [("viewer", 0), ("reader", 6)] {
+    for (role, revealing) in [("viewer", 0), ("reader", 7)] {
         let who = world.client("/v1/admin/operators", json!({"name": role, "role": role}));
         let answers = openapi().json["paths"]
             .as_object()

@@ -22,10 +22,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_sdk_cloudwatch::types::{Dimension, Statistic};
 use aws_sdk_dynamodb::types::ReturnValuesOnConditionCheckFailure;
 use aws_sdk_sqs::types::QueueAttributeName;
-use aws_smithy_types::DateTime;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, StoreError};
 use tokio::sync::Mutex;
@@ -33,6 +31,7 @@ use tokio::sync::Mutex;
 use crate::clients::Aws;
 use crate::dynamodb::item::{Attributes as _, n, unreadable};
 use crate::dynamodb::keys;
+use crate::queue_age::QueueAge;
 
 /// How long what was looked up is not looked up again, at most: a step of a job looks several times a second.
 const CACHED: Duration = Duration::from_secs(1);
@@ -43,20 +42,13 @@ const MINUTES: u32 = 1_440;
 /// The attribute of the watermark that is kept.
 const UNTIL: &str = "until";
 
-/// The oldest message of a queue, of those that the measure counts, was at most this old at any instant of the minute that begins then.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Age {
-    minute: Millis,
-    age: Duration,
-}
-
 /// Everything that came into the queue before this time has left it, if it was empty when looked at.
 fn by_count(looked_at: Millis, settle: Duration) -> Millis {
     Millis(looked_at.minus(settle).0.saturating_add(1))
 }
 
 /// The same from what was known, minute by minute.
-fn by_age(known: Millis, ages: &mut [Age], visibility: Duration, settle: Duration) -> Millis {
+fn by_age(known: Millis, ages: &mut [QueueAge], visibility: Duration, settle: Duration) -> Millis {
     // younger than this, at every instant of the minute, none was received a third time
     let margin = (visibility * 2).saturating_sub(MINUTE);
     ages.sort_by_key(|it| it.minute);
@@ -222,41 +214,19 @@ impl Watermark {
     }
 
     /// What CloudWatch measured since. Nothing, when it does not answer: then the reader waits.
-    async fn ages(&self, since: Millis, now: Millis) -> Vec<Age> {
-        let queue = Dimension::builder()
-            .name("QueueName")
-            .value(self.aws.config.archive_queue_name())
-            .build();
-        let client = self.aws.cloudwatch();
+    async fn ages(&self, since: Millis, now: Millis) -> Vec<QueueAge> {
         let end = now.min(since.plus(MINUTE * MINUTES));
-        let call = || async {
-            let request = client
-                .get_metric_statistics()
-                .namespace("AWS/SQS")
-                .metric_name("ApproximateAgeOfOldestMessage")
-                .dimensions(queue.clone())
-                .start_time(DateTime::from_secs(since.0.div_euclid(60_000) * 60))
-                .end_time(DateTime::from_secs(end.0.div_euclid(60_000) * 60))
-                .period(60)
-                .statistics(Statistic::Maximum);
-            Ok(request.send().await?)
-        };
         if since.plus(MINUTE) > end {
             return Vec::new();
         }
-        let points = match self.aws.caller.read(call).await {
-            Ok(answer) => answer.datapoints.unwrap_or_default(),
-            Err(error) => {
+        let queue = self.aws.config.archive_queue_name();
+        self.aws
+            .queue_ages(&queue, since, end)
+            .await
+            .unwrap_or_else(|error| {
                 tracing::warn!(%error, "the age of the archive's queue is not known");
                 Vec::new()
-            }
-        };
-        let age = |point: &aws_sdk_cloudwatch::types::Datapoint| {
-            let age = Duration::try_from_secs_f64(point.maximum()?).ok()?;
-            let minute = Millis(point.timestamp()?.to_millis().ok()?);
-            Some(Age { minute, age })
-        };
-        points.iter().filter_map(age).collect()
+            })
     }
 }
 
@@ -269,14 +239,14 @@ mod tests {
     /// A minute tells of what is younger than two timeouts at its end.
     const TOLD: i64 = 2 * 180_000 - 60_000;
 
-    fn age(minute: i64, seconds: u64) -> Age {
-        Age {
+    fn age(minute: i64, seconds: u64) -> QueueAge {
+        QueueAge {
             minute: Millis(minute),
             age: Duration::from_secs(seconds),
         }
     }
 
-    fn from(known: i64, ages: &[Age]) -> i64 {
+    fn from(known: i64, ages: &[QueueAge]) -> i64 {
         by_age(Millis(known), &mut ages.to_vec(), VISIBILITY, SETTLE).0
     }
 
@@ -289,7 +259,7 @@ mod tests {
     #[test]
     fn minutes_lead_on_from_what_is_known() {
         assert_eq!(from(1_000_000, &[age(1_060_000, 3)]), 1_060_000 - 13_000);
-        let ages: Vec<Age> = (0..30).rev().map(|n| age(1_020_000 + n * 60_000, 2)).collect();
+        let ages: Vec<QueueAge> = (0..30).rev().map(|n| age(1_020_000 + n * 60_000, 2)).collect();
         assert_eq!(
             from(1_000_000, &ages),
             1_020_000 + 29 * 60_000 - 12_000,
@@ -332,7 +302,7 @@ mod tests {
                 };
                 age(minute * 1000, seconds.unsigned_abs())
             };
-            let mut ages: Vec<Age> = (0..60).map(|n| oldest_in(n * 60)).collect();
+            let mut ages: Vec<QueueAge> = (0..60).map(|n| oldest_in(n * 60)).collect();
             let visibility = Duration::from_secs(visibility.unsigned_abs());
             3600 - by_age(Millis(0), &mut ages, visibility, crate::ARCHIVE_SETTLE).0 / 1000
         };

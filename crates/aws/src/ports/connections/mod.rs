@@ -179,6 +179,18 @@ impl DynamoConnections {
         changed
     }
 
+    /// Gives a consumer that is written the alarms of its new state. They must not keep an operator
+    /// from pausing it, so after a failure the sweeps do.
+    async fn renew_alarms(&self, consumer: &Connection) {
+        let Err(error) = self.aws.make_alarms(consumer).await else {
+            return;
+        };
+        tracing::warn!(consumer = %consumer.id, %error, "a consumer's alarms are left to the sweeper");
+        if let Err(error) = self.aws.reapply_settings().await {
+            tracing::error!(consumer = %consumer.id, %error, "cannot update a consumer's alarms; pause and resume it");
+        }
+    }
+
     /// Starts the pushes of a consumer that is written. After a failure the next sweep does.
     async fn start_pushing(&self, consumer: &ConnectionId) {
         if let Err(error) = PushSources::new(&self.aws).attach(consumer).await {
@@ -305,6 +317,9 @@ impl Connections for DynamoConnections {
             PushSources::new(&self.aws).detach(&connection.id).await?;
         }
         self.replace(&before, connection, audit).await?;
+        if whose(connection).is_some() && before.is_switched_off() != connection.is_switched_off() {
+            self.renew_alarms(connection).await;
+        }
         if revision(connection) > revision(&before) {
             self.start_pushing(&connection.id).await;
         }

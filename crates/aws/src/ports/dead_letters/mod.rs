@@ -16,6 +16,7 @@ mod mover;
 mod take;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_sdk_dynamodb::types::Select;
@@ -39,6 +40,9 @@ use crate::dynamodb::query::Range;
 use crate::dynamodb::writes::{Action, client_token};
 pub(crate) use item::Letter;
 pub use mover::{Moved, Mover};
+
+/// A count reads every body, and a partition gives about 12 MB a second.
+const COUNTING_TIME: Duration = Duration::from_secs(2);
 
 /// The consumers' dead letters.
 #[derive(Clone)]
@@ -119,8 +123,9 @@ impl DynamoDeadLetters {
             .await
     }
 
-    /// How many a consumer has.
-    pub(crate) async fn count(&self, consumer: &ConnectionId) -> Result<u64, StoreError> {
+    /// How many a consumer has, and whether the time ran out before all were counted.
+    pub(crate) async fn count(&self, consumer: &ConnectionId) -> Result<(u64, bool), StoreError> {
+        let deadline = self.clock.now().plus(COUNTING_TIME);
         let (pk, now) = (keys::dead_letters(consumer), self.now_seconds());
         let (mut count, mut start) = (0, None);
         loop {
@@ -144,8 +149,9 @@ impl DynamoDeadLetters {
                 .await?;
             count += u64::try_from(page.count()).unwrap_or(0);
             match page.last_evaluated_key {
+                Some(_) if self.clock.now() >= deadline => return Ok((count, true)),
                 Some(last) => start = Some(last),
-                None => return Ok(count),
+                None => return Ok((count, false)),
             }
         }
     }

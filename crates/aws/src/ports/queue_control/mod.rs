@@ -6,6 +6,7 @@ mod redeliver;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::archived::Position;
@@ -25,6 +26,11 @@ use crate::dynamodb::keys;
 use crate::dynamodb::writes::Action;
 use crate::ports::dead_letters::DynamoDeadLetters;
 use crate::ports::{audit, queues};
+
+/// An older value of the metric says nothing about the queue now. CloudWatch is some minutes late.
+const AGE_LOOKBACK: Duration = Duration::from_secs(5 * 60);
+/// How long a page waits for the metric.
+const AGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The consumers' queues, as jobs and operators use them.
 #[derive(Clone)]
@@ -54,6 +60,19 @@ impl QueueControl for SqsQueueControl {
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         self.send_all(queue, &turn.job, mark, messages).await
+    }
+
+    async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {
+        let name = self.aws.config().queue_name(&queue.consumer);
+        let end = now.plus(Duration::from_secs(60));
+        let read = self.aws.queue_ages(&name, now.minus(AGE_LOOKBACK), end);
+        let error = match tokio::time::timeout(AGE_TIMEOUT, read).await {
+            Ok(Ok(ages)) => return ages.into_iter().max_by_key(|it| it.minute).map(|it| it.age),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "CloudWatch did not answer in time".to_owned(),
+        };
+        tracing::warn!(consumer = %queue.consumer, error, "cannot read the age of a queue's oldest message");
+        None
     }
 
     /// A purge takes up to 60 s, and SQS takes no other meanwhile: then it is not available. So is a queue that was deleted by hand.

@@ -149,10 +149,12 @@ impl Queues for SqsQueues {
             return Ok(QueueCounts::default());
         }
         let (visible, in_flight) = waiting(&self.aws, queue).await?.unwrap_or_default();
+        let (dead_lettered, has_more_dead_letters) = self.dead_letters.count(&queue.consumer).await?;
         Ok(QueueCounts {
             visible,
             in_flight,
-            dead_lettered: self.dead_letters.count(&queue.consumer).await?,
+            dead_lettered,
+            has_more_dead_letters,
             // SQS tells it to CloudWatch alone, minutes late
             oldest_at: None,
         })

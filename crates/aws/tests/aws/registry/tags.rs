@@ -1,5 +1,7 @@
 //! The tags, the alarm topic and the KMS key of the stack reach the topics, queues and alarms that the bus creates.
 
+use aws_sdk_cloudwatch::types::{ComparisonOperator, Statistic};
+use aws_sdk_dynamodb::types::AttributeValue;
 use aws_sdk_secretsmanager::types::Tag;
 use aws_sdk_sqs::types::QueueAttributeName;
 use storybus_aws::{Aws, Config};
@@ -172,6 +174,57 @@ async fn alarms_follow_a_changed_topic() {
         assert!(world.follow_stack().await.unwrap());
         assert_eq!(world.alarm_actions().await, [topic; 2]);
     }
+}
+
+#[tokio::test]
+async fn an_upgrade_from_0_5_shortens_the_alarm_of_the_oldest_message() {
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    assert!(world.follow_stack().await.unwrap());
+
+    let config = world.aws.config();
+    let name = format!("{}-{}-oldest-message", config.prefix, world.consumer("1").id);
+    let cloudwatch = aws_sdk_cloudwatch::Client::new(&engine::shared());
+    let former = (cloudwatch.put_metric_alarm().alarm_name(&name))
+        .namespace("AWS/SQS")
+        .metric_name("ApproximateAgeOfOldestMessage")
+        .statistic(Statistic::Maximum)
+        .comparison_operator(ComparisonOperator::GreaterThanThreshold)
+        .period(300)
+        .evaluation_periods(1)
+        .threshold(3600.0);
+    former.send().await.unwrap();
+    let dynamodb = aws_sdk_dynamodb::Client::new(&engine::shared());
+    let items = dynamodb
+        .scan()
+        .table_name(&config.table)
+        .send()
+        .await
+        .unwrap()
+        .items;
+    let key = AttributeValue::S("TAGS".to_owned());
+    let mut progress = items.unwrap().into_iter().find(|item| item["pk"] == key).unwrap();
+    let of_0_5 = r#"{"tags":{},"former":[],"after":null,"done":true,"escapes_filters":true}"#;
+    progress.insert("doc".to_owned(), AttributeValue::S(of_0_5.to_owned()));
+    let put = dynamodb
+        .put_item()
+        .table_name(&config.table)
+        .set_item(Some(progress));
+    put.send().await.unwrap();
+
+    assert!(world.follow_stack().await.unwrap());
+    let found = cloudwatch
+        .describe_alarms()
+        .alarm_names(name)
+        .send()
+        .await
+        .unwrap();
+    let alarm = &found.metric_alarms()[0];
+    assert_eq!(
+        (alarm.threshold(), alarm.evaluation_periods()),
+        (Some(300.0), Some(2))
+    );
 }
 
 #[tokio::test]

@@ -221,11 +221,12 @@ fn what_happened_is_seen_afterwards() {
     assert!(stories.contains("ACTIVE"), "{stories}");
     let story = json(&home, &["stories", "show", "s"]);
     assert_eq!(story["messages"].as_array().unwrap().len(), 2);
+    // Two accepted messages, and the refused one.
     assert_eq!(
         done(&home, &["stories", "show", "s"])
             .matches("story.context")
             .count(),
-        2
+        3
     );
     fails(&home, &["stories", "show", "none"], 3, &["story.not_found"]);
     let nobody = "0199b3d0-1111-7000-8000-00000000abcd";

@@ -357,3 +357,75 @@ async fn an_inbox_that_is_given_only_the_envelope_follows_a_reset() {
     }
     assert_eq!(outcomes, [Handled, Handled, Outdated]);
 }
+
+#[test]
+fn the_operator_and_the_vendor_both_see_a_refusal() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    let accepted = snapshot("trial", 1);
+    assert_eq!(producer.publish(&accepted).status, 202);
+    assert_eq!(json(&home, &["status"])["producers"], json!([]));
+    let mut wrong = snapshot("trial", 2);
+    wrong["payload"]["desk"] = json!("sport");
+    let rule = "story-context.additionalProperties";
+    assert_eq!(producer.publish(&wrong).status, 400);
+
+    let status = done(&home, &["status", "--hints"]);
+    assert!(
+        status.contains("demo producer") && status.contains("1 message refused since"),
+        "{status}"
+    );
+    assert_eq!(
+        text(&json(&home, &["status"]), "/producers/0/refusals/rule"),
+        rule
+    );
+    let shown = done(&home, &["stories", "show", "trial"]);
+    for words in [
+        text(&accepted, "/payload/headline"),
+        "its newest snapshot",
+        "no snapshot",
+        rule,
+    ] {
+        assert!(shown.contains(words), "{words}: {shown}");
+    }
+    let shown = json(&home, &["stories", "show", "trial"]);
+    assert_eq!(text(&shown, "/status/refused_snapshot/rule"), rule);
+
+    for (words, code, expected) in [
+        (&["activity"][..], 0, rule),
+        (
+            &["message", "show", text(&accepted, "/message_id")],
+            0,
+            "published",
+        ),
+        (&["message", "show", text(&wrong, "/message_id")], 3, rule),
+        (&["activity", "--producer", "another"], 2, "only its own"),
+    ] {
+        let (got, out, err) = as_client(&home, &bus, &bus.credentials["producer"], words);
+        assert!(
+            got == code && format!("{out}{err}").contains(expected),
+            "{words:?}: {got} {out}{err}"
+        );
+    }
+}
+
+#[test]
+fn dead_letters_are_deleted_by_id_by_reason_or_all() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    let messages = ["a", "b", "c", "d"].map(|story| snapshot(story, 1));
+    for (message, reason) in messages.iter().zip(["no map", "no map", "no font", "no font"]) {
+        producer.publish(message);
+        done(&home, &["pull", "--reject", reason]);
+    }
+    let delete = ["dead-letters", "delete", "demo consumer"];
+    fails(&home, &[&delete[..], &["--all"]].concat(), 2, &["4 dead letters"]);
+    for (choice, deleted) in [
+        (&["--message", text(&messages[0], "/message_id")][..], 1),
+        (&["--reason", "no map"], 1),
+        (&["--all"], 2),
+    ] {
+        let answer = json(&home, &[&delete[..], choice, &["--yes"]].concat());
+        assert_eq!(answer["deleted"], deleted, "{choice:?}");
+    }
+}

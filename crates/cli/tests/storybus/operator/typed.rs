@@ -261,6 +261,15 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
 
     let stories = calls.run("story_list", operator.stories(w).search(STORY).all());
     assert_eq!(stories.entries[0].story_id.as_deref(), Some(STORY));
+    let status = calls.run("story_status", operator.story_status(w, STORY));
+    assert_eq!(status.refusals.len(), 1);
+    let producers = calls.run("producer_health_list", operator.producer_health(w).all());
+    assert!(producers.entries[0].last_accepted_at.is_some());
+    assert!(
+        !calls
+            .run("bus_health", operator.bus_health())
+            .certificate_expiring
+    );
     let timeline = calls.run("story_get", operator.story_timeline(w, STORY).all());
     assert!(matches!(timeline.story(), Ok(TimelineStory::Known(story)) if story.head.to_string() == second));
     assert_eq!(

@@ -1,13 +1,15 @@
 //! Which snapshot each consumer has, in words.
 
 use askama::Template;
-use storybus_core::ops::history::{HeldSnapshot, SnapshotStatus};
+use storybus_core::ops::history::{HeldSnapshot, NotRoutedBecause, SnapshotStatus};
 
 use crate::text;
 use crate::visit::Visit;
 
 /// The consumers of one status that are named.
 pub(super) const NAMED: usize = 8;
+/// Why some consumers need more than an erasure.
+pub(crate) const TELL_BY_HAND: &str = "They get no kill, and may have the story's text from its events.";
 
 /// The consumers by the snapshot that they have, the worst first.
 #[derive(Template)]
@@ -47,7 +49,7 @@ struct HolderGroup {
 impl HolderGroup {
     fn from_consumers(mut consumers: Vec<HeldSnapshot>, is_erased: bool) -> Vec<Self> {
         // A consumer that was created after an erasure cannot have the story.
-        consumers.retain(|held| !(is_erased && held.status == SnapshotStatus::Missing && held.joined_later));
+        consumers.retain(|held| !(is_erased && held.has_joined_later()));
         consumers.sort_by_cached_key(|held| (held.status, held.name.to_lowercase()));
         let groups = consumers.chunk_by(|a, b| a.status == b.status).map(|group| {
             let (label, class, explanation) = match group[0].status {
@@ -58,6 +60,7 @@ impl HolderGroup {
                     "The kill is not acknowledged, so the story may still be shown there.",
                 ),
                 SnapshotStatus::Behind => ("Behind", "warn", ""),
+                SnapshotStatus::TellByHand => ("Tell by hand", "warn", TELL_BY_HAND),
                 SnapshotStatus::Unknown if is_erased => (
                     "Not known",
                     "warn",
@@ -78,11 +81,11 @@ impl HolderGroup {
                 SnapshotStatus::NotSubscribed if is_erased => (
                     "Filtered out",
                     "plain",
-                    "They take no snapshots of the story, so they get no kill. They may have its other messages.",
+                    "They took no message of the story, and get no kill.",
                 ),
                 SnapshotStatus::NotSubscribed => ("Filtered out", "plain", ""),
             };
-            let lacks_kill = is_erased && group[0].status == SnapshotStatus::Behind;
+            let lacks_kill = is_erased && matches!(group[0].status, SnapshotStatus::Behind | SnapshotStatus::TellByHand);
             Self {
                 named: if lacks_kill { group.len() } else { NAMED },
                 label,
@@ -97,12 +100,16 @@ impl HolderGroup {
 
 /// What follows a consumer's name.
 fn remark(held: &HeldSnapshot) -> String {
-    match (held.status, &held.sequence_number) {
-        (SnapshotStatus::Behind, Some(number)) => format!(" (has snapshot {})", text::cut(number, 20)),
-        (SnapshotStatus::Behind, None) => " (an older one, or none)".to_owned(),
-        (SnapshotStatus::Missing, _) if held.joined_later => {
-            " (joined later, so only from a replay)".to_owned()
-        }
-        _ => String::new(),
+    let has = (held.status == SnapshotStatus::Behind).then(|| match &held.sequence_number {
+        Some(number) => format!("has snapshot {}", text::cut(number, 20)),
+        None => "an older one, or none".to_owned(),
+    });
+    let parts = has
+        .as_deref()
+        .into_iter()
+        .chain(held.not_routed.map(NotRoutedBecause::words));
+    match Vec::from_iter(parts).join("; ") {
+        none if none.is_empty() => none,
+        parts => format!(" ({parts})"),
     }
 }

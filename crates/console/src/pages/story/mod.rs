@@ -18,6 +18,7 @@ use storybus_core::domain::kill_notice::{SYSTEM, is_kill_notice};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory, StoryStatus};
+use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::rule;
 
 use self::changes::Changes;
@@ -70,6 +71,7 @@ struct Story<'a> {
     /// The last snapshot, if the person may read it.
     last: Option<&'a Head>,
     present: Option<Present>,
+    refused_snapshot: Option<&'a RefusedSnapshot>,
     /// Of the newest messages. Only the first page has it.
     reach: Option<Reach<'a>>,
     holders: SnapshotHolders<'a>,
@@ -82,7 +84,12 @@ struct Story<'a> {
 impl Story<'_> {
     /// The class of the note on who has the story. It is green only if every consumer has everything.
     fn delivery_class(&self) -> &'static str {
-        let classes = [self.reach.as_ref().map(Reach::class), self.holders.class()];
+        let refused = self.refused_snapshot.map(|_| "warn");
+        let classes = [
+            self.reach.as_ref().map(Reach::class),
+            self.holders.class(),
+            refused,
+        ];
         ["bad", "warn", "plain", "info", "good"]
             .into_iter()
             .find(|class| classes.contains(&Some(class)))
@@ -228,7 +235,10 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         .story
         .as_ref()
         .and_then(|story| story.named.story.state.owner());
-    let names = Names::of(v, owner.iter().map(|id| id.as_str()).collect()).await;
+    let producers = owner
+        .into_iter()
+        .chain(status.refused.iter().map(|it| &it.producer_id));
+    let names = Names::of(v, producers.map(|id| id.as_str()).collect()).await;
     let heads = history.events.entries.iter().map(|event| &event.head);
     page(
         text::cut(title.unwrap_or(v.id()), 200),
@@ -237,6 +247,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             history,
             last: last.as_ref().map(|last| &last.head),
             present,
+            refused_snapshot: status.refused.as_ref(),
             reach,
             holders: SnapshotHolders::new(v, status.consumers, history.is_erased),
             names,

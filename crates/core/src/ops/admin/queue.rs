@@ -21,8 +21,14 @@ pub struct QueueStatus {
     pub in_flight: u64,
     /// Dead letters.
     pub dead_lettered: u64,
+    /// Whether the engine has stopped counting them.
+    pub has_more_dead_letters: bool,
+    /// Dead letters that have expired lately.
+    pub expired_dead_letters: u64,
     /// How long the oldest message that is no dead letter has been in the queue.
     pub oldest_age: Option<Duration>,
+    /// In its place, where the engine cannot look into a queue: the age some minutes ago.
+    pub measured_age: Option<Duration>,
     /// Where a consumer's program in AWS finds it.
     pub url: Option<String>,
     /// Whether it keeps the archive above its size limit.
@@ -35,7 +41,9 @@ impl From<QueueStatus> for Queue {
             visible: status.visible,
             in_flight: status.in_flight,
             dead_lettered: status.dead_lettered,
-            oldest_age_seconds: status.oldest_age.map(|age| age.as_secs()),
+            more_dead_letters: status.has_more_dead_letters,
+            expired_dead_letters: Some(status.expired_dead_letters).filter(|count| *count > 0),
+            oldest_age_seconds: status.oldest_age.or(status.measured_age).map(|age| age.as_secs()),
             queue_url: status.url,
             holds_archive: status.holds_archive,
         }
@@ -96,11 +104,19 @@ impl Bus {
             .counts(key)
             .await
             .map_err(|e| refused_by_store("consumer_queue", &e))?;
+        let expired = self.ports.dead_letters.expired_lately(key).await;
         let now = self.ports.clock.now();
+        let measured_age = match counts.visible + counts.in_flight {
+            0 => None,
+            _ => self.ports.queue_control.measured_age(key, now).await,
+        };
         Ok(QueueStatus {
             visible: counts.visible,
             in_flight: counts.in_flight,
             dead_lettered: counts.dead_lettered,
+            has_more_dead_letters: counts.has_more_dead_letters,
+            expired_dead_letters: expired.map_err(|e| refused_by_store("consumer_queue", &e))?,
+            measured_age,
             oldest_age: counts.oldest_at.map(|at| at.until(now)),
             url: (self.ports.capabilities.queue_url.as_ref()).map(|url| url(&key.consumer)),
             holds_archive: self.ports.queue_control.holds_archive(key),

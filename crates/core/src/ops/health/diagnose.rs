@@ -15,9 +15,17 @@ use crate::ops::push::EndpointState;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// For a consumer that reads SQS directly there are only samples, five minutes apart.
 const PATIENCE_BY_SAMPLES: Duration = Duration::from_secs(600);
+/// CloudWatch measures once a minute, and a consumer may ask only once a minute.
+const PATIENCE_BY_METRIC: Duration = Duration::from_secs(180);
 
-/// The problems, the most urgent first.
-pub(super) fn problems(
+pub(super) struct ConsumerDiagnosis {
+    /// The most urgent first.
+    pub(super) problems: Vec<Problem>,
+    /// Whether only the measured age tells of the first problem.
+    pub(super) is_behind: bool,
+}
+
+pub(super) fn consumer(
     connection: &Connection,
     consumer: &Consumer,
     queue: &QueueStatus,
@@ -25,7 +33,7 @@ pub(super) fn problems(
     evidence: &Evidence,
     push: Option<(&EndpointState, &PushStatus)>,
     now: Millis,
-) -> Vec<Problem> {
+) -> ConsumerDiagnosis {
     let reads_sqs = consumer.reader_role_arn.is_some() && queue.url.is_some() && queue.oldest_age.is_none();
     // With messages in flight, it still has a token.
     let no_secret = connection.secrets.is_empty() && queue.in_flight == 0 && !reads_sqs && push.is_none();
@@ -38,17 +46,41 @@ pub(super) fn problems(
         .into_iter()
         .filter_map(|(has, problem)| has.then_some(problem))
         .collect();
+    let mut is_behind = false;
     if problems.is_empty() {
-        problems.extend(match push {
-            Some((endpoint, status)) => push_problem(endpoint, status, queue, evidence, now),
-            None => pull_problem(connection, consumer, queue, evidence, reads_sqs, now)
-                .map(|stall| cause(stall, consumer, oldest, evidence, now)),
-        });
+        let (seen, slow) = match push {
+            Some((endpoint, status)) => (
+                push_problem(endpoint, status, queue, evidence, now),
+                Problem::PushStalled,
+            ),
+            None => (
+                pull_problem(connection, consumer, queue, evidence, reads_sqs, now)
+                    .map(|stall| cause(stall, consumer, oldest, evidence, now)),
+                Problem::NotReading,
+            ),
+        };
+        // The bus sees no calls of a consumer that reads SQS, so it cannot tell slow from stopped.
+        let is_certain = seen.is_some() && (push.is_some() || !reads_sqs);
+        is_behind = !is_certain && is_old_by_metric(consumer, queue);
+        problems.extend(if is_behind { Some(slow) } else { seen });
     }
-    if queue.dead_lettered > 0 {
+    if queue.dead_lettered > 0 || queue.has_more_dead_letters {
         problems.push(Problem::DeadLetters);
     }
-    problems
+    ConsumerDiagnosis { problems, is_behind }
+}
+
+fn is_old_by_metric(consumer: &Consumer, queue: &QueueStatus) -> bool {
+    // If nothing waits, a program may work on its messages for their visibility timeout.
+    let patience = match queue.visible {
+        0 => PATIENCE_BY_METRIC.max(two_attempts(consumer)),
+        _ => PATIENCE_BY_METRIC,
+    };
+    queue.measured_age.is_some_and(|age| age >= patience)
+}
+
+fn two_attempts(consumer: &Consumer) -> Duration {
+    Duration::from_secs(2 * u64::from(consumer.visibility_seconds))
 }
 
 fn push_problem(
@@ -86,10 +118,9 @@ fn pull_problem(
     let (stall, patience, last_call) = if queue.in_flight == 0 {
         (Problem::NotReading, PATIENCE, evidence.received_at)
     } else {
-        let two_attempts = Duration::from_secs(2 * u64::from(consumer.visibility_seconds));
         (
             Problem::NotAcknowledging,
-            PATIENCE.max(two_attempts),
+            PATIENCE.max(two_attempts(consumer)),
             evidence.acknowledged_at,
         )
     };

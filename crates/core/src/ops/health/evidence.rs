@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use storybus_protocol::health::Depth;
+use storybus_protocol::health::{Depth, ProducerHealth};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use crate::bus::Bus;
@@ -114,13 +114,15 @@ impl Bus {
     }
 
     /// Samples the depth of all queues and counts new messages, for at most `time`. A host calls it
-    /// every few minutes.
+    /// every few minutes. Returns the producers whose refusals persist.
     ///
     /// # Errors
     ///
     /// The registry cannot be read.
-    pub async fn sample_queues(&self, time: Duration) -> Result<(), Refusal> {
+    pub async fn sample_queues(&self, time: Duration) -> Result<Vec<ProducerHealth>, Refusal> {
         let deadline = self.ports.clock.now().plus(time);
+        // An alarm depends on the traffic, so the queues must leave time for it.
+        let queues_deadline = deadline.minus(time / 2);
         let (mut workspaces, mut after) = (Vec::new(), None);
         loop {
             let page = self.tenant_list(after.as_deref(), MAX_PAGE).await?;
@@ -132,10 +134,10 @@ impl Bus {
         }
         // If the time is too short for all, it must not always be the same ones that are left out.
         workspaces.sort_by_cached_key(|_| self.fresh_token().0);
-        for workspace in &workspaces {
+        'queues: for workspace in &workspaces {
             for consumers in self.consumers_of(workspace).await?.chunks(AT_ONCE) {
-                if self.ports.clock.now() >= deadline {
-                    return Ok(());
+                if self.ports.clock.now() >= queues_deadline {
+                    break 'queues;
                 }
                 let samples = join_all(consumers.iter().map(|c| self.sample(workspace, &c.id))).await;
                 if let Some(error) = samples.into_iter().find_map(Result::err) {
@@ -143,15 +145,17 @@ impl Bus {
                 }
             }
         }
+        let mut refused = Vec::new();
         for workspace in &workspaces {
             if self.ports.clock.now() >= deadline {
                 break;
             }
-            if let Err(error) = self.sample_traffic(workspace).await {
-                tracing::warn!(%workspace, %error, "cannot count the messages of a workspace");
+            match self.sample_traffic(workspace).await {
+                Ok(producers) => refused.extend(producers),
+                Err(error) => tracing::warn!(%workspace, %error, "cannot count the messages of a workspace"),
             }
         }
-        Ok(())
+        Ok(refused)
     }
 
     /// Adds a sample if the depth has changed, so an idle bus writes nothing.

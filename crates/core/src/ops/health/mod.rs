@@ -2,10 +2,12 @@
 
 mod diagnose;
 mod evidence;
+mod open_refusals;
+mod refused_snapshots;
 mod traffic;
 
 use futures::future::try_join_all;
-use storybus_protocol::health::Health;
+use storybus_protocol::health::{Health, ProducerHealth};
 
 use super::admin::Page;
 use super::refused_by_store;
@@ -44,6 +46,28 @@ impl Bus {
         })
     }
 
+    /// The health of up to `limit` producers of a workspace after the id `after`.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    pub(crate) async fn producer_health_list(
+        &self,
+        tenant: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<ProducerHealth>, Refusal> {
+        let workspace = self.tenant_get(tenant).await?.id;
+        let page = self.producer_list(tenant, after, limit).await?;
+        let traffic = self.traffic(&[&workspace]).await?.pop().unwrap_or_default();
+        let now = self.ports.clock.now();
+        let entries = page.entries.iter().map(|it| traffic.producer_health(it, now));
+        Ok(Page {
+            entries: entries.collect(),
+            next: page.next,
+        })
+    }
+
     /// The health of a consumer.
     ///
     /// # Errors
@@ -67,8 +91,10 @@ impl Bus {
         let endpoint = self.endpoint_of(connection).await.map_err(refused)?;
         let push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
         let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports.clock.now());
+        let diagnosis = diagnose::consumer(connection, consumer, &queue, oldest, &evidence, pushed, now);
         Ok(Health {
-            problems: diagnose::problems(connection, consumer, &queue, oldest, &evidence, pushed, now),
+            problems: diagnosis.problems,
+            behind: diagnosis.is_behind,
             push,
             client_id: key.consumer,
             tenant: key.workspace,

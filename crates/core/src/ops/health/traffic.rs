@@ -1,23 +1,27 @@
-//! What producers have sent lately, and which of them have fallen silent.
+//! What producers have sent lately, and which of them are silent or refused.
 //!
 //! A publish counts nothing. The sampler adds what is new in the archive and in the log of refusals to a
 //! memo, and a reader adds what has come since.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use storybus_protocol::health::ProducerHealth;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
+use super::open_refusals::{OpenRefusals, persists};
 use crate::bus::Bus;
 use crate::domain::archived::{Order, TimeRange};
+use crate::domain::connection::Connection;
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
 use crate::ports::StoreError;
+use crate::ports::activity::ACTIVITY_RETENTION;
 use crate::ports::archive::HeadQuery;
 
 /// How far back messages are counted.
@@ -37,6 +41,11 @@ const REGULAR: u64 = 10;
 const LEAST_SILENCE: Duration = Duration::from_secs(600);
 /// How long a producer's longest pause counts, and how long a silent one is remembered.
 const MEMORY: Duration = Duration::from_secs(8 * 24 * 3600);
+/// An archive that lags may give a snapshot a later time than the refusal that followed it.
+const ARCHIVE_SKEW: Duration = Duration::from_secs(2);
+
+/// When each story's last snapshot of a range was published, by the story's digest.
+type SnapshotTimes = HashMap<[u8; 16], Millis>;
 
 /// The messages of [`TRAFFIC_STEP`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +104,8 @@ pub struct Traffic {
     /// Before this time there were more messages than could be counted.
     pub uncounted_until: Option<Millis>,
     counted_until: Millis,
+    #[serde(default)]
+    open_refusals: OpenRefusals,
 }
 
 impl Traffic {
@@ -104,9 +115,20 @@ impl Traffic {
         Millis(at.0 - at.0.rem_euclid(STEP_MILLIS))
     }
 
-    /// Whether a producer has been quiet for twice its longest pause, and for ten minutes at least.
+    /// The health of one of its producers.
     #[must_use]
-    pub fn is_silent(&self, producer: &ConnectionId, now: Millis) -> bool {
+    pub fn producer_health(&self, producer: &Connection, now: Millis) -> ProducerHealth {
+        let mut health = ProducerHealth::new(producer.id.clone(), producer.name.clone());
+        health.last_accepted_at = self.producers.get(&producer.id).and_then(|it| it.accepted_at);
+        if !producer.disabled {
+            health.silent = self.is_silent(&producer.id, now);
+            health.refusals = self.open_refusals.producers.get(&producer.id).cloned();
+        }
+        health
+    }
+
+    /// Whether a producer has been quiet for twice its longest pause, and for ten minutes at least.
+    fn is_silent(&self, producer: &ConnectionId, now: Millis) -> bool {
         self.producers.get(producer).is_some_and(|rhythm| {
             let usual = LEAST_SILENCE.max(Duration::from_secs(2 * rhythm.pause_seconds));
             let since = rhythm.accepted_at.max(self.uncounted_until);
@@ -127,6 +149,9 @@ impl Traffic {
         }
         self.producers
             .retain(|_, it| it.accepted_at.max(it.refused_at) > Some(now.minus(MEMORY)));
+        let open = &mut self.open_refusals;
+        open.producers.retain(|id, _| self.producers.contains_key(id));
+        open.forget_old_stories(now);
     }
 }
 
@@ -157,22 +182,57 @@ impl Bus {
         Ok(all)
     }
 
-    /// Writes only if something was sent, so an idle bus writes nothing.
-    pub(super) async fn sample_traffic(&self, workspace: &WorkspaceId) -> Result<(), StoreError> {
+    /// The open refusals for a list of stories. It reads no accepted messages, so only its stories are
+    /// up to date.
+    pub(super) async fn open_refusals(&self, workspace: &WorkspaceId) -> Result<OpenRefusals, StoreError> {
+        let clock = &*self.ports.clock;
+        let mut traffic = self.sampled_traffic(workspace).await?;
+        let range = self.uncounted(&traffic, Millis(clock.now().0 + 1));
+        let mut scan = Scan::within(clock, 4 * CHUNK, Duration::from_millis(40));
+        self.count_refused(workspace, &mut traffic, range, &mut scan)
+            .await?;
+        Ok(traffic.open_refusals)
+    }
+
+    /// Returns the producers whose refusals persist. Writes only if something was sent, so an idle bus
+    /// writes nothing.
+    pub(super) async fn sample_traffic(
+        &self,
+        workspace: &WorkspaceId,
+    ) -> Result<Vec<ProducerHealth>, StoreError> {
         let (clock, mut traffic) = (&*self.ports.clock, self.sampled_traffic(workspace).await?);
         let (mut scan, now) = (Scan::within(clock, SAMPLED, SAMPLING), clock.now());
-        if !self
-            .count(workspace, &mut traffic, now.minus(LAG), &mut scan)
-            .await?
-        {
-            return Ok(());
-        }
+        let counted = self.count(workspace, &mut traffic, now.minus(LAG), &mut scan);
+        let has_changed = counted.await?;
         traffic.forget_old(now);
-        let memo = serde_json::json!(traffic).to_string();
-        self.ports
-            .memos
-            .put(&key(workspace), &memo, now.plus(MEMORY))
-            .await
+        if has_changed {
+            let memo = serde_json::json!(traffic).to_string();
+            let expires_at = now.plus(ACTIVITY_RETENTION);
+            self.ports.memos.put(&key(workspace), &memo, expires_at).await?;
+        }
+        let mut refused = Vec::new();
+        for (id, streak) in &traffic.open_refusals.producers {
+            if persists(streak, now)
+                && let Some(producer) = self.ports.connections.get(id).await?
+            {
+                refused.push(traffic.producer_health(&producer, now));
+            }
+        }
+        refused.retain(|health| health.refusals.is_some());
+        Ok(refused)
+    }
+
+    /// The time before `to` that the sampler has not counted.
+    fn uncounted(&self, traffic: &Traffic, to: Millis) -> TimeRange {
+        // A remote archive costs requests for each hour. Only one machine stops its sampler for days.
+        let reach = match self.ports.capabilities.snapshots_lag {
+            true => TRAFFIC_HISTORY,
+            false => MEMORY,
+        };
+        TimeRange {
+            from: traffic.counted_until.max(to.minus(reach)),
+            to,
+        }
     }
 
     async fn sampled_traffic(&self, workspace: &WorkspaceId) -> Result<Traffic, StoreError> {
@@ -191,13 +251,19 @@ impl Bus {
         to: Millis,
         scan: &mut Scan<'_>,
     ) -> Result<bool, StoreError> {
-        let from = traffic.counted_until.max(to.minus(TRAFFIC_HISTORY));
-        if from >= to {
+        let range = self.uncounted(traffic, to);
+        if range.from >= to {
             return Ok(false);
         }
-        let range = TimeRange { from, to };
-        let accepted = self.count_accepted(workspace, traffic, range, scan).await?;
+        let mut snapshots = SnapshotTimes::new();
+        let accepted = self
+            .count_accepted(workspace, traffic, &mut snapshots, range, scan)
+            .await?;
         let refused = self.count_refused(workspace, traffic, range, scan).await?;
+        let skew = ARCHIVE_SKEW * u32::from(self.ports.capabilities.snapshots_lag);
+        for (story, at) in snapshots {
+            traffic.open_refusals.close_story(story, at.minus(skew));
+        }
         traffic.counted_until = to;
         Ok(accepted || refused)
     }
@@ -206,6 +272,7 @@ impl Bus {
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
+        snapshots: &mut SnapshotTimes,
         range: TimeRange,
         scan: &mut Scan<'_>,
     ) -> Result<bool, StoreError> {
@@ -218,6 +285,11 @@ impl Bus {
             let last = heads
                 .get(CHUNK - 1)
                 .map(|head| (head.position.clone(), head.published_at));
+            for head in heads.iter().filter(|head| head.attributes.is_snapshot()) {
+                if let Some(story) = head.about.story {
+                    snapshots.entry(story).or_insert(head.published_at);
+                }
+            }
             sent.extend(
                 heads
                     .into_iter()
@@ -236,6 +308,7 @@ impl Bus {
         let (any, uncounted_until) = (!sent.is_empty(), traffic.uncounted_until);
         for (at, producer) in sent.into_iter().rev() {
             traffic.step(at).accepted += 1;
+            traffic.open_refusals.producers.remove(&producer);
             traffic
                 .producers
                 .entry(producer)
@@ -266,6 +339,11 @@ impl Bus {
                 any = true;
                 let rhythm = traffic.producers.entry(refused.producer.clone()).or_default();
                 rhythm.refused_at = rhythm.refused_at.max(Some(refused.at));
+                // A message that was not counted may have followed it.
+                if Some(refused.at) > rhythm.accepted_at.max(traffic.uncounted_until) {
+                    traffic.open_refusals.add_to_streak(&refused);
+                }
+                traffic.open_refusals.add_to_story(&refused);
                 let step = traffic.step(refused.at);
                 step.refused += 1;
                 for rule in refused.rules {

@@ -10,10 +10,10 @@ use super::trace::{Audience, Delivery, DeliveryState};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Role};
-use crate::domain::filter::Filter;
+use crate::domain::filter::{Filter, FilterList};
 use crate::domain::job::{Job, JobState, Work};
 use crate::domain::kill_notice::is_kill_notice;
-use crate::domain::record::StoryKey;
+use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
@@ -29,6 +29,8 @@ pub enum SnapshotStatus {
     Missing,
     /// It lacks the last snapshot.
     Behind,
+    /// It gets no kill of an erased story, and may have the story's events.
+    TellByHand,
     /// Its queue no longer tells, or the last snapshot is not in the archive.
     Unknown,
     /// The last snapshot was put into its queue. The engine cannot see acknowledgements.
@@ -37,6 +39,50 @@ pub enum SnapshotStatus {
     Current,
     /// Its filter leaves the story's snapshots out.
     NotSubscribed,
+}
+
+/// Why the bus did not put a story's last snapshot into a consumer's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NotRoutedBecause {
+    /// The consumer was created later.
+    JoinedLater,
+    /// Its filter takes no snapshots.
+    MessageType,
+    /// Its filter has other topics.
+    Topic,
+    /// Its filter has other sources.
+    Source,
+    /// Its filter has changed since.
+    FormerFilter,
+}
+
+impl NotRoutedBecause {
+    fn from_consumer(client: &Connection, snapshot: &Head) -> Self {
+        let Role::Consumer(consumer) = &client.role else {
+            return Self::MessageType;
+        };
+        if client.created_at > snapshot.published_at {
+            return Self::JoinedLater;
+        }
+        match consumer.filter.first_mismatch(&snapshot.attributes) {
+            Some(FilterList::MessageTypes) => Self::MessageType,
+            Some(FilterList::TopicPrefixes) => Self::Topic,
+            Some(FilterList::Sources) => Self::Source,
+            None => Self::FormerFilter,
+        }
+    }
+
+    /// What the console and the command line say after the consumer's name.
+    #[must_use]
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::JoinedLater => "joined later, so only from a replay",
+            Self::MessageType => "its filter no longer takes snapshots",
+            Self::Topic => "its filter leaves out the topic of the last snapshot",
+            Self::Source => "its filter leaves out the source of the last snapshot",
+            Self::FormerFilter => "its former filter left out the last snapshot, so only from a replay",
+        }
+    }
 }
 
 /// A consumer with what it has of a story.
@@ -50,8 +96,16 @@ pub struct HeldSnapshot {
     pub status: SnapshotStatus,
     /// The number of the snapshot that it has, if that is known.
     pub sequence_number: Option<String>,
-    /// Whether it was created after the last snapshot, so that only a replay delivers that.
-    pub joined_later: bool,
+    /// Why it lacks the last snapshot, if that never entered its queue.
+    pub not_routed: Option<NotRoutedBecause>,
+}
+
+impl HeldSnapshot {
+    /// Whether it has no snapshot, and was created after the last one.
+    #[must_use]
+    pub fn has_joined_later(&self) -> bool {
+        self.status == SnapshotStatus::Missing && self.not_routed == Some(NotRoutedBecause::JoinedLater)
+    }
 }
 
 /// What became of one snapshot at one consumer. Of several deliveries, the greatest counts.
@@ -122,13 +176,34 @@ fn held_snapshot(
         None if may_have_earlier => (SnapshotStatus::Behind, None),
         None => (SnapshotStatus::Missing, None),
     };
+    let lacks_last = matches!(status, SnapshotStatus::Missing | SnapshotStatus::Behind);
+    let not_routed = outcomes
+        .first()
+        .filter(|(_, outcome)| lacks_last && *outcome == NotRouted);
     HeldSnapshot {
         consumer: client.id.clone(),
         name: client.name.clone(),
         status,
         sequence_number: head.and_then(|head| head.about.sequence_number.clone()),
-        joined_later: last.is_some_and(|last| client.created_at > last.published_at),
+        not_routed: not_routed.map(|(last, _)| NotRoutedBecause::from_consumer(client, last)),
     }
+}
+
+/// Whether a consumer may have the events of an erased story. Its erasures know; without them, the
+/// filter decides.
+fn may_have_events(client: &Connection, key: &StoryKey, jobs: &[Job]) -> bool {
+    let lists = jobs.iter().filter_map(|job| match &job.work {
+        Work::Erasure(erasure) if story_digest(&erasure.story_id) == key.digest => {
+            Some(&erasure.tell_by_hand)
+        }
+        _ => None,
+    });
+    let by_filter = || client.ever_had_filter(Filter::takes_events);
+    let found = lists.map(|list| {
+        list.as_ref()
+            .map_or_else(by_filter, |ids| ids.contains(&client.id))
+    });
+    found.max().unwrap_or_else(by_filter)
 }
 
 impl Bus {
@@ -183,8 +258,16 @@ impl Bus {
             let may_miss_its_replay = jobs
                 .get(MAX_JOBS - 1)
                 .is_some_and(|oldest| oldest.created_at >= client.created_at);
-            if held.status == SnapshotStatus::Missing && held.joined_later && may_miss_its_replay {
+            if held.has_joined_later() && may_miss_its_replay {
                 held.status = SnapshotStatus::Unknown;
+                held.not_routed = None;
+            }
+            let gets_no_kill = story.story.state.is_erased() && held.status == SnapshotStatus::NotSubscribed;
+            let existed_then = own
+                .first()
+                .is_some_and(|(kill, _)| client.created_at <= kill.published_at);
+            if gets_no_kill && existed_then && may_have_events(client, key, &jobs) {
+                held.status = SnapshotStatus::TellByHand;
             }
             held
         });

@@ -15,7 +15,7 @@ mod trace;
 pub use activity::{Activity, ActivityPage, ActivityQuery};
 pub use changed_stories::{ChangedStory, StoryFilter};
 pub use dead_letters::DeadLetterPage;
-pub use held_snapshots::{HeldSnapshot, SnapshotStatus};
+pub use held_snapshots::{HeldSnapshot, NotRoutedBecause, SnapshotStatus};
 pub use refusals::{RuleCount, RuleCounts};
 pub use stories::{StoryTimeline, TimelinePage, TitledStory};
 pub use story_history::{Neighbours, StoryEvent, StoryHistory};

@@ -26,6 +26,8 @@ const BODIES_AT_ONCE: usize = 25;
 const MAX_OPEN: usize = 1000;
 const MAX_DECISIONS: usize = 500;
 const MAX_SNAPSHOTS: usize = 20;
+/// A hold that blocks more is cleared only as a whole.
+const MAX_BLOCKED: usize = 20;
 /// Fewer new messages are cheaper to read again than to save.
 const MIN_SAVED: u64 = 20;
 /// Unless finding them took this long.
@@ -43,13 +45,74 @@ pub(super) struct OpenEntry {
     pub(super) is_hold: bool,
     ordinal: u64,
     pub(super) position: String,
+    /// Of a hold, until decisions have cleared it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) uncleared: Option<UnclearedHold>,
+}
+
+/// What a decision must be about to clear a hold. Ids are digests.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct UnclearedHold {
+    message: MessageId,
+    /// A warning's scope, or a link.
+    scope: u64,
+    /// What it blocks, each with whether a decision has cleared it.
+    blocked: BTreeMap<u64, bool>,
+    is_overridable: bool,
+}
+
+/// Some systems write an id as `asset:ID`.
+fn target_digest(id: &str) -> u64 {
+    let bare = ["asset:", "link:", "telling:"]
+        .iter()
+        .find_map(|kind| id.strip_prefix(kind));
+    let digest = story_digest(bare.unwrap_or(id));
+    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
+}
+
+impl UnclearedHold {
+    fn from_payload(message: MessageId, payload: Value<'_>) -> Self {
+        let scope = payload.get("scope").or(payload.get("link_id"));
+        let blocks = payload.get("blocks").and_then(Value::as_array);
+        let ids = blocks.iter().flat_map(|ids| ids.iter()).filter_map(Value::as_str);
+        let mut blocked: BTreeMap<_, _> = ids.map(|id| (target_digest(id), false)).collect();
+        if blocked.len() > MAX_BLOCKED {
+            blocked.clear();
+        }
+        Self {
+            message,
+            scope: target_digest(scope.and_then(Value::as_str).unwrap_or_default()),
+            blocked,
+            is_overridable: payload.get("non_overridable").and_then(Value::as_bool) != Some(true),
+        }
+    }
+
+    /// Applies a decision, and says whether the whole hold is cleared now.
+    fn apply(&mut self, action: &str, target: u64, cause: Option<MessageId>) -> bool {
+        if action != "CLEARED" && !(action == "OVERRIDDEN" && self.is_overridable) {
+            return false;
+        }
+        match self.blocked.get_mut(&target) {
+            Some(is_cleared) => {
+                *is_cleared = true;
+                self.blocked.values().all(|is_cleared| *is_cleared)
+            }
+            None => target == self.scope || cause == Some(self.message),
+        }
+    }
+}
+
+/// What a decision keeps from the audience, the most serious last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Restriction {
+    Withheld,
+    Suppressed,
 }
 
 /// The last decision about an asset, a link or a telling. The most urgent one is the greatest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct DecisionEntry {
-    /// Whether it suppresses or withholds.
-    restricts: bool,
+    pub(super) restriction: Option<Restriction>,
     at: Millis,
     ordinal: u64,
     pub(super) position: String,
@@ -107,7 +170,8 @@ impl StoryIndex {
     }
 
     /// Systems publish with different delays, so the last decision is the one that was recorded last.
-    fn add_decision(&mut self, head: &Head, payload: Value<'_>) -> Option<()> {
+    fn add_decision(&mut self, head: &Head, envelope: Value<'_>) -> Option<()> {
+        let payload = envelope.get("payload")?;
         let (target, action) = (payload.get("target")?, payload.get("action")?.as_str()?);
         let key = subject_key(&["kind", "id"].map(|name| target.get(name).and_then(Value::as_str)));
         let recorded_at = payload
@@ -115,7 +179,11 @@ impl StoryIndex {
             .and_then(Value::as_str)
             .and_then(ceil_millis);
         let entry = DecisionEntry {
-            restricts: matches!(action, "SUPPRESSED" | "WITHHELD"),
+            restriction: match action {
+                "SUPPRESSED" => Some(Restriction::Suppressed),
+                "WITHHELD" => Some(Restriction::Withheld),
+                _ => None,
+            },
             // A time in the future would hide every later decision.
             at: recorded_at.map_or(head.published_at, |at| head.published_at.min(Millis(at))),
             ordinal: self.messages,
@@ -123,6 +191,13 @@ impl StoryIndex {
         };
         if self.decisions.get(&key).is_none_or(|last| last.at <= entry.at) {
             self.decisions.insert(key, entry);
+            let target = target_digest(target.get("id")?.as_str()?);
+            let cause = envelope
+                .get("causation_id")
+                .and_then(|id| id.as_str()?.parse().ok());
+            for open in self.open.values_mut() {
+                open.uncleared.take_if(|hold| hold.apply(action, target, cause));
+            }
         }
         if self.decisions.len() > MAX_DECISIONS {
             let least = self.decisions.iter().min_by_key(|(_, entry)| *entry)?.0.clone();
@@ -137,7 +212,7 @@ impl StoryIndex {
         let payload = document.root().get("payload")?;
         let text = |name| payload.get(name).and_then(Value::as_str);
         let (subject, state) = match event.head.attributes.message_type.as_str() {
-            DECISION => return self.add_decision(&event.head, payload),
+            DECISION => return self.add_decision(&event.head, document.root()),
             WARNING => (
                 [text("skill_id"), text("rule_id"), text("scope")],
                 text("severity")?,
@@ -149,8 +224,10 @@ impl StoryIndex {
         if state == "CLEARED" {
             return self.open.remove(&key).map(drop);
         }
+        let is_hold = matches!(state, "hold" | "BLOCKED");
         let entry = OpenEntry {
-            is_hold: matches!(state, "hold" | "BLOCKED"),
+            is_hold,
+            uncleared: is_hold.then(|| UnclearedHold::from_payload(event.head.message_id, payload)),
             ordinal: self.messages,
             position: event.head.position.0.clone(),
         };
@@ -191,7 +268,11 @@ impl Bus {
                         named.begun_at.unwrap_or_default(),
                         named.story.state.epoch().unwrap_or_default(),
                     );
-                    format!("story-index/{}/{digest:x}/{}/{epoch}", key.workspace, begun_at.0)
+                    // The number changes with the form of the memo.
+                    format!(
+                        "story-index-2/{}/{digest:x}/{}/{epoch}",
+                        key.workspace, begun_at.0
+                    )
                 }),
         );
         let stored = self.ports.memos.get(&memo).await?.pop().flatten();

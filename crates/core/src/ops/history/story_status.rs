@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
 use super::StoryDetail;
 use super::held_snapshots::HeldSnapshot;
+use super::story_index::Restriction;
 use super::trace::{Audience, DeliveryState};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head, Position};
@@ -37,6 +39,8 @@ const BEHIND_AFTER: Duration = Duration::from_secs(60);
 pub struct OpenEvent {
     /// Whether it is a skill's hold or a blocked link.
     pub is_hold: bool,
+    /// Whether it is a hold that later decisions have cleared.
+    pub is_cleared: bool,
     /// Absent if it has left the archive.
     pub message: Option<Archived>,
 }
@@ -59,6 +63,8 @@ pub enum OpenEventsGap {
 pub struct StoryStatus {
     /// Whether the story is erased. Its last snapshot is the kill then.
     pub is_erased: bool,
+    /// The refusal of its newest snapshot.
+    pub refused: Option<RefusedSnapshot>,
     /// Empty if the story has no snapshot.
     pub consumers: Vec<HeldSnapshot>,
     /// Holds first, then the newest. Not for viewers.
@@ -77,8 +83,14 @@ pub struct StoryStatus {
 /// Why a list marks a story.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoryTrouble {
-    /// It has a skill's hold or a blocked link. Not for viewers.
+    /// Its newest snapshot was refused.
+    Refused,
+    /// It has a skill's hold or a blocked link that no decision has cleared. Not for viewers.
     Hold,
+    /// The last decision about an asset, a link or a telling suppresses it. Not for viewers.
+    Suppressed,
+    /// Such a decision withholds it, and none suppresses. Not for viewers.
+    Withheld,
     /// One of its messages is a dead letter.
     DeadLetter,
     /// Its last snapshot has waited in a queue for a minute.
@@ -130,7 +142,11 @@ impl Bus {
                 .await
                 .map_err(refused)?;
         }
-        let mut status = StoryStatus::default();
+        let refusals = self.refused_snapshots(&key.workspace, &[key.digest]).await;
+        let mut status = StoryStatus {
+            refused: refusals.map_err(refused)?.pop().flatten(),
+            ..StoryStatus::default()
+        };
         if let Some(story) = &story {
             status.is_erased = story.story.state.is_erased();
             status.consumers = self.held_snapshots(&key, story, &index).await?;
@@ -156,6 +172,7 @@ impl Bus {
             let message = self.ports.archive.get(workspace, &Position(entry.position)).await;
             message.map(|message| OpenEvent {
                 is_hold: entry.is_hold,
+                is_cleared: entry.is_hold && entry.uncleared.is_none(),
                 message,
             })
         });
@@ -188,7 +205,10 @@ impl Bus {
         if stories.is_empty() {
             return Ok(Vec::new());
         }
-        let (workspace, began) = (self.tenant_get(tenant).await?.id, self.ports.clock.now());
+        let workspace = self.tenant_get(tenant).await?.id;
+        let began = self.ports.clock.now();
+        let refusals = self.refused_snapshots(&workspace, stories).await;
+        let refusals = refusals.map_err(|e| refused_by_store("story_troubles", &e))?;
         let audience = self.audience(workspace.clone()).await?;
         let mut archive_end = None;
         if !self.ports.capabilities.snapshots_lag {
@@ -224,6 +244,9 @@ impl Bus {
                 .contains(digest)
                 .then_some(StoryTrouble::DeadLetter);
             troubles.push(dead.into_iter().chain([StoryTrouble::NotChecked]).collect());
+        }
+        for (troubles, refusal) in troubles.iter_mut().zip(refusals) {
+            troubles.splice(..0, refusal.map(|_| StoryTrouble::Refused));
         }
         Ok(troubles)
     }
@@ -294,11 +317,17 @@ impl Bus {
                     && matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight);
             }
         }
+        let may_read = search.detail == StoryDetail::Content;
+        let is_held = index.open.values().any(|entry| entry.uncleared.is_some());
+        let restrictions = index.decisions.values().filter_map(|entry| entry.restriction);
+        let restriction = restrictions.max().filter(|_| may_read);
         let troubles = [
+            (may_read && is_held, StoryTrouble::Hold),
             (
-                search.detail == StoryDetail::Content && index.open.values().any(|entry| entry.is_hold),
-                StoryTrouble::Hold,
+                restriction == Some(Restriction::Suppressed),
+                StoryTrouble::Suppressed,
             ),
+            (restriction == Some(Restriction::Withheld), StoryTrouble::Withheld),
             (is_dead, StoryTrouble::DeadLetter),
             (is_behind, StoryTrouble::ConsumerBehind),
             (!index.is_complete, StoryTrouble::NotChecked),

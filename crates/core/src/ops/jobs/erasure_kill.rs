@@ -35,6 +35,11 @@ impl Bus {
         if let Some(earlier) = self.earlier_kill(key, &erasure.story_id).await? {
             survey.add_number(&earlier.sequence_number);
         }
+        let mut consumers = self.read_consumers(&key.workspace).await?;
+        let with_events = consumers.iter().filter(|it| survey.events_may_have_reached(it));
+        let tell_by_hand = erasure
+            .tell_by_hand
+            .insert(with_events.map(|it| it.id.clone()).collect());
         let (Some(named), Some(number), Some(correlation)) =
             (&survey.story, &survey.highest_number, survey.last_correlation)
         else {
@@ -47,7 +52,6 @@ impl Bus {
         };
         let (state, now) = (&named.story.state, self.ports.clock.now());
         let updated_at = (state.updated_at().and_then(ceil_millis)).map_or(now, |at| now.max(Millis(at)));
-        let mut consumers = self.read_consumers(&key.workspace).await?;
         let (topic, source) = route
             .map(|route| (kill_topic(&route.topic, &consumers), route.system_id))
             .unzip();
@@ -59,6 +63,7 @@ impl Bus {
         });
         consumers.retain(|it| survey.may_have_reached(it) || state.kill_recipients().contains(&it.id));
         erasure.recipients = consumers.into_iter().map(|consumer| consumer.id).collect();
+        tell_by_hand.retain(|id| !erasure.recipients.contains(id));
         Ok(())
     }
 

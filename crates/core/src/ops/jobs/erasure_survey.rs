@@ -8,7 +8,7 @@ use storybus_protocol::id::CorrelationId;
 
 use crate::Bus;
 use crate::domain::archived::Order;
-use crate::domain::connection::{Connection, Role};
+use crate::domain::connection::Connection;
 use crate::domain::filter::Filter;
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::message::Attributes;
@@ -42,6 +42,8 @@ pub(super) struct StorySurvey {
     routes: BTreeMap<(String, String), Attributes>,
     /// Whether `routes` covers every snapshot that was ever published.
     has_all_routes: bool,
+    /// One event for each type, topic and source.
+    event_routes: BTreeMap<(String, String, String), Attributes>,
     messages: u64,
     is_complete: bool,
 }
@@ -68,18 +70,26 @@ impl StorySurvey {
     /// Whether a present or former filter passes one of the snapshots. The consumer's age does not
     /// matter, because a replay delivers earlier snapshots.
     pub(super) fn may_have_reached(&self, client: &Connection) -> bool {
-        let Role::Consumer(consumer) = &client.role else {
-            return false;
-        };
-        let passes = |filter: &Filter| {
+        client.ever_had_filter(|filter| {
             if self.has_all_routes {
                 return self.routes.values().any(|snapshot| filter.matches(snapshot));
             }
             let types = &filter.message_types;
             types.is_empty() || types.iter().any(|pattern| pattern.matches("story.context"))
+        })
+    }
+
+    /// The same for the story's other messages.
+    pub(super) fn events_may_have_reached(&self, client: &Connection) -> bool {
+        // Events with a later correlation id were not read.
+        let has_all_events = match self.story {
+            Some(_) => self.has_all_routes && self.correlations.len() <= 1,
+            None => self.is_complete,
         };
-        let mut former = consumer.former_filters.iter();
-        passes(&consumer.filter) || former.any(|former| former.filter.as_ref().is_none_or(passes))
+        client.ever_had_filter(|filter: &Filter| match has_all_events {
+            true => self.event_routes.values().any(|event| filter.matches(event)),
+            false => filter.takes_events(),
+        })
     }
 }
 
@@ -148,6 +158,13 @@ impl Bus {
             {
                 survey.messages += u64::from(!is_kill_notice(&head.attributes));
                 if !head.attributes.is_snapshot() {
+                    let event = head.attributes;
+                    let route = (
+                        event.message_type.clone(),
+                        event.topic.clone(),
+                        event.system_id.clone(),
+                    );
+                    survey.event_routes.insert(route, event);
                     continue;
                 }
                 let (attributes, number) = (head.attributes, head.about.sequence_number.as_deref());

@@ -262,18 +262,20 @@ fn weight(job: &Job) -> usize {
             message_types,
             story_ids,
             correlation_ids,
+            event_correlations,
             ..
         } => {
             let stories: usize = story_ids.iter().map(|id| id.len() + 3).sum();
-            stories + ID * (correlation_ids.len() + message_types.len())
+            stories + ID * (correlation_ids.len() + event_correlations.len() + message_types.len())
         }
         Work::Latest(latest) => {
             let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();
             stories + ID * (latest.correlation_ids.len() + 4 * latest.doubtful.len())
         }
         Work::Erasure(erasure) => {
-            erasure.story_id.len()
-                + ID * (erasure.correlation_ids.len() + erasure.recipients.len() + erasure.told.len())
+            let by_hand = erasure.tell_by_hand.as_ref().map_or(0, Vec::len);
+            let consumers = erasure.recipients.len() + erasure.told.len() + by_hand;
+            erasure.story_id.len() + ID * (erasure.correlation_ids.len() + consumers)
         }
     };
     600 + lists

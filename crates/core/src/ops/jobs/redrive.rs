@@ -149,16 +149,15 @@ impl Bus {
         let consumer = self.consumer_get(tenant, consumer).await?;
         let chosen = members.chosen();
         let total = match &chosen {
-            Some(chosen) => u64::try_from(chosen.len()).unwrap_or(u64::MAX),
+            Some(chosen) => u64::try_from(chosen.len()).ok(),
             None => {
                 let queue = QueueKey {
                     workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
                     consumer: consumer.id.clone(),
                 };
                 let counts = self.ports.queues.counts(&queue).await;
-                counts
-                    .map_err(|e| refused_by_store("redrive_start", &e))?
-                    .dead_lettered
+                let counts = counts.map_err(|e| refused_by_store("redrive_start", &e))?;
+                (!counts.has_more_dead_letters).then_some(counts.dead_lettered)
             }
         };
         let mut filter = members.filter();
@@ -170,7 +169,7 @@ impl Bus {
             skip_outdated: members.skip_outdated.unwrap_or_default(),
         };
         let now = self.ports.clock.now();
-        self.delivery_start(actor, &consumer, work, Some(total), details(members), now)
+        self.delivery_start(actor, &consumer, work, total, details(members), now)
             .await
     }
 }

@@ -1,7 +1,9 @@
 //! REPLAY: archived messages into one queue again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use storybus_protocol::Violation;
 use storybus_protocol::admin::ReplayMembers;
 use storybus_protocol::id::CorrelationId;
@@ -15,12 +17,18 @@ use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
 use crate::ops::admin::{Actor, details, limits, refuse_faults};
 use crate::ops::refused_by_store;
+use crate::ops::story::story_key;
 
 /// The most entries of each list of a replay.
 pub const MAX_SELECTED: usize = 100;
 
 /// How much older than the archive a range may begin: `30 days ago` was a moment before the request came.
 const GRACE: Duration = Duration::from_secs(60);
+/// How long the snapshots of a story are searched for its correlation ids, and for how many stories at a time.
+const SURVEY_TIME: Duration = Duration::from_secs(1);
+const SURVEYS_AT_ONCE: usize = 20;
+/// A job must fit a DynamoDB item.
+const MAX_EVENT_CORRELATIONS: usize = 1000;
 
 /// Everything that is wrong with a replay, as far as no clock tells.
 #[must_use]
@@ -30,6 +38,9 @@ pub fn replay_faults(members: &ReplayMembers) -> Vec<Violation> {
     const NOT_WITH_LATEST: &str = "cannot be combined with `latest`";
     if is_latest && members.message_types.is_some() {
         faults.push(limits::fault("/message_types", NOT_WITH_LATEST));
+    }
+    if is_latest && members.with_events == Some(true) {
+        faults.push(limits::fault("/with_events", NOT_WITH_LATEST));
     }
     if !is_latest && members.skip_ended == Some(true) {
         faults.push(limits::fault("/skip_ended", "needs `latest`"));
@@ -172,6 +183,10 @@ impl Bus {
             return Err(Refusal::request_invalid("/from", why));
         }
         let work = Work::Replay {
+            event_correlations: match members.with_events {
+                Some(true) => self.correlations_of_stories(tenant, &story_ids).await?,
+                _ => Vec::new(),
+            },
             from,
             to: to.min(now),
             message_types: limits::parsed(members.message_types.as_deref().unwrap_or_default()),
@@ -179,6 +194,28 @@ impl Bus {
             correlation_ids,
         };
         Ok((consumer, work))
+    }
+
+    async fn correlations_of_stories(
+        &self,
+        tenant: &str,
+        story_ids: &[String],
+    ) -> Result<Vec<CorrelationId>, Refusal> {
+        let workspace = self.tenant_get(tenant).await?;
+        let keys: Vec<_> = story_ids.iter().map(|id| story_key(&workspace, id)).collect();
+        let mut correlations = BTreeSet::new();
+        for keys in keys.chunks(SURVEYS_AT_ONCE) {
+            let surveys = try_join_all(keys.iter().map(|key| self.survey_story(key, SURVEY_TIME))).await;
+            let surveys = surveys.map_err(|e| refused_by_store("survey_story", &e))?;
+            correlations.extend(surveys.into_iter().flat_map(|survey| survey.correlations));
+        }
+        if correlations.len() > MAX_EVENT_CORRELATIONS {
+            let why = format!(
+                "have more than {MAX_EVENT_CORRELATIONS} correlation ids; replay fewer stories at a time"
+            );
+            return Err(Refusal::request_invalid("/story_ids", why));
+        }
+        Ok(correlations.into_iter().collect())
     }
 
     /// From when on the topic applies the consumer's filter to every message. `None` if it always had none.

@@ -143,7 +143,10 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     }
     let judgement = StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now);
     if !judgement.refused.is_empty() {
-        return Step::Refuse(Refusal::of(RefusalKind::Conflict, judgement.refused));
+        return Step::Refuse(Refusal {
+            is_outdated: last.is_some_and(|last| last.replaces(snapshot.payload)),
+            ..Refusal::of(RefusalKind::Conflict, judgement.refused)
+        });
     }
     let mut tolerated = message.tolerated.clone();
     tolerated.extend(judgement.tolerated);

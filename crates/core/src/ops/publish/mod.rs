@@ -87,6 +87,15 @@ impl Bus {
         published.map_err(|refusal| noted(Some(text.document.root()), refusal))
     }
 
+    /// Lists a publish in the activity that was refused before its messages were read, and returns
+    /// the refusal.
+    #[must_use]
+    pub fn note_unread_publish(&self, caller: &Caller, refusal: Refusal) -> Refusal {
+        let now = self.ports.clock.now();
+        self.ports.activity.note(refused::of(caller, None, &refusal, now));
+        refusal
+    }
+
     /// The answer that a publish would get. Writes nothing, and does not wait for other attempts.
     ///
     /// # Errors

@@ -54,5 +54,6 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
         correlation_id: text(member("correlation_id")),
         system_id: text(within("originating_system", "system_id")),
         story_id: text(within("payload", "story_id")),
+        is_outdated: refusal.is_outdated,
     }
 }

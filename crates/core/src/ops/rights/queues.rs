@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use storybus_json::Document;
 use storybus_protocol::admin::RedrivePreview;
-use storybus_protocol::health::Health;
+use storybus_protocol::health::{Health, ProducerHealth};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::push::PushAttempt;
 
@@ -36,6 +36,9 @@ pub struct DeadLetterSummary {
 checked! {
     /// Lists the health of a workspace's consumers.
     fn health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<Health>,
+        needs ViewWorkspace in tenant;
+    /// Lists the health of a workspace's producers.
+    fn producer_health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<ProducerHealth>,
         needs ViewWorkspace in tenant;
     /// Counts the messages of a queue.
     fn consumer_queue(tenant: &str, id: &str) -> QueueStatus,

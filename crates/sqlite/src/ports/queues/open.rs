@@ -207,6 +207,7 @@ impl<'a> OpenQueue<'a> {
             visible: whole(counters.visible),
             in_flight: whole(counters.in_flight),
             dead_lettered: whole(counters.dead_lettered),
+            has_more_dead_letters: false,
             oldest_at,
         }))
     }

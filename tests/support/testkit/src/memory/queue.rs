@@ -380,6 +380,7 @@ impl Queue {
             visible: count(false),
             in_flight: count(true),
             dead_lettered: self.dead.len() as u64,
+            has_more_dead_letters: false,
             oldest_at: self.entries.values().map(|entry| entry.enqueued_at).min(),
         }
     }

@@ -43,6 +43,7 @@ fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish {
         correlation_id: None,
         system_id: None,
         story_id: None,
+        is_outdated: false,
     }
 }
 
@@ -94,6 +95,7 @@ async fn a_refusal_is_read_as_noted(world: &mut World) {
         correlation_id: text(""),
         system_id: text(&"é".repeat(256)),
         story_id: text("s"),
+        is_outdated: true,
         ..poor.clone()
     };
     for refusal in [poor, rich] {

@@ -93,6 +93,7 @@ async fn a_job_is_read_as_written(world: &mut World) {
             message_types: vec!["a.*".parse().unwrap(), "*".parse().unwrap()],
             story_ids: vec!["\"é\\ 😀".to_owned(), String::new()],
             correlation_ids: vec![sample::correlation_id(3)],
+            event_correlations: vec![sample::correlation_id(4)],
         },
         created_by: "o'\"1".to_owned(),
         ..new.clone()

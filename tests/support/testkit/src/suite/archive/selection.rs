@@ -120,6 +120,7 @@ async fn every_condition_of_a_selection_must_hold(world: &mut World) {
         right(6),
     ];
     let selection = Selection {
+        event_correlations: Vec::new(),
         types: vec!["a.b".parse().unwrap()],
         stories: vec![story_digest("s")],
         correlations: vec![sample::correlation_id(1)],

@@ -83,6 +83,7 @@ async fn counts_are_exact(world: &mut World) {
         visible,
         in_flight,
         dead_lettered,
+        has_more_dead_letters: false,
         oldest_at: oldest.map(|n| began.plus(SECOND * u32::try_from(n - 1).unwrap())),
     };
     assert_eq!(world.counts(&queue).await, counts(5, 0, 0, Some(1)));

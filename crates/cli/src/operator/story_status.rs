@@ -1,0 +1,96 @@
+//! The part of `storybus stories show` that says what holds for the story now.
+
+use storybus_protocol::admin::{EditorialDecision, OpenItem, StoryHolder, StoryStatus};
+
+use super::names::Names;
+use crate::exit::Failure;
+use crate::output::{self, Cell, Fields, Table, Tone};
+
+pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
+    let mut fields = vec![("headline", Cell::value(&status.headline))];
+    if let Some(refused) = &status.refused_snapshot {
+        let id = refused.producer_id.as_str();
+        let text = format!(
+            "its newest snapshot, from {} at {}: {}. Consumers lack it",
+            producers.only(id).unwrap_or(id),
+            refused.at.to_rfc3339(),
+            refused.rule
+        );
+        fields.push(("refused", Cell::new(text).toned(Tone::Bad)));
+    }
+    fields
+}
+
+/// Prints each table that has rows, with an empty line after it.
+pub(super) fn print_tables(status: &StoryStatus, producers: &Names) -> Result<(), Failure> {
+    print_table(
+        &["OPEN", "STATE", "MESSAGE", "SUBJECT"],
+        status.open.iter().map(open_row),
+    )?;
+    let head = ["DECISION", "ABOUT", "ID", "BY", "RECORDED", "REASON"];
+    print_table(&head, status.decisions.iter().map(decision_row))?;
+    if !status.complete {
+        output::note("more may be open or decided: the console's page of the story says why");
+    }
+    let head = ["CONSUMER", "NAME", "STATE", "SNAPSHOT", "REASON"];
+    print_table(&head, status.consumers.iter().map(holder_row))?;
+    let refusals = status.refusals.iter().map(|refused| {
+        vec![
+            Cell::time(refused.time),
+            Cell::value(&refused.message_type),
+            Cell::value(&refused.message_id),
+            producers.cell(refused.producer_id.as_str()),
+            Cell::value(&refused.rule),
+        ]
+    });
+    print_table(&["REFUSED", "TYPE", "MESSAGE", "PRODUCER", "RULE"], refusals)
+}
+
+fn print_table(head: &[&'static str], rows: impl ExactSizeIterator<Item = Vec<Cell>>) -> Result<(), Failure> {
+    if rows.len() == 0 {
+        return Ok(());
+    }
+    let mut table = Table::new(head);
+    rows.for_each(|row| table.row(row));
+    table.print("")?;
+    output::text("\n")
+}
+
+fn open_row(item: &OpenItem) -> Vec<Cell> {
+    let state = item.state.as_deref().unwrap_or("-");
+    vec![
+        Cell::new(&item.kind),
+        match item.cleared {
+            true => Cell::new(format!("{state} (cleared)")),
+            false => Cell::new(state).toned(Tone::Warn),
+        },
+        Cell::value(&item.message_id),
+        Cell::value(&item.subject),
+    ]
+}
+
+fn decision_row(decision: &EditorialDecision) -> Vec<Cell> {
+    vec![
+        Cell::value(&decision.action),
+        Cell::value(&decision.target_kind),
+        Cell::value(&decision.target_id),
+        Cell::value(&decision.actor),
+        Cell::value(&decision.recorded_at),
+        Cell::value(&decision.reason),
+    ]
+}
+
+fn holder_row(holder: &StoryHolder) -> Vec<Cell> {
+    let tone = match holder.state.as_str() {
+        "current" => Tone::Good,
+        "no_snapshot" | "behind" => Tone::Warn,
+        _ => Tone::Plain,
+    };
+    vec![
+        Cell::value(&holder.client_id),
+        Cell::new(&holder.name),
+        Cell::new(holder.state.replace('_', " ")).toned(tone),
+        Cell::value(&holder.sequence_number),
+        Cell::value(&holder.reason),
+    ]
+}

@@ -1,0 +1,126 @@
+"""A producer that is refused and consumers that fall behind show in `status` and in the alarms."""
+
+import base64
+import gzip
+import json
+import subprocess
+import time
+import urllib.error
+import uuid
+
+from .bus import Client, Workspace, unique_name
+from .checks import check, wait_for
+from .stack import Json, Stack, local
+
+RULE = "story-context.additionalProperties"
+
+
+def status(stack: Stack, workspace: Workspace) -> Json:
+    words = ["status", "--json", "-w", workspace.id, "--credentials-file", stack.credentials_file]
+    document: Json = json.loads(subprocess.check_output([local.storybus(), *words]))
+    return document
+
+
+def log_earlier_refusals(stack: Stack, workspace: Workspace, producer: Client, count: int) -> None:
+    """Hands the function `activity` the log lines of refusals of a quarter of an hour ago."""
+    at = int(time.time() - 900) * 1000
+    entry = {"at": at, "workspace": workspace.id, "producer": producer.id}
+    refused = json.dumps({**entry, "kind": "invalid", "rules": [RULE]})
+    line = json.dumps({"target": "storybus::refused", "refused": refused})
+    events = [{"id": uuid.uuid4().hex, "timestamp": at, "message": line} for _ in range(count)]
+    source = {"owner": "1", "logGroup": "g", "logStream": "s", "subscriptionFilters": ["f"]}
+    data = json.dumps({"messageType": "DATA_MESSAGE", **source, "logEvents": events})
+    event = {"awslogs": {"data": base64.b64encode(gzip.compress(data.encode())).decode()}}
+    stack.aws("lambda").invoke(FunctionName=f"{stack.name}-activity", Payload=json.dumps(event))
+
+
+def refused_producer(stack: Stack, workspace: Workspace) -> None:
+    system_id = unique_name()
+    producer = workspace.connect("producers", system_ids=[system_id])
+    with_typo = workspace.connect("producers", system_ids=[unique_name()])
+    log_earlier_refusals(stack, workspace, producer, 3)
+    log_earlier_refusals(stack, workspace, with_typo, 1)
+
+    def alarm_metric() -> int:
+        return stack.total("StoryBus", "ProducersRefused", Deployment=stack.name, Function="setup")
+
+    def streak() -> Json:
+        all_named = status(stack, workspace)["producers"]
+        return next((p["refusals"] for p in all_named if p["client_id"] == producer.id), {})
+
+    def story() -> Json:
+        return dict(workspace.admin("story-status?story_id=ferry-strike-2026"))
+
+    before = alarm_metric()
+    stack.sweep()
+    wait_for("the alarm's metric", lambda: alarm_metric() > before)
+    check(alarm_metric() == before + 1, "one typo counts towards the alarm")
+    check(streak().get("count") == 3, f"status says {streak()}")
+
+    first = json.loads((local.ROOT / "events/story/1-planned.json").read_text())
+    first["originating_system"]["system_id"] = system_id
+
+    def publish(**members: object) -> None:
+        payload = {**first["payload"], **members}
+        message = {**first, "message_id": str(uuid.uuid4()), "payload": payload}
+        local.call(producer.base_url, "jwt/messages", token=producer.token, body=message)
+
+    producer.call(f"tenants/{workspace.id}/validate", first)
+    publish()
+    wait_for("the end of the refusals", lambda: not streak())
+    try:
+        publish(sequence_number=2, desk="sport")
+    except urllib.error.HTTPError as error:
+        check(error.code == 400, f"the wrong snapshot was answered {error.code}")
+    wait_for("the story's mark", lambda: story()["refused_snapshot"])
+    wait_for("the new refusal", lambda: streak().get("rule") == RULE)
+    publish(sequence_number=2)
+    check(story()["refused_snapshot"] is None, "the story is marked after its correction")
+
+
+def slow_consumers(stack: Stack, workspace: Workspace) -> None:
+    """The emulator measures no ages, so the drill reports them as SQS would."""
+    role = reader_role(stack)
+    ages = {
+        workspace.consumer().id: (3000, "behind"),
+        workspace.connect("consumers", reader_role_arn=role).id: (3000, "behind"),
+        workspace.connect("consumers", push_url="http://127.0.0.1:9/hook").id: (3000, "behind"),
+        workspace.consumer().id: (70, ""),
+    }
+    workspace.publish(1)
+    wait_for("the message", lambda: all(map(stack.queued, ages)))
+    for consumer, (age, _) in ages.items():
+        queue = [{"Name": "QueueName", "Value": f"{stack.name}-{consumer}.fifo"}]
+        point = {"MetricName": "ApproximateAgeOfOldestMessage", "Dimensions": queue}
+        points = [{**point, "Value": age, "Timestamp": time.time() - 120}]
+        stack.aws("cloudwatch").put_metric_data(Namespace="AWS/SQS", MetricData=points)
+    for row in status(stack, workspace)["consumers"]:
+        said = "".join(hint["why"].partition(",")[0] for hint in row["hints"])
+        check((row.get("oldest_age_seconds"), said) == ages[row["client_id"]], f"status says {row}")
+
+    pulling, _, pushed, _ = (f"admin/tenants/{workspace.id}/consumers/{id}" for id in ages)
+    workspace.operator.patch(pushed, {"push_url": None})
+    name = f"{stack.name}-{next(iter(ages))}-oldest-message"
+    for change, rule in [
+        ({"paused": False}, (300, 2)),
+        ({"paused": True}, (3600, 1)),
+        ({"paused": False, "disabled": True}, (3600, 1)),
+        ({"disabled": False}, (300, 2)),
+    ]:
+        workspace.operator.patch(pulling, change)
+        (alarm,) = stack.aws("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"]
+        check((alarm["Threshold"], alarm["EvaluationPeriods"]) == rule, f"after {change}: {alarm}")
+
+
+def reader_role(stack: Stack) -> str:
+    trust = {"Effect": "Allow", "Principal": {"Service": "lambda.amazonaws.com"}}
+    policy = {"Version": "2012-10-17", "Statement": [{**trust, "Action": "sts:AssumeRole"}]}
+    request = {"RoleName": unique_name(), "AssumeRolePolicyDocument": json.dumps(policy)}
+    return str(stack.aws("iam").create_role(**request)["Role"]["Arn"])
+
+
+def run(stack: Stack) -> str:
+    workspace = Workspace(stack)
+    refused_producer(stack, workspace)
+    slow_consumers(stack, workspace)
+    return "a refused producer, a refused snapshot and three slow consumers are named"
