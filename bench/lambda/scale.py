@@ -5,7 +5,8 @@ This is a model of averages, and it calls no service. docs/growth.md explains th
 
 Assumptions:
 - The workspace of rank n publishes in proportion to 1 / n^skew. Messages arrive at random
-  (Poisson), have 3.8 kB, and one in four is a snapshot. There are no retries and no replays.
+  (Poisson). By default they have 3.8 kB, and one in four is a snapshot. There are no retries and
+  no replays.
 - A workspace has one producer. Its busiest correlation id has a tenth of its messages.
 - Every consumer gets every message. A consumer over HTTP behaves as the libraries do: it keeps one
   receive waiting for up to 20 s, and receives and acknowledges each message alone.
@@ -24,8 +25,7 @@ import costs
 
 ARCHIVE_BATCH, ARCHIVE_SECONDS = 10, 0.1  # including Lambda's receive and delete
 CACHE_SECONDS = 60  # GrantsSeconds
-SNAPSHOT_COPY_UNITS = 4  # the item, and its move in the index by_change
-ARCHIVE_SHARDS, ARCHIVE_ITEM_UNITS = 8, 2  # crates/aws/src/ports/archive/place.rs; costs.py
+ARCHIVE_SHARDS = 8  # crates/aws/src/ports/archive/place.rs
 SWEEP_SECONDS = 0.11  # for a workspace: one query, and the pause between two topics
 
 # Sources of the quotas, below https://docs.aws.amazon.com/:
@@ -54,6 +54,12 @@ class Load:
     http_consumers: int
     skew: float
     region: str
+    kilobytes: float
+    snapshots: float
+
+    def mix(self) -> dict[str, float]:
+        """The share of each kind of message."""
+        return {"event": 1 - self.snapshots, "snapshot": self.snapshots}
 
     def rates(self) -> list[float]:
         """The publishes a second of each workspace, the busiest first."""
@@ -91,9 +97,9 @@ def cache_misses(requests: list[float], busy: float) -> float:
     return sum(rate / (1 + rate / instances * CACHE_SECONDS) for rate in requests)
 
 
-def per_publish(what: str) -> float:
-    """The average milliseconds, read units or write units of a publish."""
-    return sum(share * costs.PUBLISH[kind][what] for kind, share in costs.MIX.items())
+def per_publish(load: Load, what: str) -> float:
+    """The average milliseconds or read units of a publish."""
+    return sum(share * costs.PUBLISH[kind][what] for kind, share in load.mix().items())
 
 
 def usages(load: Load) -> list[Usage]:
@@ -103,19 +109,20 @@ def usages(load: Load) -> list[Usage]:
     busiest_route = max(total, each * sum(map(receives, rates)))
     requests = total + each * sum(pulls)
     pulling = each * sum(map(pull_instances, rates))
-    publishing = total * per_publish("ms") / 1000
+    publishing = total * per_publish(load, "ms") / 1000
     archiving = total / ARCHIVE_BATCH * ARCHIVE_SECONDS
     # A request reads its client and its workspace. All workspaces share one partition key.
     producer_reads = cache_misses(rates, publishing)
     workspace_reads = producer_reads + cache_misses([each * n for n in pulls], pulling)
-    snapshots = [rate * costs.MIX["snapshot"] for rate in rates]
+    snapshots = [rate * load.snapshots for rate in rates]
     erasure_reads = workspace_reads - producer_reads  # a pull caches them with the workspace
     workspace_reads += cache_misses(snapshots, archiving)  # for their retention
     client_reads = producer_reads + cache_misses(pulls * each, pulling)
-    reads = total * per_publish("reads") + workspace_reads + client_reads + erasure_reads
-    writes = total * per_publish("writes")
-    archived = total * ARCHIVE_ITEM_UNITS + sum(snapshots) * SNAPSHOT_COPY_UNITS
-    shard = rates[0] * ARCHIVE_ITEM_UNITS / ARCHIVE_SHARDS
+    reads = total * per_publish(load, "reads") + workspace_reads + client_reads + erasure_reads
+    size = costs.Size(load.kilobytes)
+    writes = total * sum(share * size.publish_writes(kind) for kind, share in load.mix().items())
+    archived = total * size.item_writes + sum(snapshots) * size.last_snapshot_writes
+    shard = rates[0] * size.item_writes / ARCHIVE_SHARDS
     sns, sqs = REGIONS[load.region]
     quota, stacks, warm = "raise the quota", "use several stacks", "warm the table"
     return [
@@ -175,9 +182,13 @@ def main() -> None:
     parser.add_argument("--http-consumers", type=int, default=1, help="of each workspace")
     parser.add_argument("--skew", type=float, default=1, help="0 makes all workspaces equal")
     parser.add_argument("--region", choices=REGIONS, default="eu-central-1")
+    parser.add_argument("--kilobytes", type=float, default=3.8, help="of a message")
+    parser.add_argument("--snapshots", type=float, default=0.25, help="their share, 0 to 1")
     load = Load(**vars(parser.parse_args()))
     if load.workspaces < 1 or min(load.publishes, load.http_consumers, load.skew) < 0:
         parser.error("there must be a workspace, and no number may be negative")
+    if not (0 < load.kilobytes <= 240 and 0 <= load.snapshots <= 1):
+        parser.error("a message has up to 240 kilobytes, and a share is from 0 to 1")
     print_quotas(load)
 
 
