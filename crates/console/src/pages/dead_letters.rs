@@ -167,6 +167,7 @@ impl Selection {
         let filter = DeadLetterFilter {
             until: Some(until.clamp(Millis(0), v.now)),
             cause,
+            ..DeadLetterFilter::default()
         };
         let matching =
             |letters: &[DeadLetterHead]| letters.iter().filter(|letter| filter.matches(letter)).count();

@@ -9,6 +9,9 @@ use super::archived::Position;
 use super::message::Attributes;
 use super::time::Millis;
 
+/// How the reason begins with which the libraries' loops reject a message after its last receive.
+pub const HANDLER_FAILED: &str = "the handler failed: ";
+
 /// Why a message is a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,6 +30,13 @@ impl Cause {
             Self::MaxReceives => None,
             Self::Rejected(reason) => Some(reason),
         }
+    }
+
+    /// Whether the message has used up its receives, with or without a reason from a library's loop.
+    #[must_use]
+    pub fn is_exhaustion(&self) -> bool {
+        self.reason()
+            .is_none_or(|reason| reason.starts_with(HANDLER_FAILED))
     }
 }
 
@@ -93,14 +103,18 @@ pub struct DeadLetterFilter {
     pub until: Option<Millis>,
     /// Only those with this cause.
     pub cause: Option<Cause>,
+    /// Widens [`Cause::MaxReceives`] to all that have [used up their receives](Cause::is_exhaustion).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_handler_failures: bool,
 }
 
 impl DeadLetterFilter {
     /// Whether it selects this dead letter.
     #[must_use]
     pub fn matches(&self, letter: &DeadLetterHead) -> bool {
-        self.until.is_none_or(|until| letter.dead_at <= until)
-            && self.cause.as_ref().is_none_or(|cause| *cause == letter.cause)
+        let has_cause = self.cause.as_ref().is_none_or(|cause| *cause == letter.cause)
+            || (self.includes_handler_failures && letter.cause.is_exhaustion());
+        has_cause && self.until.is_none_or(|until| letter.dead_at <= until)
     }
 }
 

@@ -13,7 +13,7 @@ use super::refused_by_store;
 use super::scan::{CHUNK, Scan};
 use crate::bus::Bus;
 use crate::domain::archived::Position;
-use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterHead};
+use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, DeadLetterHead};
 use crate::domain::delivery::QueueKey;
 use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
 use crate::domain::message::About;
@@ -176,7 +176,7 @@ impl Bus {
         consumer: &str,
         members: &RedriveMembers,
     ) -> Result<RedrivePreview, Refusal> {
-        let selected = selection(members)?;
+        let selected = selection(members, |_| ())?;
         let queue = self.queue_key(tenant, consumer).await?;
         let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
         let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
@@ -233,7 +233,7 @@ impl Bus {
         members: &RedriveMembers,
         after: Option<&str>,
     ) -> Result<Page<DeadLetter>, Refusal> {
-        let selected = selection(members)?;
+        let selected = selection(members, |_| ())?;
         let queue = self.queue_key(tenant, consumer).await?;
         let mut after = self.dead_letter_position(after)?;
         let deadline = self.ports.clock.now().plus(WORKING_TIME);
@@ -286,7 +286,8 @@ impl Bus {
                 "is not a member of this request",
             ));
         }
-        let selected = selection(members)?;
+        // A deletion cannot be undone, so it spares the letters that have a reason.
+        let selected = selection(members, |filter| filter.includes_handler_failures = false)?;
         let queue = self.queue_key(tenant, consumer).await?;
         let mut after = self.dead_letter_position(after)?;
         let subject = vec![queue.workspace.to_string(), queue.consumer.to_string()];
@@ -336,9 +337,14 @@ impl Bus {
     }
 }
 
-fn selection(members: &RedriveMembers) -> Result<impl Fn(&DeadLetterHead) -> bool, Refusal> {
+fn selection(
+    members: &RedriveMembers,
+    narrow: fn(&mut DeadLetterFilter),
+) -> Result<impl Fn(&DeadLetterHead) -> bool, Refusal> {
     refuse_faults(members.faults())?;
-    let (filter, chosen) = (members.filter(), members.chosen());
+    let mut filter = members.filter();
+    narrow(&mut filter);
+    let chosen = members.chosen();
     Ok(move |head: &DeadLetterHead| {
         filter.matches(head) && chosen.as_ref().is_none_or(|ids| ids.contains(&head.message_id))
     })

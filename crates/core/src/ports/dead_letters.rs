@@ -27,6 +27,11 @@ pub enum Wanted {
         /// The cause, with its exact reason.
         cause: Cause,
     },
+    /// Those of them that have [used up their receives](Cause::is_exhaustion).
+    Exhausted {
+        /// The time, inclusive.
+        until: Millis,
+    },
     /// The dead letters of these messages.
     Messages(Vec<MessageId>),
     /// Only those that the job has taken already.
@@ -40,6 +45,7 @@ impl Wanted {
         match self {
             Self::All { until } => letter.dead_at <= *until,
             Self::Caused { until, cause } => letter.dead_at <= *until && letter.cause == *cause,
+            Self::Exhausted { until } => letter.dead_at <= *until && letter.cause.is_exhaustion(),
             Self::Messages(ids) => ids.contains(&letter.message_id),
             Self::Held => false,
         }

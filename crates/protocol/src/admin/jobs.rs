@@ -218,8 +218,10 @@ members! {
         /// Only those that were dead letters at this time, in RFC 3339.
         #[schema(with = "Millis")]
         until: String,
-        /// `max_receives`: only those that were received too often.
-        #[schema(extend("enum" = ["max_receives"]))]
+        /// `max_receives`: only those that were received too often, also if a library's loop then
+        /// rejected them with `the handler failed: …`. A deletion spares those. `unacknowledged`:
+        /// only those that were received too often and never rejected.
+        #[schema(extend("enum" = ["max_receives", "unacknowledged"]))]
         cause: String,
         /// Only those that the consumer rejected with exactly this reason.
         #[schema(length(min = 1, max = 1000))]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use rusqlite::Row;
 use storybus_core::domain::archived::Position;
-use storybus_core::domain::dead_letter::{Cause, DeadLetter, DeadLetterHead};
+use storybus_core::domain::dead_letter::{Cause, DeadLetter, DeadLetterHead, HANDLER_FAILED};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
@@ -379,16 +379,17 @@ fn free(
 ) -> Result<Vec<Stone>, Failure> {
     let cause = match wanted {
         Wanted::Caused { cause, .. } => Some(cause),
+        Wanted::Exhausted { .. } => Some(&Cause::MaxReceives),
         _ => None,
     };
     match wanted {
         Wanted::Held => Ok(Vec::new()),
-        Wanted::All { until } | Wanted::Caused { until, .. } => view.all(
+        Wanted::All { until } | Wanted::Caused { until, .. } | Wanted::Exhausted { until } => view.all(
             concat!(
                 "SELECT ",
                 letter_columns!(),
                 " FROM dead_letter WHERE queue = ?1 AND position > ?2 AND +job IS NULL AND +dead_at <= ?3
-                   AND (?5 OR reason IS ?6)
+                   AND (?5 OR reason IS ?6 OR instr(reason, ?7) = 1)
                   ORDER BY position LIMIT ?4"
             ),
             (
@@ -398,6 +399,7 @@ fn free(
                 rows::limit(limit),
                 cause.is_none(),
                 cause.and_then(Cause::reason),
+                matches!(wanted, Wanted::Exhausted { .. }).then_some(HANDLER_FAILED),
             ),
             Stone::read,
         ),

@@ -20,6 +20,7 @@ use crate::ops::refused_by_store;
 /// The most chosen messages of a redrive.
 pub const MAX_MESSAGE_IDS: usize = 1000;
 const MAX_RECEIVES: &str = "max_receives";
+const UNACKNOWLEDGED: &str = "unacknowledged";
 
 /// The checks of [`RedriveMembers`], and what they select.
 pub trait DeadLetterSelection {
@@ -43,7 +44,7 @@ impl DeadLetterSelection for RedriveMembers {
             ..Self::default()
         };
         match &filter.cause {
-            Some(Cause::MaxReceives) => members.cause = Some(MAX_RECEIVES.to_owned()),
+            Some(Cause::MaxReceives) => members.cause = Some(UNACKNOWLEDGED.to_owned()),
             Some(Cause::Rejected(reason)) => members.reason = Some(reason.clone()),
             None => {}
         }
@@ -55,6 +56,7 @@ impl DeadLetterSelection for RedriveMembers {
         DeadLetterFilter {
             until: self.until.as_deref().and_then(ceil_millis).map(Millis),
             cause: rejected.or(self.cause.as_ref().map(|_| Cause::MaxReceives)),
+            includes_handler_failures: self.cause.as_deref() == Some(MAX_RECEIVES),
         }
     }
 
@@ -80,14 +82,12 @@ impl DeadLetterSelection for RedriveMembers {
                 "is not a time in RFC 3339, such as 2026-09-11T16:41:00Z",
             ));
         }
-        if self
-            .cause
-            .as_ref()
-            .is_some_and(|cause| cause != MAX_RECEIVES || self.reason.is_some())
-        {
+        if self.cause.as_ref().is_some_and(|cause| {
+            ![MAX_RECEIVES, UNACKNOWLEDGED].contains(&cause.as_str()) || self.reason.is_some()
+        }) {
             faults.push(limits::fault(
                 "/cause",
-                "must be max_receives; for rejected messages, give `reason` instead",
+                "must be max_receives or unacknowledged; for rejected messages, give `reason` instead",
             ));
         }
         if self

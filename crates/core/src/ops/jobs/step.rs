@@ -168,6 +168,7 @@ impl Bus {
         let wanted = match (chosen, filter.cause.clone()) {
             _ if ending => Wanted::Held,
             (Some(chosen), _) => Wanted::Messages(chosen.to_vec()),
+            (None, _) if filter.includes_handler_failures => Wanted::Exhausted { until },
             (None, Some(cause)) => Wanted::Caused { until, cause },
             (None, None) => Wanted::All { until },
         };

@@ -55,6 +55,18 @@ async fn a_job_takes_one_cause_and_leaves_the_others(world: &mut World) {
         };
         assert_eq!(numbers(&take(world, &queue, &turn, wanted, None).await), expected);
     }
+    for (number, reason) in [
+        (3, "the handler failed: KeyError"),
+        (4, "not that the handler failed: no"),
+    ] {
+        world.send_to(&queue, number, number).await;
+        world
+            .reject(&queue, &world.receive(&queue, 1).await, reason)
+            .await;
+    }
+    let turn = world.job(&queue, "j4").await;
+    let wanted = Wanted::Exhausted { until: world.now() };
+    assert_eq!(numbers(&take(world, &queue, &turn, wanted, None).await), [3]);
 }
 
 /// The counts and the audit follow, and a repetition deletes nothing.
