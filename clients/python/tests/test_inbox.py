@@ -318,3 +318,15 @@ def test_a_handler_that_commits_and_then_fails_is_rejected(name, address):
     inbox.create_table(db)
     with pytest.raises(Reject, match="committed and then failed"):
         inbox.handle(db, FIRST, lambda tx, _: tx.commit() or 1 / 0)
+
+
+def test_a_message_that_is_rebuilt_from_its_body_keeps_its_epoch_or_says_so(caplog):
+    db = sqlite3.connect(":memory:")
+    inbox.create_table(db)
+    assert inbox.handle(db, story(sequence_number=200), print)
+    received = webhook(story(sequence_number=1), {"Storybus-Story-Epoch": "1790000000000"})
+    assert inbox.handle(db, Received(received.body), print)
+    assert not inbox.handle(db, Received(story(sequence_number=2).body), print)
+    assert "made from a body" in caplog.text and "restored" not in caplog.text
+    assert not inbox.handle(db, webhook(story(sequence_number=3)), print)
+    assert "restored" in caplog.text

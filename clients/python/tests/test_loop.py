@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import httpx
 import pytest
-from storybus_client import AsyncConsumer, ConfigError, Refused
+from storybus_client import AsyncConsumer, ConfigError, Refused, Reject
 from support import Scripted, label, now, refusal, simulate, snapshots
 
 SCENARIOS = json.loads(Path(os.environ["TEST_SCENARIOS"]).read_text())["scenarios"]
@@ -26,13 +26,15 @@ class Fifo(Scripted):
         messages = [it for n in range(stories) for it in snapshots(length, f"{n}-")]
         self.entries = [SimpleNamespace(message=it, count=0, until=0, handle="") for it in messages]
         self.max_receives, self.dead, self.done, self.polls = max_receives, [], [], 0
-        self.reasons = []
+        self.reasons, self.expired, self.round_trip, self.away = [], [], 0.01, (0, 0)
         self.consumer, self.broken = AsyncConsumer(**self.options("c1")), None
 
     async def _answer(self, request):
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(self.round_trip)
         if self.broken:
             return self.broken
+        if self.away[0] <= now() < self.away[1]:
+            return httpx.Response(503)
         if request.method == "GET":
             self.polls += 1
             end = now() + int(request.url.params["wait"])
@@ -44,8 +46,11 @@ class Fifo(Scripted):
             return httpx.Response(200, json={"messages": listed}, headers=headers)
         body = json.loads(request.content)
         assert 1 <= len(body["receipt_handles"]) <= 10
-        for entry in [it for it in self.entries if it.handle in body["receipt_handles"]]:
-            assert entry.until > now()
+        valid = [
+            it for it in self.entries if it.handle in body["receipt_handles"] and it.until > now()
+        ]
+        self.expired += set(body["receipt_handles"]) - {it.handle for it in valid}
+        for entry in valid:
             if "delay_seconds" in body:
                 entry.until = now() + body["delay_seconds"]
             else:
@@ -83,6 +88,7 @@ class Fifo(Scripted):
                 await asyncio.sleep(1)
             self.consumer.stop()
             await running
+            assert not self.expired
             return now()
 
         return simulate(work())
@@ -98,13 +104,22 @@ def test_the_scenarios_of_every_language(scenario, caplog):
     arrivals = sorted(
         (it["at"] + n * it["every"], it["kinds"][n % len(it["kinds"])])
         for it in scenario["arrivals"]
-        for n in range(it["count"] * (1 if scenario.get("is_long") else SCALE))
+        for n in range(
+            it["count"] * (1 if {"is_long", "is_fixed_size"} & scenario.keys() else SCALE)
+        )
     )
-    queue = Fifo(len(arrivals), max_receives=scenario.get("max_receives", 5))
+    length = scenario.get("story_length", 1)
+    queue = Fifo(len(arrivals) // length, length, scenario.get("max_receives", 5))
+    queue.round_trip, queue.away = (
+        scenario.get("round_trip", 0.01),
+        scenario.get("bus_away", (0, 0)),
+    )
+    timed, successes = [], []
     # When each good message can first succeed.
     good, waits, states = {}, {}, set()
     for entry, (at, kind) in zip(queue.entries, arrivals, strict=True):
         entry.until = at
+        timed += [label(entry.message)] * (kind in scenario.get("timed_kinds", kind))
         if (end := scenario.get("fails_until", {}).get(kind, 0)) is not None:
             good[label(entry.message)] = max(entry.until, end)
 
@@ -115,12 +130,18 @@ def test_the_scenarios_of_every_language(scenario, caplog):
         if now() < good.get(label(message), math.inf):
             raise ConnectionError
         waits[label(message)] = now() - good[label(message)]
+        successes.append(label(message))
+        await asyncio.sleep(scenario.get("handler_seconds", 0))
 
     async def run_until(end):
         consumer = AsyncConsumer(**queue.options("c1"))
         handlers = [broken] * scenario.get("has_broken_replica", 0) + [handler]
-        running = asyncio.gather(*map(consumer.run, handlers))
-        while now() < end and good.keys() - waits.keys() - set(queue.dead):
+        concurrency = scenario.get("concurrency", 1)
+        running = asyncio.gather(*(consumer.run(it, concurrency=concurrency) for it in handlers))
+        while now() < end and (
+            queue.entries if "drains" in scenario else good.keys() - waits.keys() - set(queue.dead)
+        ):
+            assert now() < arrivals[-1][0] + 7200, "it has stalled"
             states.add(consumer.health().state)
             await asyncio.sleep(1)
         consumer.stop()
@@ -131,7 +152,8 @@ def test_the_scenarios_of_every_language(scenario, caplog):
         await run_until(math.inf)
 
     simulate(work())
-    assert max(waits.values()) <= scenario["longest_wait"]
+    assert len(successes) == len(waits) and not queue.expired
+    assert max(waits.get(it, 0) for it in timed) <= scenario["longest_wait"]
     assert len(good) - len(waits) <= scenario["most_dead"]
     assert scenario.get("pauses") in (None, "paused" in states)
 
@@ -291,3 +313,37 @@ def test_the_health_follows_the_bus_and_says_why_the_loop_has_ended(caplog):
 def test_an_option_out_of_range_is_named(name):
     with pytest.raises(ConfigError, match=name):
         Fifo(1).drain(print, **{name: 0})
+
+
+def acks(queue):
+    sent = [it for it in queue.requests if it.url.path.endswith("/ack")]
+    return [len(json.loads(it.content)["receipt_handles"]) for it in sent]
+
+
+@pytest.mark.parametrize(("stories", "length"), [(201, 1), (1, 201)])
+def test_the_messages_of_a_receive_are_acknowledged_together(stories, length):
+    queue = Fifo(stories, length)
+    queue.round_trip = 0.3
+    seconds = queue.drain(lambda _: asyncio.sleep(0), max_messages=10)
+    assert acks(queue) == [1] + [10] * 20
+    assert seconds / 0.3 / 201 < 0.15
+
+
+@pytest.mark.parametrize("event", ["hang", "failure", "reject", "stop"])
+def test_handled_messages_do_not_wait_long_for_their_acknowledgment(event, caplog):
+    queue, seen = Fifo(11), []
+
+    async def handler(message):
+        if label(message) == "4-1" and not seen:
+            seen.append(list(queue.done))
+            if event in ("failure", "reject"):
+                raise OSError if event == "failure" else Reject
+            if event == "stop":
+                queue.consumer.stop()
+            await asyncio.sleep(1.1 if event == "hang" else 0.1)
+        if label(message) in ("4-1", "5-1"):
+            seen.append(list(queue.done))
+
+    queue.drain(handler, max_messages=10)
+    assert seen[:2] == [["0-1"], ["0-1", "1-1", "2-1", "3-1"]]
+    assert ("4-1" in queue.done) == (event != "reject")

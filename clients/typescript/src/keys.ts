@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { InvalidMessageError } from "./errors.js";
-import { type Message, Received, UUID } from "./message.js";
+import { type Message, Received, storyEpochOf, UUID } from "./message.js";
 import type { Logger } from "./settings.js";
 
 const LONGEST_KEY = 256;
@@ -32,7 +32,7 @@ export function snapshotVersion(message: Message): SnapshotVersion | undefined {
   const { story } = message;
   if (!story) return;
   const number = Math.min(story.sequence_number, Number.MAX_SAFE_INTEGER);
-  const epoch = message instanceof Received ? message.storyEpoch : 0;
+  const epoch = storyEpochOf(message);
   return { story: storyKey(story.story_id), epoch, number };
 }
 
@@ -56,8 +56,13 @@ export function reportOutdated(logger: Logger, message: Message): void {
   reportSkippedReplay(logger, message);
   if (message instanceof Received && message.redelivery) return;
   const story = JSON.stringify(message.story?.story_id.slice(0, 200));
+  const hint =
+    message instanceof Received && message.hasDelivery
+      ? "If the bus was restored or replaced, call inbox.resetStory"
+      : "It was made from a body, which lacks the epoch of a story that was reset: give the inbox" +
+        " the message as you received it, or new Received(body, { story_epoch }), not resetStory";
   logger.warn(
     `storybus: ${message.messageId} is dropped, since the inbox has a newer snapshot of the ` +
-      `story ${story}. If the bus was restored or replaced, call inbox.resetStory`,
+      `story ${story}. ${hint}`,
   );
 }

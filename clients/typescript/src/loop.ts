@@ -4,10 +4,10 @@ import type { Connection } from "./connection.js";
 import { Reject } from "./errors.js";
 import { callHandler, type Handler } from "./handler.js";
 import { Latest } from "./latest.js";
-import { type Delivery, Queue } from "./queue.js";
+import { type Delivery, MOST_HANDLES, Queue } from "./queue.js";
 import type { RunSettings } from "./run-options.js";
 import { byFailure, Schedule } from "./schedule.js";
-import { classOf, type Members, reasonOf } from "./text.js";
+import { classOf, reasonOf } from "./text.js";
 import { onAbort, type Signal, waitAtMost } from "./waiting.js";
 
 // How long a consumer that stops waits for the bus: to settle its messages, and to return the rest.
@@ -15,6 +15,8 @@ const STOP_MS = 5000;
 // How often the loop looks at the messages that it holds.
 const TICK_MS = 500;
 const MOST_RETURNS = 4;
+// How long a handled message waits for the others of its receive, to be acknowledged with them.
+const ACK_MS = 1000;
 const PAUSED =
   "every message fails, so the consumer keeps them from the dead letters until one succeeds";
 
@@ -59,6 +61,9 @@ export class Loop {
   readonly #calls = new Set<Promise<void>>();
   readonly #slow = new Map<Delivery, string>();
   #acknowledging = 0;
+  /** Handled messages whose acknowledgment waits, and until when. */
+  readonly #handled: Delivery[] = [];
+  #ackAt = Infinity;
   #error: unknown;
   #wake = () => {};
 
@@ -101,8 +106,10 @@ export class Loop {
         this.#wake = resolve;
       });
       this.#dispatch();
-      await waitAtMost(this.#queue.held.size > 0 ? TICK_MS : Infinity, changed);
+      const tickMs = this.#queue.held.size > 0 ? TICK_MS : Infinity;
+      await waitAtMost(Math.min(tickMs, Math.ceil(this.#ackAt - performance.now())), changed);
     }
+    this.#ackInBackground();
     unsubscribe();
     await Promise.allSettled([...this.#receives.values(), ...this.#calls]);
     const settled = Promise.all([...this.#workers.values(), ...this.#returns.values()]);
@@ -116,6 +123,7 @@ export class Loop {
 
   #dispatch(): void {
     const now = performance.now();
+    if (now >= this.#ackAt) this.#ackInBackground();
     const [ready, waiting]: [Delivery[], Delivery[]] = [[], []];
     for (const [story, [first]] of this.#queue.held) {
       if (this.#workers.has(story) || this.#returns.has(story)) continue;
@@ -180,14 +188,43 @@ export class Loop {
       if (error === this.#stopped) return;
       if (!(error instanceof Reject)) return this.#retry(delivery, error);
       const reason = asReason(error.message) || "rejected by the consumer";
-      return this.#settle(delivery, "reject", { reason });
+      return this.#reject(delivery, reason);
     }
+    return this.#noteHandled(delivery);
+  }
+
+  /** Acknowledges the message, unless that can wait for others of its receive. */
+  async #noteHandled(delivery: Delivery): Promise<void> {
     const overlap = Number(this.#queue.storyOf(delivery).length <= 1);
+    this.#queue.forget([delivery]);
+    const hasRoom = this.#handled.push(delivery) < MOST_HANDLES;
+    if (hasRoom && !this.#stop.signal.aborted && this.#schedule.canAckLater(delivery)) {
+      // Its visibility timeout is not extended any more.
+      const now = performance.now();
+      this.#ackAt = Math.min(this.#ackAt, now + Math.min(ACK_MS, (delivery.hiddenUntil - now) / 3));
+      return;
+    }
     this.#acknowledging += overlap;
-    const settled = this.#settle(delivery, "ack", {});
+    const settled = this.#ackHandled(delivery.story);
     this.#wake();
     await settled;
     this.#acknowledging -= overlap;
+  }
+
+  #ackInBackground(): void {
+    if (this.#handled.length > 0) this.#spawn(this.#returns, {}, this.#ackHandled());
+  }
+
+  /** If that fails, the messages come again, so the rest of their stories returns too. */
+  async #ackHandled(ownStory?: string): Promise<void> {
+    const handled = this.#handled.splice(0);
+    this.#ackAt = Infinity;
+    if (await this.#queue.settle("ack", handled, {}, this.#close.signal)) return;
+    for (const { story, batch } of handled) {
+      const [next] = this.#queue.held.get(story) ?? [];
+      const isFree = story === ownStory || !this.#workers.has(story);
+      if (next && isFree && batch.includes(next)) await this.#return(next);
+    }
   }
 
   async #call(delivery: Delivery): Promise<void> {
@@ -224,20 +261,27 @@ export class Loop {
     ];
     logger.warn(`storybus: ${delivery.message.messageId} failed, and ${outcome}`, error);
     if (step === "return") await this.#return(delivery);
-    else if (step === "reject") await this.#settle(delivery, "reject", { reason });
+    else if (step === "reject") await this.#reject(delivery, reason);
     else if (step === "postpone")
       await this.#queue.postpone(this.#queue.storyOf(delivery), this.#close.signal);
     if (this.#schedule.isPaused && !wasPaused) logger.warn(`storybus: ${PAUSED}`);
   }
 
   async #return(delivery: Delivery): Promise<void> {
+    if (this.#handled.length > 0) await this.#ackHandled();
     const [story, delay] = [this.#queue.storyOf(delivery), delayOf(delivery)];
     await this.#queue.settle("nack", story, { delay_seconds: delay }, this.#close.signal);
   }
 
-  async #settle(delivery: Delivery, verb: string, members: Members): Promise<void> {
+  async #reject(delivery: Delivery, reason: string): Promise<void> {
+    if (this.#handled.length > 0) await this.#ackHandled();
     const [, next] = this.#queue.storyOf(delivery);
-    const isSettled = await this.#queue.settle(verb, [delivery], members, this.#close.signal);
+    const isSettled = await this.#queue.settle(
+      "reject",
+      [delivery],
+      { reason },
+      this.#close.signal,
+    );
     if (!isSettled && next) await this.#return(next);
   }
 }

@@ -156,10 +156,13 @@ export class Received extends Message {
   readonly tracestate: string | undefined;
   /** Grows with each reset of a snapshot's story, from 0. It orders before `sequence_number`. */
   readonly storyEpoch: number;
+  readonly #hasDelivery: boolean;
   #signal: AbortSignal | undefined;
 
-  constructor(content: MessageLike, delivery: Record<string, unknown> = {}, signal?: AbortSignal) {
+  constructor(content: MessageLike, given?: Record<string, unknown>, signal?: AbortSignal) {
     super(content);
+    const delivery = given ?? {};
+    this.#hasDelivery = given !== undefined;
     this.#signal = signal;
     const text = (value: unknown) => (typeof value === "string" ? value : undefined);
     const count = delivery.receive_count;
@@ -170,6 +173,15 @@ export class Received extends Message {
     this.tracestate = text(delivery.tracestate);
     const epoch = String(delivery.story_epoch);
     this.storyEpoch = /^[0-9]{1,15}$/.test(epoch) ? Number(epoch) : 0;
+    if (this.storyEpoch) {
+      resetDeliveries.set(this.messageId, new WeakRef(this));
+      dropped.register(this, this.messageId);
+    }
+  }
+
+  /** False if it was made from a body alone. */
+  get hasDelivery(): boolean {
+    return this.#hasDelivery;
   }
 
   /** Aborts when the handler's time is over. Pass it to what the handler waits for. */
@@ -177,6 +189,18 @@ export class Received extends Message {
     this.#signal ??= new AbortController().signal;
     return this.#signal;
   }
+}
+
+/** The snapshots with an epoch that this process holds, by their ids. */
+const resetDeliveries = new Map<string, WeakRef<Received>>();
+const dropped = new FinalizationRegistry((id: string) => {
+  if (!resetDeliveries.get(id)?.deref()) resetDeliveries.delete(id);
+});
+
+/** A message that a handler has rebuilt from its body has the epoch of its delivery. */
+export function storyEpochOf(message: Message): number {
+  const own = message instanceof Received ? message.storyEpoch : 0;
+  return own || (resetDeliveries.get(message.messageId)?.deref()?.storyEpoch ?? 0);
 }
 
 export function asMessage(content: MessageLike): Message {

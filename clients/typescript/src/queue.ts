@@ -10,7 +10,9 @@ import { type Signal, sleep, within } from "./waiting.js";
 export const PATH = "tenants/{workspace}/consumers/{client}/";
 
 const WAIT_SECONDS = 20;
-const MOST_HANDLES = 10;
+export const MOST_HANDLES = 10;
+// One after the other, the requests for 1,000 kept messages outlast their timeout on a slow bus.
+const MOST_EXTENSIONS = 8;
 // A message for which the loop has no room stays away for the outage that it must survive.
 const [POSTPONED_SECONDS, MOST_POSTPONED] = [3600, 50_000];
 // On AWS a receive goes on for this long after its client has left, and may take messages.
@@ -33,6 +35,8 @@ export interface Delivery {
   failedAt: number;
   dueAt: number;
   extension?: Promise<unknown>;
+  /** The messages of its receive. */
+  batch: readonly Delivery[];
 }
 
 export type HeldStory = [Delivery, ...Delivery[]];
@@ -61,6 +65,7 @@ export class Queue {
     // The visibility timeout may have begun with the lost answer.
     const lost = retries.failures > 0 ? await this.#extend(received, signal) : [];
     const deliveries = received.filter((it) => !lost.includes(it.story));
+    for (const it of deliveries) it.batch = deliveries;
     // SQS hands out a story's first message again while later ones are still hidden here.
     for (const { story } of deliveries) {
       this.held.set(story, deliveries.filter((it) => it.story === story) as HeldStory);
@@ -108,6 +113,7 @@ export class Queue {
       hiddenUntil: now + this.visibilityMs,
       failedAt: -1,
       dueAt: 0,
+      batch: [],
     };
   }
 
@@ -130,17 +136,29 @@ export class Queue {
     return story?.includes(delivery) ? [...story] : [];
   }
 
+  forget(deliveries: Delivery[]): void {
+    for (const delivery of deliveries.filter((it) => this.isHeld(it))) {
+      const rest = this.storyOf(delivery).filter((it) => it !== delivery);
+      if (rest.length > 0) this.held.set(delivery.story, rest as HeldStory);
+      else this.held.delete(delivery.story);
+    }
+  }
+
   /** Extends the visibility timeouts, and rejects when the signal aborts. */
   async keepHidden(signal: AbortSignal): Promise<never> {
     for (const ms = this.visibilityMs; ; ) {
       const ends = [...this.held.values()].map(([it]) => it.hiddenUntil - performance.now());
       await sleep(Math.max(Math.min(ms, ...ends) - (ms * 2) / 3, ms / 20), signal);
-      for (const due of this.#requests(performance.now() + (ms * 5) / 6)) {
-        const open = due.filter((it) => this.isHeld(it));
-        const extension = this.#extend(open, signal);
-        for (const delivery of open) delivery.extension = extension;
-        await extension;
-      }
+      const due = this.#requests(performance.now() + (ms * 5) / 6).values();
+      const extendEach = async () => {
+        for (const portion of due) {
+          const open = portion.filter((it) => this.isHeld(it));
+          const extension = this.#extend(open, signal);
+          for (const delivery of open) delivery.extension = extension;
+          await extension;
+        }
+      };
+      await Promise.all(Array.from({ length: MOST_EXTENSIONS }, extendEach));
     }
   }
 
@@ -215,11 +233,7 @@ export class Queue {
   /** Whether the bus settled them all. Otherwise they come again. */
   async settle(verb: string, deliveries: Delivery[], members: Members, signal: Signal) {
     if (deliveries.length === 0) return true;
-    for (const delivery of deliveries.filter((it) => this.isHeld(it))) {
-      const rest = this.storyOf(delivery).filter((it) => it !== delivery);
-      if (rest.length > 0) this.held.set(delivery.story, rest as HeldStory);
-      else this.held.delete(delivery.story);
-    }
+    this.forget(deliveries);
     const handles = deliveries.map((it) => it.handle);
     // An extension that arrived after a nack would replace its delay.
     await Promise.all(deliveries.map((it) => it.extension));

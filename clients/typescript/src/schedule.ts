@@ -23,6 +23,7 @@ export class Schedule {
   #isQuick = false;
   #singlyUntil = -Infinity;
   #probeAt = -Infinity;
+  #oneReceiveUntil = -Infinity;
   #crashSuspects: Delivery[] = [];
 
   constructor(
@@ -76,14 +77,26 @@ export class Schedule {
     return this.#isQuick && now >= this.#singlyUntil ? this.settings.maxMessages : 1;
   }
 
+  /** Whether another message of its receive will soon be handled too. */
+  canAckLater(handled: Delivery): boolean {
+    if (!this.#isQuick || this.settings.maxMessages === 1) return false;
+    return handled.batch.some((it) => it !== handled && !it.failure && this.queue.isHeld(it));
+  }
+
   received(deliveries: Delivery[], oldestBegan: number, now: number): void {
     const repeated = deliveries.filter((it) => it.receives > 1);
     for (const it of repeated) this.#avoidBatches(it, now);
-    const suspects = repeated.filter((it) => !this.#failedHere.has(keyOf(it)));
+    // A failure in another process looks like a crash. So a message is suspected only at its last
+    // receive, where another crash would make dead letters.
+    const foreign = repeated.filter((it) => !this.#failedHere.has(keyOf(it)));
+    const suspects = foreign.filter((it) => this.queue.isLastReceive(it));
     this.#crashSuspects.push(...suspects);
+    // The other messages of that crash come soon, and must not be received side by side.
+    if (suspects.length > 0) this.#oneReceiveUntil = now + this.settings.visibilityMs;
     // On AWS each waiting receive keeps a function running.
     const hasWaited = now - oldestBegan > WAITED_MS + this.queue.roundTripMs;
-    const isBacklog = deliveries.length > 0 && !hasWaited && suspects.length === 0;
+    const isCareful = foreign.length > 0 || now < this.#oneReceiveUntil;
+    const isBacklog = deliveries.length > 0 && !hasWaited && !isCareful;
     this.#openReceives = isBacklog ? this.#openReceives + 1 : 1;
   }
 

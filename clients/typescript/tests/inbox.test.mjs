@@ -209,3 +209,19 @@ test("a database that is not supported is an error, and no duplicate", async () 
   }
   await assert.rejects(inbox.handle(knex({ client: "mysql" }), first, assert.fail), /not mysql/);
 });
+
+test("a message that is rebuilt from its body keeps its epoch, or says so", async () => {
+  const warnings = [];
+  const own = new Inbox("desk", { logger: { warn: (text) => warnings.push(text) } });
+  const db = new Database(":memory:");
+  own.createTable(db);
+  const handle = (message) => own.handle(db, message, () => {});
+  const numbered = (number) => story("a", { sequence_number: number });
+  assert(await handle(numbered(200)));
+  const received = webhook(numbered(1), { "Storybus-Story-Epoch": "1790000000000" });
+  assert(await handle(new Received(received.body)));
+  assert(!(await handle(new Received(numbered(2).body))));
+  assert(!(await handle(webhook(numbered(3), {}))));
+  assert.match(warnings[0], /made from a body/);
+  assert.match(warnings[1], /restored/);
+});

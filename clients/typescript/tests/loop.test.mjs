@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { Consumer } from "storybus-client";
+import { Consumer, Reject } from "storybus-client";
 import {
   failure,
   label,
@@ -23,6 +23,10 @@ class Fifo {
   log = [];
   reasons = [];
   polls = 0;
+  acks = [];
+  expired = [];
+  roundTrip = 0.01;
+  away = [0, 0];
 
   constructor(stories, length = 1, maxReceives = 5) {
     const messages = Array.from({ length: stories }, (_, n) => snapshots(length, `${n}-`)).flat();
@@ -37,8 +41,9 @@ class Fifo {
   }
 
   async #answer({ url, body, signal }) {
-    await wait(0.01);
+    await wait(this.roundTrip);
     if (this.broken) return reply(...this.broken);
+    if (this.away[0] <= now() && now() < this.away[1]) return reply(503);
     if (!body) {
       let [messages, end] = [[], now() + Number(url.searchParams.get("wait"))];
       this.polls += 1;
@@ -53,7 +58,10 @@ class Fifo {
     }
     const { receipt_handles: handles, delay_seconds: delay, reason } = JSON.parse(body);
     assert(handles.length <= 10);
-    for (const entry of [...this.entries].filter((it) => handles.includes(it.handle))) {
+    const valid = [...this.entries].filter((it) => handles.includes(it.handle) && it.until > now());
+    if (valid.length < handles.length) this.expired.push(handles);
+    if (url.pathname.endsWith("/ack")) this.acks.push(handles.length);
+    for (const entry of valid) {
       if (delay === undefined) this.#remove(entry, reason ? this.dead : this.done);
       else entry.until = now() + delay;
     }
@@ -102,45 +110,60 @@ for (const scenario of scenarios.filter((it) => scale > 1 || !it.is_long)) {
   test(scenario.name, async () => {
     const arrivals = scenario.arrivals
       .flatMap(({ at, every, count, kinds }) =>
-        Array.from({ length: count * (scenario.is_long ? 1 : scale) }, (_, n) => [
-          at + n * every,
-          kinds[n % kinds.length],
-        ]),
+        Array.from(
+          { length: count * (scenario.is_long || scenario.is_fixed_size ? 1 : scale) },
+          (_, n) => [at + n * every, kinds[n % kinds.length]],
+        ),
       )
       .sort(([a], [b]) => a - b);
-    const queue = new Fifo(arrivals.length, 1, scenario.max_receives);
+    const { story_length: length = 1, concurrency = 1 } = scenario;
+    const queue = new Fifo(arrivals.length / length, length, scenario.max_receives);
+    queue.roundTrip = scenario.round_trip ?? queue.roundTrip;
+    queue.away = scenario.bus_away ?? queue.away;
+    const deadline = arrivals.at(-1)[0] + 7200;
+    const timed = [];
+    let successes = 0;
     // When each good message can first succeed.
     const [good, waits, states] = [new Map(), new Map(), new Set()];
     for (const entry of queue.entries) {
       const [at, kind] = arrivals.shift();
       const { [kind]: end = 0 } = scenario.fails_until ?? {};
       entry.until = at;
+      if ((scenario.timed_kinds ?? kind).includes(kind)) timed.push(label(entry.message));
       if (end !== null) good.set(label(entry.message), Math.max(at, end));
     }
     const handler = (message) => {
       const waited = now() - good.get(label(message));
       if (!(waited >= -1e-6)) throw new Error("away");
       waits.set(label(message), waited);
+      successes += 1;
+      return scenario.handler_seconds && wait(scenario.handler_seconds);
     };
     const runUntil = async (end) => {
       const stop = new AbortController();
       const handlers = scenario.has_broken_replica ? [() => assert.fail(), handler] : [handler];
-      const running = handlers.map((it) => queue.consumer.run(it, { signal: stop.signal }));
-      while (
-        now() < end &&
-        waits.size + queue.dead.filter((it) => good.has(it)).length < good.size
-      ) {
+      const options = { concurrency, signal: stop.signal };
+      const running = handlers.map((it) => queue.consumer.run(it, options));
+      const isOver = () =>
+        scenario.drains
+          ? queue.entries.size === 0
+          : waits.size + queue.dead.filter((it) => good.has(it)).length >= good.size;
+      while (now() < Math.min(end, deadline) && !isOver()) {
         states.add(queue.consumer.health().state);
         await wait(1);
       }
       stop.abort();
-      await Promise.all([...running, wait(1)]);
+      await Promise.all(running);
+      await wait(1 + queue.roundTrip);
+      assert(now() < deadline, "it has stalled");
     };
     await simulate(async () => {
       if (scenario.restart_at) await runUntil(scenario.restart_at);
       await runUntil(Infinity);
     });
-    const [longest, dead] = [Math.max(...waits.values()), good.size - waits.size];
+    const longest = Math.max(...timed.map((it) => waits.get(it) ?? 0));
+    const dead = good.size - waits.size;
+    assert.deepEqual([successes, queue.expired], [waits.size, []]);
     assert(longest <= scenario.longest_wait, `a good message waited ${longest} s`);
     assert(dead <= scenario.most_dead, `${dead} good messages are dead letters`);
     if ("pauses" in scenario) assert.equal(states.has("paused"), scenario.pauses);
@@ -273,4 +296,36 @@ test("the health follows the bus, and says why the loop has ended", async () => 
   );
   assert.equal(seen[3].reason, error.message);
   assert.match(queue.log.at(-1), /the consumer ends.*a\.rule/);
+});
+
+test("the messages of a receive are acknowledged together", async () => {
+  for (const queue of [new Fifo(201), new Fifo(1, 201)]) {
+    queue.roundTrip = 0.3;
+    const seconds = await queue.drain(() => {}, { maxMessages: 10 });
+    assert.deepEqual(queue.acks, [1, ...Array(20).fill(10)]);
+    assert(seconds / 0.3 / 201 < 0.15);
+  }
+});
+
+test("handled messages do not wait long for their acknowledgment", async () => {
+  for (const event of ["hang", "failure", "reject", "stop"]) {
+    const queue = new Fifo(11);
+    const stop = new AbortController();
+    const seen = [];
+    const handler = async (message) => {
+      if (label(message) === "4-1" && seen.length === 0) {
+        seen.push([...queue.done]);
+        if (event === "failure") throw new Error("no");
+        if (event === "reject") throw new Reject("no");
+        if (event === "stop") stop.abort();
+        await wait(event === "hang" ? 1.1 : 0.1);
+      }
+      if (["4-1", "5-1"].includes(label(message))) seen.push([...queue.done]);
+      if (label(message) === "5-1") stop.abort();
+    };
+    const options = { maxMessages: 10, signal: stop.signal };
+    await simulate(() => queue.consumer.run(handler, options).then(() => wait(1)));
+    assert.deepEqual(seen.slice(0, 2), [["0-1"], ["0-1", "1-1", "2-1", "3-1"]], event);
+    assert.equal(queue.done.includes("4-1"), ["hang", "stop"].includes(event));
+  }
 });

@@ -5,12 +5,17 @@ from collections import deque
 from typing import NamedTuple
 
 from ._errors import InvalidMessage
-from ._message import UUID_PATTERN, Message, Received
+from ._message import UUID_PATTERN, Message, Received, reset_deliveries
 from ._retry import log
 
 # JavaScript's largest exact integer: all libraries share the tables.
 _HIGHEST_NUMBER = 2**53 - 1
 _LONGEST_KEY = 256
+_RESTORE_HINT = "If the bus was restored or replaced, call inbox.reset_story"
+_EPOCH_HINT = (
+    "It was made from a body, which lacks the epoch of a story that was reset: give the inbox the"
+    ' message as you received it, or Received(body, {"story_epoch": epoch}), not reset_story'
+)
 
 #: The latest replays that need no warning: one was logged, or the consumer has asked for them.
 quiet_replays: deque[str] = deque(maxlen=100)
@@ -45,7 +50,11 @@ def snapshot_version(message: Message) -> SnapshotVersion | None:
 
 
 def story_epoch(message: Message) -> int:
-    return message.story_epoch if isinstance(message, Received) else 0
+    """A message that a handler has rebuilt from its body has the epoch of its delivery."""
+    if isinstance(message, Received) and message.story_epoch:
+        return message.story_epoch
+    delivery = reset_deliveries.get(message.message_id)
+    return delivery.story_epoch if delivery else 0
 
 
 def report_skipped_replay(message: Message) -> None:
@@ -63,9 +72,10 @@ def report_skipped_replay(message: Message) -> None:
 def report_outdated(message: Message) -> None:
     report_skipped_replay(message)
     if not getattr(message, "redelivery", None):
+        is_delivered = isinstance(message, Received) and message.has_delivery
         log.warning(
-            "storybus: %s is dropped, since the inbox has a newer snapshot of the story %.200r."
-            " If the bus was restored or replaced, call inbox.reset_story",
+            "storybus: %s is dropped, since the inbox has a newer snapshot of the story %.200r. %s",
             message.message_id,
             message.payload["story_id"],
+            _RESTORE_HINT if is_delivered else _EPOCH_HINT,
         )

@@ -13,7 +13,7 @@ from ._errors import HandlerTimeout, Reject
 from ._health import ConsumerHealth, State
 from ._latest import Latest
 from ._message import Message, Received
-from ._queue import Delivery, Queue
+from ._queue import MOST_HANDLES, Delivery, Queue
 from ._retry import log
 from ._run_options import RunSettings
 from ._runtime import Future, resolve
@@ -24,6 +24,8 @@ _STOP_SECONDS = 5
 # How often the loop looks at the messages that it holds.
 _TICK_SECONDS = 0.5
 _MOST_RETURNS = 4
+# How long a handled message waits for the others of its receive, to be acknowledged with them.
+_ACK_SECONDS = 1
 _PAUSED = "every message fails, so the consumer keeps them from the dead letters until one succeeds"
 
 #: Starts the handler. The result is what it raised.
@@ -51,6 +53,9 @@ class Loop:
         #: By story, for messages that are settled without a handler.
         self._returns: dict[object, Future[None]] = {}
         self._acknowledging = 0
+        #: Handled messages whose acknowledgment waits, and until when.
+        self._handled: list[Delivery] = []
+        self._ack_at = math.inf
         self._calls: set[Future[Any]] = set()
         self._slow: dict[Delivery, str] = {}
 
@@ -83,7 +88,9 @@ class Loop:
             self._changed = self._runtime.future()
             self._dispatch()
             seconds = _TICK_SECONDS if self._queue.held else math.inf
+            seconds = min(seconds, self._ack_at - self._runtime.now())
             await self._runtime.wait([self._changed, self._stopping], seconds)
+        self._ack_in_background()
         await self._cancel(list(self._receives.values()), 1)
         for call in list(self._calls):
             await self._runtime.wait([call, self._aborted])
@@ -100,14 +107,20 @@ class Loop:
         try:
             tasks = [*self._receives.values(), *self._workers.values(), *self._returns.values()]
             await self._cancel(tasks, _STOP_SECONDS)
-            returning = self._spawn(self._background, "return", self._queue.return_all)
+            returning = self._spawn(self._background, "return", self._settle_rest)
             await self._runtime.wait([returning], _STOP_SECONDS)
         finally:
             self.is_closed = True
             await self._cancel(list(self._background.values()), 1)
 
+    async def _settle_rest(self) -> None:
+        await self._ack(self._take_handled())
+        await self._queue.return_all()
+
     def _dispatch(self) -> None:
         now, concurrency = self._runtime.now(), self._settings.concurrency
+        if now >= self._ack_at:
+            self._ack_in_background()
         ready, waiting = [], []
         for story, (first, *_) in list(self._queue.held.items()):
             if story in self._workers or story in self._returns:
@@ -187,17 +200,50 @@ class Loop:
                     self._latest.note_handled(message)
         except Reject as reject:
             reason = _as_reason(str(reject)) or "rejected by the consumer"
-            await self._settle(delivery, "reject", reason=reason)
+            await self._reject(delivery, reason)
         except Exception as error:
             await self._retry(delivery, error)
         else:
-            is_last = len(self._queue.story_of(delivery)) <= 1
-            self._acknowledging += is_last
-            resolve(self._changed)
-            try:
-                await self._settle(delivery, "ack")
-            finally:
-                self._acknowledging -= is_last
+            await self._note_handled(delivery)
+
+    async def _note_handled(self, delivery: Delivery) -> None:
+        """Acknowledges the message, unless that can wait for others of its receive."""
+        is_last = len(self._queue.story_of(delivery)) <= 1
+        self._queue.forget([delivery])
+        self._handled.append(delivery)
+        has_room = len(self._handled) < MOST_HANDLES
+        if has_room and not self._stopping.done() and self._schedule.can_ack_later(delivery):
+            # Its visibility timeout is not extended any more.
+            now = self._runtime.now()
+            wait = min(_ACK_SECONDS, (delivery.hidden_until - now) / 3)
+            self._ack_at = min(self._ack_at, now + wait)
+            return
+        self._acknowledging += is_last
+        resolve(self._changed)
+        try:
+            await self._ack(self._take_handled(), own_story=delivery.story)
+        finally:
+            self._acknowledging -= is_last
+
+    def _take_handled(self) -> list[Delivery]:
+        handled = self._handled
+        self._handled = []
+        self._ack_at = math.inf
+        return handled
+
+    def _ack_in_background(self) -> None:
+        if self._handled:
+            self._spawn(self._returns, object(), partial(self._ack, self._take_handled()))
+
+    async def _ack(self, handled: list[Delivery], own_story: str | None = None) -> None:
+        """If that fails, the messages come again, so the rest of their stories returns too."""
+        if not handled or await self._queue.settle("ack", handled):
+            return
+        for it in handled:
+            rest = self._queue.held.get(it.story)
+            is_free = it.story == own_story or it.story not in self._workers
+            if rest and is_free and rest[0] in it.batch:
+                await self._return(rest[0])
 
     async def _call(self, delivery: Delivery) -> None:
         warn_after, limit = self._settings.warn_after, self._settings.handler_timeout
@@ -244,7 +290,7 @@ class Loop:
             case "return":
                 await self._return(delivery)
             case "reject":
-                await self._settle(delivery, "reject", reason=reason)
+                await self._reject(delivery, reason)
             case "postpone":
                 await self._queue.postpone(self._queue.story_of(delivery))
         if self._schedule.is_paused and not was_paused:
@@ -254,12 +300,14 @@ class Loop:
         return round(max(delivery.due_at - self._runtime.now(), 0)) if delivery.failure else 0
 
     async def _return(self, delivery: Delivery) -> None:
+        await self._ack(self._take_handled())
         story, delay = self._queue.story_of(delivery), self._delay(delivery)
         await self._queue.settle("nack", story, delay_seconds=delay)
 
-    async def _settle(self, delivery: Delivery, verb: str, **members: str) -> None:
+    async def _reject(self, delivery: Delivery, reason: str) -> None:
+        await self._ack(self._take_handled())
         behind = self._queue.story_of(delivery)[1:]
-        if not await self._queue.settle(verb, [delivery], **members) and behind:
+        if not await self._queue.settle("reject", [delivery], reason=reason) and behind:
             await self._return(behind[0])
 
 

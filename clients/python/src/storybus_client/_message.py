@@ -3,6 +3,7 @@
 import json
 import re
 import time
+import weakref
 from collections.abc import Mapping
 from datetime import datetime, timedelta, timezone
 from typing import Any, TypeAlias, cast, get_args
@@ -159,8 +160,13 @@ class Message:
 class Received(Message):
     """A message from the bus, with what the bus says about its delivery."""
 
+    # For a message that an earlier release has pickled.
+    has_delivery = True
+
     def __init__(self, content: MessageLike, delivery: Mapping[str, Any] | None = None) -> None:
         super().__init__(content)
+        #: False if it was made from a body alone.
+        self.has_delivery = delivery is not None
         delivery = delivery or {}
         #: 1 for the first delivery. A webhook has none.
         self.receive_count: int | None = delivery.get("receive_count")
@@ -172,6 +178,12 @@ class Received(Message):
         epoch = str(delivery.get("story_epoch"))
         #: Grows with each reset of a snapshot's story, from 0. It orders before `sequence_number`.
         self.story_epoch: int = int(epoch) if _EPOCH.fullmatch(epoch) else 0
+        if self.story_epoch:
+            reset_deliveries[self.message_id] = self
+
+
+#: The snapshots with an epoch that this process holds, by their ids.
+reset_deliveries: weakref.WeakValueDictionary[str, Received] = weakref.WeakValueDictionary()
 
 
 def as_message(content: MessageLike) -> Message:

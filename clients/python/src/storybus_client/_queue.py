@@ -21,7 +21,9 @@ from ._runtime import Future
 PATH = "tenants/{workspace}/consumers/{client}/"
 
 _WAIT = 20
-_MOST_HANDLES = 10
+MOST_HANDLES = 10
+# One after the other, the requests for 1,000 kept messages outlast their timeout on a slow bus.
+_MOST_EXTENSIONS = 8
 # A message for which the loop has no room stays away for the outage that it must survive.
 _POSTPONED_SECONDS, _MOST_POSTPONED = 3600, 50_000
 # On AWS a receive goes on for this long after its client has left, and may take messages.
@@ -42,6 +44,8 @@ class Delivery:
     failed_at: float = -math.inf
     due_at: float = 0
     extension: Future[None] | None = None
+    #: The messages of its receive.
+    batch: Sequence["Delivery"] = ()
 
     @property
     def story(self) -> str:
@@ -84,6 +88,7 @@ class Queue:
             deliveries = [it for it in deliveries if it.story not in lost]
         # SQS hands out a story's first message again while later ones are still hidden here.
         for delivery in deliveries:
+            delivery.batch = deliveries if len(deliveries) > 1 else ()
             self.held[delivery.story] = [it for it in deliveries if it.story == delivery.story]
         return deliveries
 
@@ -139,8 +144,20 @@ class Queue:
                 (it[0].hidden_until - now() for it in self.held.values()), default=visibility
             )
             await self._runtime.sleep(max(left - visibility * 2 / 3, visibility / 20))
-            for due in self._requests(hidden_before=now() + visibility * 5 / 6):
-                await self._extend(list(filter(self.is_held, due)))
+            due = deque(self._requests(hidden_before=now() + visibility * 5 / 6))
+            count = min(len(due), _MOST_EXTENSIONS)
+            helpers = [self._runtime.spawn(self._extend_each(due)) for _ in range(count - 1)]
+            try:
+                await self._extend_each(due)
+                await self._runtime.wait_all(helpers)
+            finally:
+                due.clear()
+                for helper in helpers:
+                    helper.cancel()
+
+    async def _extend_each(self, due: deque[list[Delivery]]) -> None:
+        while due:
+            await self._extend(list(filter(self.is_held, due.popleft())))
 
     async def postpone(self, deliveries: Sequence[Delivery]) -> None:
         if await self.settle("nack", deliveries, delay_seconds=_POSTPONED_SECONDS):
@@ -148,7 +165,7 @@ class Queue:
 
     async def recall_postponed(self, delay: int) -> None:
         """If this fails, they only come later."""
-        while count := min(len(self.postponed), _MOST_HANDLES):
+        while count := min(len(self.postponed), MOST_HANDLES):
             handles = [self.postponed.popleft() for _ in range(count)]
             with suppress(StorybusError):
                 post = partial(self._post, "nack", handles, {"delay_seconds": delay})
@@ -172,7 +189,7 @@ class Queue:
         portions: list[list[Delivery]] = []
         for story in self.held.values():
             if story[0].hidden_until < hidden_before:
-                if not portions or len(portions[-1]) + len(story) > _MOST_HANDLES:
+                if not portions or len(portions[-1]) + len(story) > MOST_HANDLES:
                     portions.append([])
                 portions[-1] += story
         return portions

@@ -19,7 +19,7 @@ class RunOptions(TypedDict, total=False):
     send_error_text: bool
     #: Seconds until the messages of a dead process come again, 60 by default.
     visibility: int
-    #: Messages of one receive, 1 to 10; 1 by default. One that waits can lose a receive.
+    #: Messages of one receive, 1 to 10; 1 by default. They are acknowledged together.
     max_messages: int
     #: Acknowledge snapshots that are older than their story's, without calling the handler.
     drop_outdated: bool

@@ -30,6 +30,7 @@ class Schedule:
         self._open_receives = 1
         self._is_quick = False
         self._singly_until = self._probe_at = -math.inf
+        self._one_receive_until = -math.inf
         self._crash_suspects: list[Delivery] = []
 
     @property
@@ -82,15 +83,26 @@ class Schedule:
     def batch_size(self, now: float) -> int:
         return self._settings.max_messages if self._is_quick and now >= self._singly_until else 1
 
+    def can_ack_later(self, handled: Delivery) -> bool:
+        """Whether another message of its receive will soon be handled too."""
+        others = (it for it in handled.batch if it is not handled and not it.failure)
+        is_quick = self._is_quick and self._settings.max_messages > 1
+        return is_quick and any(map(self._queue.is_held, others))
+
     def received(self, deliveries: Sequence[Delivery], oldest_began: float, now: float) -> None:
         repeated = [it for it in deliveries if it.receives > 1]
         for delivery in repeated:
             self._avoid_batches(delivery, now)
-        suspects = [it for it in repeated if _key(it) not in self._failed_here]
-        self._crash_suspects += suspects
+        # A failure in another process looks like a crash. So a message is suspected only at its
+        # last receive, where another crash would make dead letters.
+        foreign = [it for it in repeated if _key(it) not in self._failed_here]
+        if suspects := list(filter(self._queue.is_last_receive, foreign)):
+            self._crash_suspects += suspects
+            # The other messages of that crash come soon, and must not be received side by side.
+            self._one_receive_until = now + self._settings.visibility
         # On AWS each waiting receive keeps a function running.
         has_waited = now - oldest_began > _WAITED_SECONDS + self._queue.round_trip
-        is_backlog = deliveries and not has_waited and not suspects
+        is_backlog = deliveries and not (has_waited or foreign or now < self._one_receive_until)
         self._open_receives = self._open_receives + 1 if is_backlog else 1
 
     def succeeded(self, began: float, now: float) -> None:

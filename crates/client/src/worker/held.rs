@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use crate::consumer::{Consumer, Message};
 use crate::error::Error;
+use crate::http::within;
 use crate::producer::message_id_of;
 
 /// The `max_receives` of a bus that is too old to tell its own.
@@ -114,16 +115,29 @@ impl Drop for HeldMessage {
 
 /// Returns when the message is settled, or its visibility timeout is over.
 async fn extend(message: Message, message_id: String, visibility: Duration) {
-    let (consumer, interval) = (&message.consumer, visibility / 3);
-    let consumer = consumer.clone().patience(interval);
+    let consumer = message.consumer.clone().patience(Duration::MAX);
+    let clock = consumer.clock();
+    let mut hidden_at = clock.elapsed();
     loop {
-        consumer.clock().sleep(interval).await;
+        clock
+            .sleep((hidden_at + visibility / 3).saturating_sub(clock.elapsed()))
+            .await;
         // Locked during the request: an extension that overtook a nack would undo its delay.
         let is_settled = message.is_settled.lock().await;
         if *is_settled {
             return;
         }
-        let unsettled = consumer.nack(slice::from_ref(&message), visibility).await;
+        // A message that is given up early can lose its last receive, so it retries to the end.
+        let left = (hidden_at + visibility).saturating_sub(clock.elapsed());
+        hidden_at = clock.elapsed();
+        let request = consumer.nack(slice::from_ref(&message), visibility);
+        let Some(unsettled) = within(clock, left, request).await else {
+            tracing::warn!(
+                message_id,
+                "the bus did not extend a visibility timeout; the message comes again"
+            );
+            return;
+        };
         if let Some(error) = unsettled.map_or_else(Some, |mut all| all.pop().map(Error::Unsettled)) {
             tracing::warn!(message_id, %error, "cannot keep a message hidden; it may be delivered again");
             return;

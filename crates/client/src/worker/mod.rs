@@ -2,6 +2,7 @@
 
 mod health;
 mod held;
+mod receiving;
 mod run;
 mod schedule;
 mod settings;

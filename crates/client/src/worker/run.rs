@@ -4,7 +4,6 @@
 //! use up its receives through the crashes of others. To make up for that, a message is acknowledged
 //! while the next one is received.
 
-use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use storybus_protocol::time::Millis;
 
 use super::health::WorkerVitals;
 use super::held::{HeldMessage, Settlement};
-use super::schedule::WorkerSchedule;
+use super::schedule::{WorkerSchedule, WorkerStep};
 use super::settings::WorkerSettings;
 use crate::consumer::{Consumer, Message};
 use crate::error::Error;
@@ -29,10 +28,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// receive of another process goes first.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const LONG_POLL: Duration = Duration::from_secs(20);
-/// The bus on one machine allows a consumer 16, and other processes need theirs.
-const MOST_RECEIVES: usize = 8;
-/// A receive that takes longer, beyond the time of a settlement, has waited: there is no backlog.
-const WAITED: Duration = Duration::from_millis(500);
 const MOST_RETURNS: usize = 4;
 /// How long the last settlements may take.
 const LAST_CALLS: Duration = Duration::from_secs(10);
@@ -62,34 +57,39 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
     handler: impl Fn(Message) -> F,
     stop: impl Future,
 ) -> Result<(), Error> {
-    let (clock, mut stop) = (consumer.clock(), pin!(stop.map(drop)));
+    let clock = consumer.clock();
     let consumer = consumer.clone().max(1).visibility(settings.visibility);
-    let (mut receiving, mut running) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let mut stop = pin!(stop.map(drop));
+    let mut schedule = WorkerSchedule::default();
+    let mut receiving = FuturesUnordered::new();
+    let mut running = FuturesUnordered::new();
     // The settlements of handlers that have just ended, and those of kept messages.
-    let (mut settling, mut returning) = (FuturesUnordered::new(), FuturesUnordered::new());
-    let (mut schedule, mut ready) = (WorkerSchedule::default(), VecDeque::new());
-    let (mut open_receives, mut receives_began, mut round_trip) = (1, Vec::new(), Duration::ZERO);
-    // A message that may crash runs without new company for a while.
-    let (mut isolated, mut end) = (None::<(String, Millis)>, None);
-    loop {
+    let mut settling = FuturesUnordered::new();
+    let mut returning = FuturesUnordered::new();
+    // The result of `run`, from the moment at which the loop begins to stop.
+    let mut end = None;
+    let result = loop {
         let time = now(clock);
         if end.is_some() {
             receiving.clear();
+            schedule.stop();
         }
-        isolated.take_if(|(_, until)| *until <= time);
-        while end.is_none()
-            && isolated.is_none()
-            && receiving.len() + ready.len() + running.len() < settings.concurrency
-        {
-            if let Some(held) = schedule.next_retry(settings, time) {
-                ready.push_back(held);
-            } else if receiving.len() < open_receives && (settling.is_empty() || !schedule.is_failing()) {
-                receives_began.push(time);
-                receiving.push(
-                    receive(&consumer, !schedule.is_failing(), vitals).map(move |received| (time, received)),
-                );
-            } else {
-                break;
+        loop {
+            match schedule.next_step(running.len(), settling.len(), settings, time) {
+                WorkerStep::Handle(held) => {
+                    running.push(handle(
+                        handler(held.message.clone()),
+                        *held,
+                        settings,
+                        vitals,
+                        clock,
+                    ));
+                }
+                WorkerStep::Receive { may_wait } => {
+                    receiving
+                        .push(receive(&consumer, may_wait, vitals).map(move |received| (time, received)));
+                }
+                WorkerStep::Wait => break,
             }
         }
         while returning.len() < MOST_RETURNS
@@ -97,67 +97,30 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
         {
             returning.push(settlement.send(&consumer));
         }
-        // A crash of the next handler must not lose the acknowledgement of the last one.
-        while (end.is_some() || running.len() + settling.len() < settings.concurrency)
-            && let Some(held) = ready.pop_front()
-        {
-            if !held.is_lost() {
-                running.push(handle(
-                    handler(held.message.clone()),
-                    held,
-                    settings,
-                    vitals,
-                    clock,
-                ));
-            }
-        }
         vitals.readings().in_progress = running.len();
-        if let Some(result) = end.take_if(|_| running.is_empty()) {
-            let last_calls = async {
-                while let Some((postponed, _)) = settling.next().await {
-                    schedule.note_postponed(postponed);
-                }
-                for settlement in schedule.into_settlements() {
-                    returning.push(settlement.send(&consumer));
-                    if returning.len() >= MOST_RETURNS {
-                        returning.next().await;
-                    }
-                }
-                returning.count().await;
-            };
-            within(clock, LAST_CALLS, last_calls).await;
-            return result;
+        if running.is_empty()
+            && let Some(result) = end.take()
+        {
+            break result;
         }
         tokio::select! {
             biased;
             () = &mut stop, if end.is_none() => end = Some(Ok(())),
-            Some((postponed, took)) = settling.next() => {
-                schedule.note_postponed(postponed);
-                round_trip = took;
-            }
+            Some((postponed, took)) = settling.next() => schedule.settled(postponed, took),
             Some(_) = returning.next() => {}
             Some(handled) = running.next() => {
-                isolated.take_if(|(id, _)| *id == handled.held.id);
                 let settlement = note(handled, &mut schedule, settings, vitals, now(clock));
                 settling.extend(settlement.map(|settlement| settle(settlement, &consumer)));
             }
             Some((began, received)) = receiving.next() => match received {
                 Ok(message) => {
-                    // On AWS each waiting receive keeps a function running.
-                    let (time, oldest) = (now(clock), receives_began.first().copied().unwrap_or(began));
-                    let is_backlog = message.is_some() && oldest.until(time) <= WAITED + round_trip;
-                    open_receives = if is_backlog { MOST_RECEIVES.min(open_receives + 1) } else { 1 };
-                    receives_began.remove(receives_began.partition_point(|other| *other < began));
-                    if let Some(message) = message {
-                        let held = HeldMessage::new(message, settings.visibility);
-                        if schedule.may_crash(&held) {
-                            isolated = Some((held.id.clone(), time.plus(settings.visibility / 3)));
-                        }
-                        ready.push_back(held);
-                    } else if running.is_empty() {
-                        // One at a time, so that the pause begins before more have used their last receive.
-                        settling.extend(schedule.next_release(time).map(|release| settle(release, &consumer)));
+                    let held = message.map(|message| HeldMessage::new(message, settings.visibility));
+                    // One at a time, so that the pause begins before more have used their last receive.
+                    if held.is_none() && running.is_empty() {
+                        let release = schedule.next_release(now(clock));
+                        settling.extend(release.map(|release| settle(release, &consumer)));
                     }
+                    schedule.received(held, began, settings, now(clock));
                 }
                 Err(error) => {
                     tracing::error!("the consumer ends: {error}");
@@ -167,7 +130,21 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
             },
             () = clock.sleep(TICK) => {}
         }
-    }
+    };
+    let last_calls = async {
+        while let Some((postponed, took)) = settling.next().await {
+            schedule.settled(postponed, took);
+        }
+        for settlement in schedule.into_settlements() {
+            returning.push(settlement.send(&consumer));
+            if returning.len() >= MOST_RETURNS {
+                returning.next().await;
+            }
+        }
+        returning.count().await;
+    };
+    within(clock, LAST_CALLS, last_calls).await;
+    result
 }
 
 /// Also returns how long it took.
@@ -262,6 +239,7 @@ fn note(
     vitals: &WorkerVitals,
     now: Millis,
 ) -> Option<Settlement> {
+    schedule.handler_ended(&handled.held);
     let Err(HandlerFailure { kind, text }) = handled.result else {
         schedule.succeeded();
         if vitals.readings().paused_by.take().is_some() {

@@ -1,4 +1,4 @@
-//! What becomes of messages whose handler has failed.
+//! Decides when the loop receives and handles, and what becomes of messages whose handler has failed.
 //!
 //! The bus counts every receive against a message. So while everything fails, the loop keeps messages
 //! back from their last receive, which a restart or another process may need.
@@ -9,6 +9,7 @@ use std::time::Duration;
 use storybus_protocol::time::Millis;
 
 use super::held::{HeldMessage, Settlement};
+use super::receiving::ReceivePace;
 use super::settings::WorkerSettings;
 
 /// Without a success, so many messages are rejected, and so many failures in a row mean nothing.
@@ -19,8 +20,19 @@ const MOST_POSTPONED: usize = 50_000;
 const MOST_REMEMBERED: usize = 10_000;
 const MOST_HANDLES: usize = 10;
 
+/// What the loop starts next.
+pub(super) enum WorkerStep {
+    Handle(Box<HeldMessage>),
+    Receive { may_wait: bool },
+    Wait,
+}
+
 #[derive(Default)]
 pub(super) struct WorkerSchedule {
+    pace: ReceivePace,
+    is_stopping: bool,
+    /// The messages that wait for a handler.
+    ready: VecDeque<HeldMessage>,
     /// Both since the last success.
     failures: usize,
     rejections: usize,
@@ -33,7 +45,66 @@ pub(super) struct WorkerSchedule {
 }
 
 impl WorkerSchedule {
-    pub(super) fn is_failing(&self) -> bool {
+    /// `running` counts the handlers, and `settling` the settlements of those that have just ended.
+    pub(super) fn next_step(
+        &mut self,
+        running: usize,
+        settling: usize,
+        settings: WorkerSettings,
+        now: Millis,
+    ) -> WorkerStep {
+        let limit = if self.is_stopping { 0 } else { self.pace.limit(now) };
+        let open = self.pace.open_receives();
+        if limit > 0 && open + self.ready.len() + running < settings.concurrency {
+            if let Some(held) = self.next_retry(settings, now) {
+                self.ready.push_back(held);
+            } else if open < limit && (settling == 0 || !self.is_failing()) {
+                self.pace.note_begin(now);
+                let may_wait = !self.is_failing();
+                return WorkerStep::Receive { may_wait };
+            }
+        }
+        self.ready.retain(|held| !held.is_lost());
+        // A crash of the next handler must not lose the acknowledgment of the last one.
+        if (self.is_stopping || running + settling < settings.concurrency)
+            && let Some(held) = self.ready.pop_front()
+        {
+            return WorkerStep::Handle(Box::new(held));
+        }
+        WorkerStep::Wait
+    }
+
+    /// From now on it only lets the received messages be handled.
+    pub(super) fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    pub(super) fn received(
+        &mut self,
+        held: Option<HeldMessage>,
+        began: Millis,
+        settings: WorkerSettings,
+        now: Millis,
+    ) {
+        let is_foreign = held
+            .as_ref()
+            .is_some_and(|held| self.was_with_another_process(held));
+        self.pace.note_end(began, held.is_some() && !is_foreign, now);
+        if let Some(held) = held {
+            // A failure in another process looks like a crash. So a message is suspected only at its last
+            // receive, where another crash would make dead letters.
+            if is_foreign && held.receives_left() == 0 {
+                self.pace.isolate(held.id.clone(), settings.visibility, now);
+            }
+            self.ready.push_back(held);
+        }
+    }
+
+    pub(super) fn handler_ended(&mut self, held: &HeldMessage) {
+        self.pace.note_handled(&held.id);
+    }
+
+    fn is_failing(&self) -> bool {
         self.failures > TOLERATED
     }
 
@@ -41,8 +112,7 @@ impl WorkerSchedule {
         self.rejections >= TOLERATED && !self.kept.is_empty()
     }
 
-    /// Whether the message may have ended the process that had it before.
-    pub(super) fn may_crash(&self, held: &HeldMessage) -> bool {
+    fn was_with_another_process(&self, held: &HeldMessage) -> bool {
         held.message.receive_count > 1 && !self.failed_here.contains(&held.key())
     }
 
@@ -89,14 +159,16 @@ impl WorkerSchedule {
         self.kept.len() < MOST_KEPT && sizes.sum::<usize>() < MOST_KEPT_BYTES
     }
 
-    pub(super) fn note_postponed(&mut self, handle: Option<String>) {
-        self.postponed.0.extend(handle);
+    /// `postponed` is the handle of the message, if the settlement has postponed it.
+    pub(super) fn settled(&mut self, postponed: Option<String>, took: Duration) {
+        self.pace.note_round_trip(took);
+        self.postponed.0.extend(postponed);
         self.postponed.0.truncate(MOST_POSTPONED);
     }
 
     /// In a pause, from time to time, the kept message that failed longest ago. Otherwise one that has
     /// used its last receive.
-    pub(super) fn next_retry(&mut self, settings: WorkerSettings, now: Millis) -> Option<HeldMessage> {
+    fn next_retry(&mut self, settings: WorkerSettings, now: Millis) -> Option<HeldMessage> {
         self.kept.retain(|(held, _)| !held.is_lost());
         if !self.is_paused() {
             return self.take(|held| held.receives_left() == 0);

@@ -87,11 +87,16 @@ impl JumpingClock {
 
 #[derive(Default)]
 pub(crate) struct QueueState {
-    /// By number: when a message is visible, and how often it was received. Each is a story of its own.
+    /// By number: when a message is visible, and how often it was received.
     pub(crate) entries: BTreeMap<usize, (f64, u64)>,
     /// By number, with their reasons.
     pub(crate) dead: BTreeMap<usize, Value>,
     pub(crate) open_receives: usize,
+    /// So many messages in a row are one story. 0 is like 1.
+    pub(crate) story_length: usize,
+    pub(crate) round_trip: Option<f64>,
+    pub(crate) away: std::ops::Range<f64>,
+    pub(crate) expired_handles: usize,
 }
 
 pub(crate) struct SimulatedQueue {
@@ -131,7 +136,11 @@ impl SimulatedQueue {
     }
 
     async fn answer(self: Arc<Self>, (line, body): Seen) -> Turn {
-        self.clock.sleep(Duration::from_millis(10)).await;
+        let round_trip = self.state.lock().unwrap().round_trip.unwrap_or(0.01);
+        self.clock.sleep(Duration::from_secs_f64(round_trip)).await;
+        if self.state.lock().unwrap().away.contains(&self.clock.seconds()) {
+            return Turn::Answer(503, String::new());
+        }
         if line.ends_with("/oauth/token") {
             return issued(TOKEN);
         }
@@ -145,8 +154,14 @@ impl SimulatedQueue {
         let body: Value = serde_json::from_str(&body).unwrap();
         let mut state = self.state.lock().unwrap();
         for handle in body["receipt_handles"].as_array().unwrap() {
-            let number = handle.as_str().unwrap().parse().unwrap();
-            if let Some(delay) = body["delay_seconds"].as_f64() {
+            let (number, receives) = handle.as_str().unwrap().split_once('/').unwrap();
+            let number = number.parse().unwrap();
+            let is_valid =
+                |(until, count): &(f64, u64)| *until > self.clock.seconds() && count.to_string() == receives;
+            if !state.entries.get(&number).is_some_and(is_valid) {
+                // An extension can be on its way when its message is settled.
+                state.expired_handles += usize::from(state.entries.contains_key(&number));
+            } else if let Some(delay) = body["delay_seconds"].as_f64() {
                 state.entries.get_mut(&number).unwrap().0 = self.clock.seconds() + delay;
             } else {
                 state.entries.remove(&number);
@@ -165,7 +180,7 @@ impl SimulatedQueue {
                 return message;
             }
             let times = Vec::from_iter(self.state.lock().unwrap().entries.values().map(|entry| entry.0));
-            let next = times.into_iter().fold(now + 0.5, f64::min);
+            let next = times.into_iter().filter(|at| *at > now).fold(now + 0.5, f64::min);
             self.clock
                 .sleep(Duration::from_secs_f64((next - now).max(0.002)))
                 .await;
@@ -175,11 +190,15 @@ impl SimulatedQueue {
     fn take(&self) -> Option<Value> {
         let (now, mut state) = (self.clock.seconds(), self.state.lock().unwrap());
         loop {
-            let (&number, entry) = state.entries.iter_mut().find(|(_, entry)| entry.0 <= now)?;
+            let length = state.story_length.max(1);
+            let mut last_story = None;
+            let mut firsts = (state.entries.iter_mut())
+                .filter(|(number, _)| last_story.replace(**number / length) != Some(**number / length));
+            let (&number, entry) = firsts.find(|(_, entry)| entry.0 <= now)?;
             *entry = (now + 60.0, entry.1 + 1);
             if entry.1 <= self.max_receives {
                 return Some(
-                    json!({"receipt_handle": number.to_string(), "message_type": "acme.note",
+                    json!({"receipt_handle": format!("{number}/{}", entry.1), "message_type": "acme.note",
                     "correlation_id": "k", "topic": "t", "producer_id": "p1", "receive_count": entry.1,
                     "enqueued_at": "2026-09-11T10:00:00.000Z",
                     "envelope": {"message_id": format!("0199a1c4-7a2e-7b31-8c55-{number:012}")}}),

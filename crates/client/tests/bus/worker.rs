@@ -24,6 +24,14 @@ struct Scenario {
     has_broken_replica: bool,
     restart_at: Option<f64>,
     is_long: bool,
+    is_fixed_size: bool,
+    concurrency: Option<usize>,
+    handler_seconds: f64,
+    story_length: usize,
+    round_trip: Option<f64>,
+    bus_away: (f64, f64),
+    timed_kinds: Option<String>,
+    drains: bool,
     longest_wait: f64,
     most_dead: usize,
     pauses: Option<bool>,
@@ -69,29 +77,47 @@ async fn check(scenario: Scenario, scale: u32) {
     }));
     let times = arrivals.iter().map(|arrival| arrival.0);
     let queue = SimulatedQueue::start(times, scenario.max_receives.unwrap_or(5)).await;
-    let (waits, mut has_paused) = (Mutex::new(Vec::new()), false);
-    let handle = |message: Message| {
-        let since = good.get(&message.receipt_handle.parse().unwrap());
-        let waited = since
-            .map(|since| queue.clock.seconds() - since)
-            .filter(|waited| *waited >= 0.0);
-        ready(
-            waited
-                .map(|waited| waits.lock().unwrap().push(waited))
-                .ok_or("away"),
-        )
+    {
+        let mut state = queue.state.lock().unwrap();
+        state.story_length = scenario.story_length;
+        state.round_trip = scenario.round_trip;
+        state.away = scenario.bus_away.0..scenario.bus_away.1;
+    }
+    let deadline = arrivals.last().unwrap().0 + 7200.0;
+    let waits = Mutex::new(BTreeMap::new());
+    let repeated = Mutex::new(Vec::new());
+    let mut has_paused = false;
+    let handle = async |message: Message| {
+        let number: usize = message.receipt_handle.split('/').next().unwrap().parse().unwrap();
+        let waited = good.get(&number).map(|since| queue.clock.seconds() - since);
+        let waited = waited.filter(|waited| *waited >= 0.0).ok_or("away")?;
+        if waits.lock().unwrap().insert(number, waited).is_some() {
+            repeated.lock().unwrap().push(number);
+        }
+        if scenario.handler_seconds > 0.0 {
+            queue
+                .clock
+                .sleep(Duration::from_secs_f64(scenario.handler_seconds))
+                .await;
+        }
+        Ok::<_, &str>(())
     };
+    let handle = |message| handle(message);
     let is_over = || {
-        !queue
-            .state
-            .lock()
-            .unwrap()
+        assert!(
+            queue.clock.seconds() < deadline,
+            "{}: it has stalled",
+            scenario.name
+        );
+        let state = queue.state.lock().unwrap();
+        !state
             .entries
             .keys()
-            .any(|number| good.contains_key(number))
+            .any(|number| scenario.drains || good.contains_key(number))
     };
     for end in scenario.restart_at.into_iter().chain([f64::MAX]) {
-        let (worker, other) = (Worker::new(queue.consumer()), Worker::new(queue.consumer()));
+        let worker = Worker::new(queue.consumer()).concurrency(scenario.concurrency.unwrap_or(1));
+        let other = Worker::new(queue.consumer());
         let stop = until(&queue, || {
             has_paused |= [&worker, &other]
                 .iter()
@@ -107,11 +133,19 @@ async fn check(scenario: Scenario, scale: u32) {
         let both = async { tokio::join!(broken, worker.run(handle, stop)).1 };
         queue.clock.drive(both).await.unwrap();
     }
-    let (name, waits) = (scenario.name, waits.into_inner().unwrap());
-    let (longest, dead) = (
-        waits.iter().copied().fold(0.0, f64::max),
-        good.len() - waits.len(),
-    );
+    let name = &scenario.name;
+    let waits = waits.lock().unwrap();
+    let is_timed = |number: usize| {
+        scenario
+            .timed_kinds
+            .as_ref()
+            .is_none_or(|kinds| kinds.contains(arrivals[number].1))
+    };
+    let timed = waits.iter().filter(|(number, _)| is_timed(**number));
+    let longest = timed.map(|(_, waited)| *waited).fold(0.0, f64::max);
+    let dead = good.len() - waits.len();
+    assert_eq!(*repeated.lock().unwrap(), [0; 0], "{name}");
+    assert_eq!(queue.state.lock().unwrap().expired_handles, 0, "{name}");
     assert!(
         longest <= scenario.longest_wait,
         "{name}: a good message waited {longest} s"
@@ -139,7 +173,11 @@ async fn the_scenarios_of_every_language_hold() {
 #[ignore = "takes minutes: just libraries"]
 async fn the_scenarios_hold_at_ten_times_their_size() {
     for scenario in scenarios() {
-        let scale = if scenario.is_long { 1 } else { 10 };
+        let scale = if scenario.is_long || scenario.is_fixed_size {
+            1
+        } else {
+            10
+        };
         check(scenario, scale).await;
     }
 }
