@@ -86,12 +86,10 @@ def service(notify_socket):
     unit = configparser.ConfigParser(interpolation=None)
     unit.read(UNIT)
     unit = unit["Service"]
-    assert (unit["Type"], unit["DynamicUser"], unit["StateDirectory"]) == (
-        "notify",
-        "yes",
-        STATE.name,
-    )
-    script = f"set -a; . {unit['EnvironmentFile'].lstrip('-')}; exec {unit['ExecStart']}"
+    assert (unit["Type"], unit["StateDirectory"]) == ("notify", STATE.name)
+    assert run("getent", "passwd", unit["User"])
+    settings = f"{unit['Environment']}; . {unit['EnvironmentFile'].lstrip('-')}"
+    script = f"set -a; {settings}; exec {unit['ExecStart']}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(notify_socket.replace("@", "\0"))
         manager.settimeout(60)
@@ -129,7 +127,7 @@ def test_deb_installs_starts_and_upgrades_without_losing_a_message(packages, dyn
             )
             assert verified.returncode == 0 and b"storybus" not in verified.stderr
             assert enabled.exists()
-            # With DynamicUser, the state directory is a link.
+            # The state directory may be a link.
             os.chown(private, NOBODY, NOBODY)
             STATE.symlink_to(private)
             with open("/etc/default/storybus", "a") as settings:

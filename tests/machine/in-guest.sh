@@ -3,6 +3,7 @@
 # shellcheck shell=bash disable=SC1091
 set -euo pipefail
 cd ~
+DROP_INS=/etc/systemd/system/storybus.service.d
 trap '[ $? = 0 ] || sudo journalctl --no-pager --lines 30 --unit storybus' EXIT
 
 set_up_clients() {
@@ -24,7 +25,16 @@ receive() { # FILE
 
 wait_for_bus() { storybus ping --patience 2m "$@"; }
 
+mount_disk() { # DEVICE DIRECTORY
+  sudo mkdir -p "$2"
+  echo "$1 $2 ext4 defaults 0 2" | sudo tee -a /etc/fstab
+  sudo systemctl daemon-reload
+  sudo mount "$2"
+}
+
 first_boot() {
+  mount_disk /dev/vdb /var/lib/storybus
+  mount_disk /dev/vdc /backup
   . ./install-deb.sh
   set_up_clients
   . ./first-message.sh
@@ -52,19 +62,24 @@ second_boot() {
 
   echo "-- backup and restore"
   . ./backup.sh
+  . ./backup-timer.sh
+  sudo systemctl start storybus-backup
   receive waiting.json
-  . ./restore.sh
-  receive waiting.json
+  for _ in first second; do
+    . ./restore.sh
+    receive waiting.json
+  done
+  sudo mountpoint /var/lib/storybus
 
   echo "-- root repairs into the service's directory, and creates an operator"
   sudo systemctl stop storybus
-  sudo find /var/lib/private/storybus -mindepth 1 -delete
-  sudo storybus repair /var/lib/private/storybus.old /var/lib/storybus
+  sudo find /var/lib/storybus -mindepth 1 -delete
+  sudo storybus repair "$(find /backup -maxdepth 1 -name 'replaced-*' | head -n 1)" /var/lib/storybus
   sudo storybus serve --data /var/lib/storybus --new-operator >/dev/null &
   wait_for_bus --url http://127.0.0.1:8787
   sudo sh -c 'kill "$(cat /var/lib/storybus/lock)"'
   wait
-  [ -z "$(sudo find /var/lib/private/storybus -user root)" ]
+  [ -z "$(sudo find /var/lib/storybus -user root)" ]
   sudo systemctl start storybus
   publish waiting.json duplicate
 
@@ -76,15 +91,55 @@ second_boot() {
   echo '::1 bus.example.org' | sudo tee -a /etc/hosts
   wait_for_bus
 
+  echo "-- STORYBUS_DATA names another directory, and then a link does"
+  sudo systemctl stop storybus
+  sudo sed -i '\|/var/lib/storybus|d' /etc/fstab
+  sudo umount /var/lib/storybus
+  mount_disk /dev/vdb /srv/storybus
+  echo STORYBUS_DATA=/srv/storybus | sudo tee -a /etc/default/storybus
+  printf '[Service]\nReadWritePaths=/srv/storybus\n' | sudo install -D /dev/stdin "$DROP_INS/override.conf"
+  restart
+  publish waiting.json duplicate
+  sudo sed -i /^STORYBUS_DATA=/d /etc/default/storybus
+  sudo rm -r "$DROP_INS" /var/lib/storybus
+  sudo ln -s /srv/storybus /var/lib/storybus
+  restart
+  publish waiting.json duplicate
+
   echo "-- an upgrade from the released package, with changed settings"
-  sudo dpkg --purge storybus
-  sudo rm -r /var/lib/private/storybus /var/lib/storybus /backup
-  sudo groupdel ssl-cert
-  rm ./*.secret
-  unset STORYBUS_URL
-  sudo dpkg --install released.deb
-  echo STORYBUS_ARCHIVE_DAYS=365 | sudo tee -a /etc/default/storybus
+  uninstall
+  sudo sed -i '\|/srv/storybus|d' /etc/fstab
+  sudo umount /srv/storybus
+  upgrade STORYBUS_ARCHIVE_DAYS=365
+  [ ! -L /var/lib/storybus ]
+
+  echo "-- the same with a disk at the private path, and an ignored STORYBUS_DATA"
+  uninstall
+  mount_disk /dev/vdb /var/lib/private/storybus
+  sudo chmod 700 /var/lib/private
+  sudo find /var/lib/private/storybus -mindepth 1 -delete
+  upgrade STORYBUS_DATA=/srv/storybus
+  . ./restore.sh
+  receive before.json
+}
+
+restart() {
+  sudo systemctl daemon-reload
   sudo systemctl restart storybus
+}
+
+uninstall() {
+  sudo dpkg --purge storybus
+  sudo rm -rf /var/lib/storybus /backup/20*
+  sudo groupdel ssl-cert
+  sudo userdel _storybus
+  rm ./*.secret
+}
+
+upgrade() { # SETTING
+  sudo dpkg --install released.deb
+  echo "$1" | sudo tee -a /etc/default/storybus
+  restart
   set_up_clients
   publish before.json accepted
   . ./backup.sh
