@@ -34,6 +34,8 @@ struct Report<'a> {
     bytes: u64,
     seconds: f64,
     damaged: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backed_up_at: Option<String>,
 }
 
 /// Copies, and says what was copied: a line of JSON, or a text that ends with `then`.
@@ -55,6 +57,7 @@ fn copied(
             bytes: copied.bytes,
             seconds,
             damaged: &copied.damaged,
+            backed_up_at: copied.backed_up_at.map(|at| at.to_rfc3339()),
         })?;
     } else {
         say(&format!(

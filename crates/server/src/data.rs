@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use storybus_core::domain::time::Millis;
 pub use storybus_sqlite::{BackupError, Checked, Copied, Finding, OpenError};
 
 use crate::owner::DirectoryOwner;
@@ -31,8 +32,8 @@ pub(crate) fn is_of_bus(name: &str) -> bool {
 /// # Errors
 ///
 /// The copy could not be made; then there is none.
-pub fn backup(data: &Path, destination: &Path) -> Result<Copied, BackupError> {
-    storybus_sqlite::backup(data, destination, NEXT_TO_DATABASE)
+pub fn backup(data: &Path, destination: &Path, now: Millis) -> Result<Copied, BackupError> {
+    storybus_sqlite::backup(data, destination, NEXT_TO_DATABASE, now)
 }
 
 /// Copies a backup to `data`, which must be missing or empty.
@@ -40,9 +41,9 @@ pub fn backup(data: &Path, destination: &Path) -> Result<Copied, BackupError> {
 /// # Errors
 ///
 /// The backup is not complete, or it could not be copied.
-pub fn restore(backup: &Path, data: &Path) -> Result<Copied, BackupError> {
+pub fn restore(backup: &Path, data: &Path, now: Millis) -> Result<Copied, BackupError> {
     let _owner = DirectoryOwner::new(backup, data, is_of_bus);
-    storybus_sqlite::restore(backup, data, NEXT_TO_DATABASE)
+    storybus_sqlite::restore(backup, data, NEXT_TO_DATABASE, now)
 }
 
 /// Copies what is readable in a damaged data directory to `destination`, which must be missing or empty.
@@ -50,7 +51,7 @@ pub fn restore(backup: &Path, data: &Path) -> Result<Copied, BackupError> {
 /// # Errors
 ///
 /// A bus is using it, it has no database, or the copy could not be written.
-pub fn repair(data: &Path, destination: &Path) -> Result<Copied, BackupError> {
+pub fn repair(data: &Path, destination: &Path, now: Millis) -> Result<Copied, BackupError> {
     let _owner = DirectoryOwner::new(data, destination, is_of_bus);
     let is_readable = |name: &&str| match *name {
         KEYS => FileKeys::check(data.join(KEYS)).is_ok(),
@@ -60,7 +61,7 @@ pub fn repair(data: &Path, destination: &Path) -> Result<Copied, BackupError> {
         _ => true,
     };
     let (readable, damaged): (Vec<_>, Vec<_>) = NEXT_TO_DATABASE.iter().copied().partition(is_readable);
-    let mut copied = storybus_sqlite::repair(data, destination, &readable)?;
+    let mut copied = storybus_sqlite::repair(data, destination, &readable, now)?;
     copied.damaged.extend(
         damaged
             .iter()

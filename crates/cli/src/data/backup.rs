@@ -7,6 +7,7 @@ use clap::Args;
 use storybus_server::data::{self, CREDENTIALS};
 
 use crate::exit::Failure;
+use crate::output::times;
 
 /// `storybus backup`.
 #[derive(Debug, Args)]
@@ -44,7 +45,7 @@ pub fn run(args: &BackupArgs) -> Result<u8, Failure> {
         &args.data,
         &args.destination,
         args.json,
-        || data::backup(&args.data, &args.destination),
+        || data::backup(&args.data, &args.destination, times::now()),
         "backed up to",
         |copied| {
             let secrets = if copied.files.iter().any(|file| file == CREDENTIALS) {

@@ -37,7 +37,9 @@ pub struct RepairArgs {
 ///
 /// The new directory could not be made.
 pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
-    let (result, seconds) = super::timed(|| storybus_server::data::repair(&args.data, &args.destination));
+    let (result, seconds) = super::timed(|| {
+        storybus_server::data::repair(&args.data, &args.destination, crate::output::times::now())
+    });
     let copied = result.map_err(|error| Failure::new(super::code(&error), error))?;
     let losses = &copied.damaged;
     if args.json {
@@ -54,9 +56,15 @@ pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
             0 => "nothing was lost".to_owned(),
             n => count(n as u64, "loss", "losses"),
         };
+        let resend = match losses.is_empty() {
+            true => "",
+            false => {
+                "If messages are lost, producers with an outbox can send them again: storybus outbox resend --delivered-since TIME\n"
+            }
+        };
         let directory = quoted(&args.destination.to_string_lossy()).to_string();
         super::say(&format!(
-            "{lines}repaired: {verdict} ({seconds:.1} s)\nStart the bus with: storybus serve --data {directory}\nThe damaged directory is unchanged. Delete it when the new one works: later erasures do not reach it.\n"
+            "{lines}repaired: {verdict} ({seconds:.1} s)\nStart the bus with: storybus serve --data {directory}\n{resend}The damaged directory is unchanged. Delete it when the new one works: later erasures do not reach it.\n"
         ))?;
     }
     Ok(if losses.is_empty() {

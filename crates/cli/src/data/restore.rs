@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::after_restore;
 use crate::exit::Failure;
+use crate::output::times;
 
 /// `storybus restore`.
 #[derive(Debug, Args)]
@@ -12,7 +14,7 @@ use crate::exit::Failure;
     after_help = "The whole backup is verified before anything is written. If a restore is interrupted, no bus starts on DATA-DIR: empty the directory
 and restore again.
 
-The restored bus has the state of the backup. Messages accepted later are missing: producers that still have them can publish them
+The restored bus has the state of the backup. Messages accepted later are missing: the command prints how producers send them
 again. Messages acknowledged later are delivered again. Stories erased later are back: erase them again. Stop the old bus
 for good before you start the restored one.
 
@@ -28,7 +30,7 @@ pub struct RestoreArgs {
     /// Data directory to create. It must be missing or empty
     #[arg(value_name = "DATA-DIR")]
     data: PathBuf,
-    /// Print the result as one line of JSON: from, to, files, bytes, seconds, damaged
+    /// Print the result as one line of JSON: from, to, files, bytes, seconds, damaged, backed_up_at
     #[arg(long)]
     json: bool,
 }
@@ -43,12 +45,13 @@ pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
         &args.backup,
         &args.data,
         args.json,
-        || storybus_server::data::restore(&args.backup, &args.data),
+        || storybus_server::data::restore(&args.backup, &args.data, times::now()),
         "restored to",
-        |_| {
+        |copied| {
             format!(
-                "Not in it: everything that was accepted or acknowledged since the backup was taken.\nStories that were erased since then are back: erase them again.\nStart the bus with: storybus serve --data {}\nIf the original still runs, add --no-push: otherwise both post to the push endpoints. Until its first start, the copy's credentials.json has the original's URL.",
-                crate::output::quoted(&args.data.to_string_lossy())
+                "Start the bus with: storybus serve --data {}\nIf the original still runs, add --no-push: otherwise both post to the push endpoints. Until its first start, the copy's credentials.json has the original's URL.\n{}",
+                crate::output::quoted(&args.data.to_string_lossy()),
+                after_restore::next_steps(copied.backed_up_at)
             )
         },
     )

@@ -35,11 +35,25 @@ pub struct Workspace {
     pub enforce_story_owner: bool,
     /// When it was made.
     pub created_at: Millis,
+    /// Each time that the bus was restored from a backup, or repaired with losses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<Millis>,
     /// Grows with every write; an update names the one it read.
     pub version: u64,
 }
 
 impl Workspace {
+    /// The least epoch of a snapshot that was made at this time.
+    ///
+    /// Consumers may have snapshots that a restore has lost, so what is made afterwards must rank above
+    /// those. A lost snapshot that is sent again must not: a consumer that has only a later one would go back.
+    /// It gets the epoch of the restore before it, which it had the first time.
+    #[must_use]
+    pub fn least_epoch(&self, made_at: Millis) -> Option<u64> {
+        let earlier = self.restores.iter().filter(|restored_at| made_at > **restored_at);
+        earlier.max()?.0.try_into().ok()
+    }
+
     /// How long a story's last snapshot is kept after its publication, given the archive's time.
     #[must_use]
     pub fn snapshot_retention(&self, archive: Duration) -> Duration {

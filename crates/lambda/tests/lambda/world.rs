@@ -64,6 +64,7 @@ impl World {
         let workspace = Workspace {
             snapshot_days: None,
             enforce_story_owner: false,
+            restores: Vec::new(),
             id: "w-demo".parse().unwrap(),
             name: "demo".to_owned(),
             strict_message_types: false,

@@ -243,6 +243,17 @@ impl Outbox {
         at_desk!(self, conn => operator::list(conn, filter, limit, self.offset()))
     }
 
+    /// At most 1,000 of the messages that were delivered to a target at or after `since`, in milliseconds since
+    /// 1970, oldest first. `after` is 0, or the number of the last message of the previous page.
+    pub async fn delivered_since(
+        &self,
+        target: &Target,
+        since: i64,
+        after: i64,
+    ) -> Result<Vec<Entry>, OutboxError> {
+        at_desk!(self, conn => operator::delivered_since(conn, target, since, after, self.offset()))
+    }
+
     /// One message.
     pub async fn show(&self, target: &Target, key: &Key) -> Result<Entry, OperatorError> {
         at_desk!(self, conn => operator::show(conn, target, key, self.offset()))

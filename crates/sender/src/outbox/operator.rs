@@ -196,6 +196,25 @@ pub(crate) async fn list(
         .collect()
 }
 
+pub(crate) async fn delivered_since(
+    mut conn: Conn<'_>,
+    target: &Target,
+    since: i64,
+    after: i64,
+    offset: i64,
+) -> Result<Vec<Entry>, OutboxError> {
+    let sql = Sql::new(&format!(
+        "SELECT {COLUMNS} FROM sender_log WHERE id IN (SELECT c.id FROM sender_log AS c
+            WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2 ORDER BY c.id LIMIT {MOST})
+         ORDER BY id"
+    ));
+    let args = [Arg::Text(target.as_str()), Arg::Int(since), Arg::Int(after)];
+    let rows = conn.rows(&sql, &args).await?;
+    rows.iter()
+        .map(|row| Ok(Found::read(row, offset)?.entry))
+        .collect()
+}
+
 /// The statement of a list. It chooses by the indexes, which hold no payloads, and reads the table for what it has chosen alone.
 pub(super) fn listing(filter: &Filter, limit: usize) -> (Sql, Vec<Arg<'_>>) {
     let mut args = vec![Arg::Int(i64::try_from(limit).unwrap_or(MOST).clamp(1, MOST))];

@@ -58,7 +58,7 @@ pub struct StoryState {
     pub(super) owner: Option<ConnectionId>,
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub(super) repair: Option<Repair>,
-    /// Absent until a snapshot has followed a reset.
+    /// Absent until a snapshot has followed a reset, or was made after a restore.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub(super) epoch: Option<u64>,
     /// The consumers that got the kill of an erased story.
@@ -205,6 +205,13 @@ impl StoryState {
     /// The epoch of the last accepted snapshot. Snapshots are ordered by epoch, then by sequence number.
     pub fn epoch(&self) -> Option<u64> {
         self.epoch
+    }
+
+    /// The same story in this epoch, unless its own is higher.
+    #[must_use]
+    pub fn with_least_epoch(mut self, epoch: Option<u64>) -> Self {
+        self.epoch = self.epoch.max(epoch);
+        self
     }
 
     /// The state after an erasure: no content, only what the snapshot that kills it must follow.

@@ -17,7 +17,9 @@ use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, ErrorCode, ffi};
 use rustix::fs::Access;
+use storybus_core::domain::time::Millis;
 
+use super::restore_time::{note_backup, note_restore};
 use crate::disk::database_file;
 use crate::disk::directory::{DATABASE, PART, wal_path};
 use crate::error::OpenError;
@@ -118,6 +120,8 @@ pub struct Copied {
     /// Names the messages and blocks that are damaged. They stay marked in the copy, and are never delivered. After a
     /// repair, it names the losses.
     pub damaged: Vec<String>,
+    /// After a restore: the time up to which the copy has every message, if that is known.
+    pub backed_up_at: Option<Millis>,
 }
 
 impl Copied {
@@ -135,7 +139,7 @@ impl Copied {
 ///
 /// Then there is no `destination`. A process that is killed may leave a temporary directory,
 /// `.NAME.PID.tmp`, next to it.
-pub fn backup(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied, BackupError> {
+pub fn backup(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> Result<Copied, BackupError> {
     let source = open_read_only(data).map_err(BackupError::unreadable(data))?;
     if destination.symlink_metadata().is_ok() {
         return Err(BackupError::Exists(destination.to_owned()));
@@ -148,7 +152,7 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied
         .create(&temporary.0)
         .map_err(BackupError::io(&temporary.0))?;
     let mut copied = Copied::default();
-    copied.add(DATABASE, snapshot(&source, data, &temporary.0, destination)?);
+    copied.add(DATABASE, snapshot(&source, data, &temporary.0, destination, now)?);
     drop(source);
     let copy = open_read_only(&temporary.0).map_err(BackupError::unreadable(&temporary.0))?;
     copied.damaged = sound(&copy, data, "quick_check")?;
@@ -161,18 +165,20 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied
 }
 
 /// Restores a backup into `data`, which must be empty or absent, after checking all of it. It is on
-/// disk when this returns. The next start migrates an older format.
+/// disk when this returns. The next start migrates an older format. Snapshots that are made after
+/// `now` begin a new epoch.
 ///
 /// # Errors
 ///
 /// Then `data` holds no database. A process that is killed may leave one under another name, with
 /// which no bus starts.
-pub fn restore(backup: &Path, data: &Path, beside: &[&str]) -> Result<Copied, BackupError> {
+pub fn restore(backup: &Path, data: &Path, beside: &[&str], now: Millis) -> Result<Copied, BackupError> {
     let database = backup.join(DATABASE);
     if wal_path(&database).metadata().is_ok_and(|log| log.len() > 0) {
         return Err(BackupError::NotABackup(backup.to_owned()));
     }
-    fill_directory(backup, data, beside, |part| {
+    let mut backed_up_at = None;
+    let copied = fill_directory(backup, data, beside, |part| {
         let source = open_read_only(backup).map_err(BackupError::unreadable(backup))?;
         if Mark::read(&source).is_ok_and(|mark| mark.applied.is_some()) {
             return Err(BackupError::NotABackup(backup.to_owned()));
@@ -184,7 +190,15 @@ pub fn restore(backup: &Path, data: &Path, beside: &[&str]) -> Result<Copied, Ba
             File::create(part).map_err(BackupError::io(part))?,
             part,
         )?;
+        backed_up_at = note_restore(part, now).map_err(|error| BackupError::Unwritable {
+            path: data.to_owned(),
+            error,
+        })?;
         Ok(damaged)
+    })?;
+    Ok(Copied {
+        backed_up_at,
+        ..copied
     })
 }
 
@@ -262,7 +276,13 @@ pub(crate) fn open_read_only(directory: &Path) -> Result<Connection, OpenError> 
 }
 
 /// Writes what the database and its log have now into a new database, and says how many bytes that has.
-fn snapshot(source: &Connection, data: &Path, into: &Path, destination: &Path) -> Result<u64, BackupError> {
+fn snapshot(
+    source: &Connection,
+    data: &Path,
+    into: &Path,
+    destination: &Path,
+    now: Millis,
+) -> Result<u64, BackupError> {
     let path = into.join(DATABASE);
     // an empty file is as good as none, and SQLite leaves its mode
     let file = private_file(&path).map_err(BackupError::io(&path))?;
@@ -280,21 +300,21 @@ fn snapshot(source: &Connection, data: &Path, into: &Path, destination: &Path) -
                 BackupError::unreadable(data)(error.into())
             }
         })?;
-    complete(&path, unapplied).map_err(unwritable)?;
+    complete(&path, unapplied, now).map_err(unwritable)?;
     // SQLite does not sync it
     file.sync_all().map_err(BackupError::io(&path))?;
     Ok(file.metadata().map_err(BackupError::io(&path))?.len())
 }
 
-/// Applies to a copy what it lacks of the log.
-fn complete(path: &Path, unapplied: Unapplied) -> Result<(), OpenError> {
+/// Applies to a copy what it lacks of the log, and gives it its time.
+fn complete(path: &Path, unapplied: Unapplied, now: Millis) -> Result<(), OpenError> {
     let copy = database_file::open_database(path)?;
     let mark = Mark::read(&copy)?;
+    copy.pragma_update(None, "synchronous", "OFF")?;
     if mark.applied.is_some() {
-        copy.pragma_update(None, "synchronous", "OFF")?;
         apply_alone(&copy, &unapplied.into_batch(mark), ArchiveLimits::default())?;
     }
-    Ok(())
+    Ok(note_backup(&copy, now)?)
 }
 
 /// Whether a copy failed where it is written: the source is open for reading alone.

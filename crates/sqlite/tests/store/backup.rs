@@ -39,7 +39,7 @@ impl Place {
     }
 
     fn backup(&self, name: &str) {
-        backup(&self.path("data"), &self.path(name), BESIDE).unwrap();
+        backup(&self.path("data"), &self.path(name), BESIDE, crate::COPIED_AT).unwrap();
     }
 }
 
@@ -123,7 +123,7 @@ fn a_backup_of_a_bus_at_work_is_a_bus() {
     for (name, before, acknowledged) in taken {
         assert_eq!(check(&place.path(&name)).unwrap().findings, []);
         let data = place.path(&format!("restored-{name}"));
-        restore(&place.path(&name), &data, BESIDE).unwrap();
+        restore(&place.path(&name), &data, BESIDE, crate::COPIED_AT).unwrap();
         assert_eq!(check(&data).unwrap().findings, []);
         run(goes_on(&data, &FakeClock::new(), &queue, &acknowledged, before));
     }
@@ -138,15 +138,15 @@ fn a_backup_is_for_its_owner_and_never_half_there() {
         fs::write(place.path("data").join(name), "secret").unwrap();
         fs::set_permissions(place.path("data").join(name), fs::Permissions::from_mode(0o644)).unwrap();
     }
-    let copied = backup(&place.path("data"), &place.path("b"), BESIDE).unwrap();
+    let copied = backup(&place.path("data"), &place.path("b"), BESIDE, crate::COPIED_AT).unwrap();
     assert_eq!(copied.files, ["bus.db", "keys.json", "credentials.json"]);
     assert_eq!(mode(&place.path("b")), 0o700);
     for file in &copied.files {
         assert_eq!(mode(&place.path("b").join(file)), 0o600, "{file}");
     }
-    let again = backup(&place.path("data"), &place.path("b"), BESIDE);
+    let again = backup(&place.path("data"), &place.path("b"), BESIDE, crate::COPIED_AT);
     assert!(matches!(again, Err(BackupError::Exists(_))), "{again:?}");
-    let nothing = backup(&place.path("none"), &place.path("c"), BESIDE);
+    let nothing = backup(&place.path("none"), &place.path("c"), BESIDE, crate::COPIED_AT);
     let no_database = matches!(
         &nothing,
         Err(BackupError::Unreadable {
@@ -155,7 +155,12 @@ fn a_backup_is_for_its_owner_and_never_half_there() {
         })
     );
     assert!(no_database, "{nothing:?}");
-    let nowhere = backup(&place.path("data"), &place.path("none/c"), BESIDE);
+    let nowhere = backup(
+        &place.path("data"),
+        &place.path("none/c"),
+        BESIDE,
+        crate::COPIED_AT,
+    );
     assert!(matches!(nowhere, Err(BackupError::Io { .. })), "{nowhere:?}");
     let left: BTreeSet<_> = fs::read_dir(place.folder.path())
         .unwrap()
@@ -175,11 +180,11 @@ fn only_a_whole_backup_is_restored_and_only_into_an_empty_place() {
         }
     });
     place.backup("b");
-    let raw = restore(&place.path("data"), &place.path("r"), BESIDE);
+    let raw = restore(&place.path("data"), &place.path("r"), BESIDE, crate::COPIED_AT);
     assert!(matches!(raw, Err(BackupError::NotABackup(_))), "{raw:?}");
     fs::create_dir(place.path("full")).unwrap();
     fs::write(place.path("full/file"), "x").unwrap();
-    let full = restore(&place.path("b"), &place.path("full"), BESIDE);
+    let full = restore(&place.path("b"), &place.path("full"), BESIDE, crate::COPIED_AT);
     assert!(matches!(full, Err(BackupError::NotEmpty(_))), "{full:?}");
     // a page is overwritten in the middle
     let file = place.path("b/bus.db");
@@ -188,12 +193,12 @@ fn only_a_whole_backup_is_restored_and_only_into_an_empty_place() {
     let middle = whole.len() / 2 / 4096 * 4096;
     broken[middle..middle + 4096].fill(0xa5);
     fs::write(&file, broken).unwrap();
-    let damaged = restore(&place.path("b"), &place.path("r"), BESIDE);
+    let damaged = restore(&place.path("b"), &place.path("r"), BESIDE, crate::COPIED_AT);
     assert!(damaged.is_err(), "{damaged:?}");
     assert!(!place.path("r").exists());
     fs::write(&file, whole).unwrap();
     fs::create_dir_all(place.path("r/lost+found")).unwrap();
-    restore(&place.path("b"), &place.path("r"), BESIDE).unwrap();
+    restore(&place.path("b"), &place.path("r"), BESIDE, crate::COPIED_AT).unwrap();
     // what a restore that was killed leaves
     fs::create_dir(place.path("part")).unwrap();
     fs::copy(&file, place.path("part/bus.db.part")).unwrap();
@@ -257,7 +262,7 @@ fn a_check_finds_what_does_not_fit() {
     .enumerate()
     {
         let copy = place.path(&format!("broken-{n}"));
-        restore(&place.path("sound"), &copy, BESIDE).unwrap();
+        restore(&place.path("sound"), &copy, BESIDE, crate::COPIED_AT).unwrap();
         let database = storybus_sqlite::open_database(&copy.join("bus.db")).unwrap();
         assert!(database.execute_batch(sql).is_ok(), "{sql}");
         drop(database);

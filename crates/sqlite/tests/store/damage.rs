@@ -144,9 +144,13 @@ fn a_backup_names_the_damage_and_keeps_it_marked() {
         let (place, _) = damaged("crossings-05", false).await;
         let [copy, restored] = ["copy", "restored"].map(|name| place.directory.path().join(name));
         assert!(is_named(
-            backup(place.directory.path(), &copy, &[]).unwrap().damaged
+            backup(place.directory.path(), &copy, &[], crate::COPIED_AT)
+                .unwrap()
+                .damaged
         ));
-        assert!(is_named(restore(&copy, &restored, &[]).unwrap().damaged));
+        assert!(is_named(
+            restore(&copy, &restored, &[], crate::COPIED_AT).unwrap().damaged
+        ));
         assert!(is_named(
             check(&restored).unwrap().findings.into_iter().map(|it| it.what)
         ));

@@ -210,7 +210,15 @@ fn a_damaged_log_is_refused_even_in_its_last_frame() {
                     .what
                     .contains("bus.db-commits is damaged")
             );
-            assert!(backup(directory.path(), &directory.path().join("b"), &[]).is_err());
+            assert!(
+                backup(
+                    directory.path(),
+                    &directory.path().join("b"),
+                    &[],
+                    crate::COPIED_AT
+                )
+                .is_err()
+            );
         }
         for length in [0, 100, SECTOR, 3 * SECTOR, log.len() - 1] {
             let refusal = history
@@ -236,14 +244,28 @@ fn a_database_starts_only_with_its_own_logs() {
             };
             assert!(matches!(history.refusal(&alone).await, Some(OpenError::LogGone)));
             let directory = alone.directory();
-            assert!(restore(directory.path(), &directory.path().join("r"), &[]).is_err());
+            assert!(
+                restore(
+                    directory.path(),
+                    &directory.path().join("r"),
+                    &[],
+                    crate::COPIED_AT
+                )
+                .is_err()
+            );
         }
         let refusal = history.refusal(&files.with_log(other.files.log.clone())).await;
         assert!(matches!(refusal, Some(OpenError::ForeignLog)), "{refusal:?}");
 
         // A backup that is copied over the database of a bus that was killed.
         let directory = files.directory();
-        backup(directory.path(), &directory.path().join("b"), &[]).unwrap();
+        backup(
+            directory.path(),
+            &directory.path().join("b"),
+            &[],
+            crate::COPIED_AT,
+        )
+        .unwrap();
         let database = fs::read(directory.path().join("b/bus.db")).unwrap();
         let copy = Files {
             database,

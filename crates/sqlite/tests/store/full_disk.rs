@@ -172,7 +172,7 @@ fn what_the_database_cannot_take_stays_in_the_log() {
         let received = world.receive(&queue, 3).await;
         assert_eq!(world.acknowledge(&queue, &received).await, [Settled::Done; 3]);
         let copy = TempDir::new().unwrap();
-        storybus_sqlite::backup(directory.path(), &copy.path().join("b"), &[]).unwrap();
+        storybus_sqlite::backup(directory.path(), &copy.path().join("b"), &[], crate::COPIED_AT).unwrap();
         assert_eq!(
             storybus_sqlite::check(&copy.path().join("b")).unwrap().queued,
             published - 3

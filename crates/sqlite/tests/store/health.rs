@@ -72,7 +72,9 @@ fn a_file_that_is_deleted_or_replaced_ends_the_store_and_costs_nothing() {
                     ));
                     data.push("new");
                     assert_eq!(
-                        repair(place.directory.path(), &data, &[]).unwrap().damaged,
+                        repair(place.directory.path(), &data, &[], crate::COPIED_AT)
+                            .unwrap()
+                            .damaged,
                         [""; 0]
                     );
                 }

@@ -31,3 +31,6 @@ mod repair;
 mod scale;
 mod space;
 mod sweeping;
+
+/// The time of the tests' backups, restores and repairs.
+const COPIED_AT: storybus_core::domain::time::Millis = storybus_core::domain::time::Millis(1_790_000_000_000);

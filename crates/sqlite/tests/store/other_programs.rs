@@ -44,7 +44,13 @@ fn another_program_cannot_write_to_a_running_or_stopped_store_or_a_backup() {
         applied(&place.store);
         assert_read_only(place.directory.path());
         let copies = TempDir::new().unwrap();
-        backup(place.directory.path(), &copies.path().join("copy"), &[]).unwrap();
+        backup(
+            place.directory.path(),
+            &copies.path().join("copy"),
+            &[],
+            crate::COPIED_AT,
+        )
+        .unwrap();
         assert_read_only(&copies.path().join("copy"));
         place.store.close().await;
         assert_read_only(place.directory.path());

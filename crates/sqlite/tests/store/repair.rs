@@ -107,7 +107,10 @@ async fn delivered_in_silence(directory: &Path, queue: &QueueKey) -> Option<Vec<
 /// Repairs, and compares the losses that it names with the real ones.
 async fn repaired(files: &Files, queue: &QueueKey, case: &str) -> String {
     let (old, new, clock) = (written(files), TempDir::new().unwrap(), FakeClock::new());
-    let losses = repair(old.path(), new.path(), &[]).unwrap().damaged.join("\n");
+    let losses = repair(old.path(), new.path(), &[], crate::COPIED_AT)
+        .unwrap()
+        .damaged
+        .join("\n");
     let case = format!("{case}: {losses}");
     assert!(
         files
@@ -141,6 +144,9 @@ async fn repaired(files: &Files, queue: &QueueKey, case: &str) -> String {
     drop(database);
     let store = open(new.path(), &clock);
     let world = world(&store, &clock);
+    if let Some(workspace) = world.workspaces().get(&queue.workspace).await.unwrap() {
+        assert_eq!(workspace.restores.is_empty(), losses.is_empty(), "{case}");
+    }
     if let Some(mut consumer) = world.connections().get(&queue.consumer).await.unwrap() {
         assert_eq!(consumer.disabled, losses.contains("is disabled"), "{case}");
         (consumer.disabled, consumer.version) = (false, consumer.version + 1);
@@ -242,7 +248,12 @@ fn one_wrong_bit_in_every_page_costs_nothing() {
                 .eq((2..ALL).map(|n| letter(n).body))
         );
         assert!(store.health().bad_pages > 0);
-        let refused = repair(directory.path(), &directory.path().join("new"), &[]);
+        let refused = repair(
+            directory.path(),
+            &directory.path().join("new"),
+            &[],
+            crate::COPIED_AT,
+        );
         assert!(
             matches!(refused, Err(BackupError::Unreadable { .. })),
             "it is in use"
@@ -288,7 +299,13 @@ fn a_backup_without_a_page_of_its_schema_is_repaired() {
     run(async {
         let (files, queue) = crashed(false).await;
         let directory = written(&files);
-        backup(directory.path(), &directory.path().join("copy"), &[]).unwrap();
+        backup(
+            directory.path(),
+            &directory.path().join("copy"),
+            &[],
+            crate::COPIED_AT,
+        )
+        .unwrap();
         let sound = Files::from([("bus.db", fs::read(directory.path().join("copy/bus.db")).unwrap())]);
         for (page, _) in owners(&sound)
             .into_iter()
@@ -375,7 +392,9 @@ fn messages_outlive_the_tables_of_their_owners() {
                 }
             }
             let (old, new) = (written(&files), TempDir::new().unwrap());
-            let losses = repair(old.path(), new.path(), &[]).unwrap().damaged;
+            let losses = repair(old.path(), new.path(), &[], crate::COPIED_AT)
+                .unwrap()
+                .damaged;
             assert!(
                 losses.iter().any(|loss| loss.starts_with("workspace w")),
                 "{losses:?}"

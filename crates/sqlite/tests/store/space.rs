@@ -129,7 +129,7 @@ fn a_batch_of_small_messages_does_not_rewrite_the_large_ones_before_it() {
                 .unwrap();
         }
         copy("bus.db-commits");
-        storybus_sqlite::backup(killed.path(), &killed.path().join("copy"), &[]).unwrap();
+        storybus_sqlite::backup(killed.path(), &killed.path().join("copy"), &[], crate::COPIED_AT).unwrap();
         let rows = engine::database(&killed.path().join("copy")).query_row(
             "SELECT count(*) FROM message",
             [],

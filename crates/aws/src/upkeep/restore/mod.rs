@@ -20,9 +20,11 @@ use storybus_core::ports::StoreError;
 
 use self::tables::{Index, Tables};
 use crate::Aws;
-use crate::dynamodb::item::{Attributes as _, s};
+use crate::dynamodb::item::{Attributes as _, json, n, s};
 use crate::dynamodb::keys;
+use crate::dynamodb::query::Range;
 use crate::dynamodb::writes::Action;
+use crate::ports::workspaces;
 use crate::resources::tags;
 
 /// A table of a deployment.
@@ -179,8 +181,8 @@ impl Aws {
         Ok(true)
     }
 
-    /// Makes a restored registry fit what lies outside its table: the signing keys at once, and the
-    /// consumers' queues with the next sweeps.
+    /// Makes a restored registry fit what lies outside its table: the signing keys and the epochs of
+    /// stories at once, and the consumers' queues with the next sweeps.
     ///
     /// # Errors
     ///
@@ -189,7 +191,28 @@ impl Aws {
         let aws = self.in_background();
         aws.reopen().await?;
         aws.secret_keys().mend(now).await?;
+        if aws.replacing_copy(Table::Bus).await?.is_some() {
+            aws.note_restore(now).await?;
+        }
         aws.reapply_settings().await
+    }
+
+    /// Notes in every workspace that consumers may have snapshots which the bus has lost.
+    async fn note_restore(&self, now: Millis) -> Result<(), StoreError> {
+        for item in self.range(Range::of(keys::WORKSPACES)).await? {
+            let mut workspace = workspaces::read(&item)?;
+            workspace.restores.push(now);
+            workspace.version += 1;
+            // The traffic is stopped, so no request changes a workspace meanwhile.
+            let update = Action::update(
+                keys::workspace(&workspace.id),
+                "SET doc = :doc, version = :version",
+            )
+            .value(":doc", json(&workspace)?)
+            .value(":version", n(workspace.version));
+            self.write_one(&self.config.table, update).await?;
+        }
+        Ok(())
     }
 }
 

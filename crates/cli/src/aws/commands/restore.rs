@@ -84,7 +84,15 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
             return Err(Failure::new(exit::GAVE_UP, error));
         }
     }
-    say("restored; the backups stay until you delete them")
+    say("restored; the backups stay until you delete them")?;
+    if !tables.contains(&Table::Bus) {
+        return Ok(());
+    }
+    let backed_up_at = match source {
+        Source::Time(at) => Some(at),
+        _ => None,
+    };
+    say(&crate::after_restore::next_steps(backed_up_at))
 }
 
 async fn replace_and_resume(stack: &Stack, open: &[&Restore<'_>]) -> Result<(), Failure> {
@@ -166,7 +174,7 @@ async fn resume(stack: &Stack) -> Result<(), Failure> {
     let configured = (stack.aws).configure_tables(is_on("PointInTimeRecovery"), is_on("DeletionProtection"));
     configured.await.context("cannot configure the tables")?;
     let mended = stack.aws.mend_after_restore(times::now()).await;
-    mended.context("cannot mend the signing keys")?;
+    mended.context("cannot mend the signing keys and the workspaces")?;
     traffic::start(stack).await
 }
 

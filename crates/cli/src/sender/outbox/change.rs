@@ -16,8 +16,10 @@ use super::{Confirmation, TargetArgs};
 use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::json::plain;
+use crate::output::times::Time;
 use crate::sender::edi;
 use crate::sender::settings::{self, BUS, failed, not_done};
+use crate::settings::BusArgs;
 
 /// How many parked messages are looked up at once.
 const PAGE: usize = 500;
@@ -27,7 +29,7 @@ pub(crate) struct ResendArgs {
     /// Resend the messages with these keys; for a bus their message_ids
     #[arg(
         value_name = "KEY",
-        required_unless_present_any = ["all_parked", "cause"],
+        required_unless_present_any = ["all_parked", "cause", "delivered_since"],
         conflicts_with_all = ["all_parked", "cause"]
     )]
     keys: Vec<String>,
@@ -37,10 +39,15 @@ pub(crate) struct ResendArgs {
     /// Resend only the target's parked messages with this cause, as `outbox list` shows it; repeatable
     #[arg(long, value_name = "RULE")]
     cause: Vec<String>,
+    /// Publish again what was delivered to the bus since this time, at most 7 days ago: after a restore of the bus
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["keys", "all_parked", "cause"])]
+    delivered_since: Option<Time>,
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
     yes: Confirmation,
+    #[command(flatten)]
+    bus: BusArgs,
 }
 
 #[derive(Debug, Args)]
@@ -154,6 +161,9 @@ pub(super) async fn resend(
     json: bool,
 ) -> Result<u8, Failure> {
     let target = settings::target(&args.target.target)?;
+    if let Some(since) = &args.delivered_since {
+        return super::republish::run(outbox, &target, since, &args.bus, json).await;
+    }
     let (mut done, store) = (Done::default(), edi_store(outbox, &target).await);
     if !args.keys.is_empty() {
         for text in &args.keys {

@@ -7,6 +7,7 @@ mod exchange;
 mod list;
 mod receipt;
 mod references;
+mod republish;
 mod show;
 mod upkeep;
 
@@ -46,9 +47,9 @@ pub(crate) enum OutboxVerb {
     /// Show one message: its state, attempts and last answer, and what it waits for
     #[command(after_help = "Example:\n  storybus outbox show 0199b3d0-7a2e-7b31-8c55-4d2f9e6a1b07")]
     Show(show::ShowArgs),
-    /// Resend parked messages with the same bytes and keys
+    /// Resend parked messages with the same bytes and keys, or delivered ones to a restored bus
     #[command(after_help = RESEND_HELP)]
-    Resend(change::ResendArgs),
+    Resend(Box<change::ResendArgs>),
     /// Mark messages as delivered, because the partner says that it has them
     #[command(after_help = CONFIRM_HELP)]
     Confirm(change::ConfirmArgs),
@@ -108,17 +109,22 @@ const RESEND_HELP: &str = "\
 A resent message is pending again and goes before the later ones of its order group. A running relay
 sends it, or the next `storybus send`. When the partner may have received it, and may have forgotten
 its key since (a bus: after 7 days), the command asks first, or needs --yes. An AS2 or AS4
-message gets a new id only after the partner has reported an error.
+message gets a new id only after the partner has reported an error, or your settings have changed.
+
+With --delivered-since, the command itself publishes, with the producer's credentials. It counts the
+messages that were new to the bus, known, or overtaken by a later snapshot. It can be repeated.
 
 Exit codes:
-  0  all of them are pending again
+  0  all of them are pending again, or published
   3  some are not, and the message says why
   2  nothing was done
+  4  the bus did not answer, or refused the credentials
 
 Examples:
   storybus outbox resend 0199b3d0-7a2e-7b31-8c55-4d2f9e6a1b07
   storybus outbox resend --all-parked
-  storybus outbox resend --cause http.415 --target acme";
+  storybus outbox resend --cause http.415 --target acme
+  storybus outbox resend --delivered-since 2026-09-11T02:00:00Z";
 
 const CONFIRM_HELP: &str = "\
 A parked or pending message becomes delivered, with the rule operator.confirmed, and its order group

@@ -35,6 +35,8 @@ pub(super) struct Report {
     interrupted: bool,
     total: usize,
     delivered: usize,
+    /// Of those, the ones that were delivered before this command.
+    delivered_before: usize,
     refused: usize,
     parked: usize,
     held: usize,
@@ -71,6 +73,7 @@ impl Report {
             interrupted: false,
             total: 0,
             delivered: 0,
+            delivered_before: 0,
             refused: 0,
             parked: 0,
             held: 0,
@@ -117,6 +120,7 @@ impl Report {
         let line = match fate {
             Fate::Delivered => {
                 self.delivered += 1;
+                self.delivered_before += usize::from(queued.known == Some(Fate::Delivered));
                 if !self.one_by_one {
                     return;
                 }
@@ -283,6 +287,13 @@ impl Report {
         }
         if self.total > 1 || bad > 0 || !self.one_by_one {
             self.printer.lines(&counts.join(", "));
+        }
+        if self.delivered_before > 0 && self.target == BUS && !self.json {
+            self.printer.note(&format!(
+                "{} delivered before, and not sent again. After a restore of the bus: storybus outbox resend --delivered-since TIME{}",
+                output::count(self.delivered_before as u64, "message was", "messages were"),
+                self.carried
+            ));
         }
         if bad > MOST && !self.json {
             self.printer.lines(&format!(

@@ -6,6 +6,7 @@ mod outbox;
 mod partners;
 mod postgres;
 mod relay;
+mod restored_bus;
 mod send;
 mod settings;
 mod spool;

@@ -108,6 +108,7 @@ impl Bus {
                 strict_message_types: false,
                 snapshot_days: None,
                 enforce_story_owner: false,
+                restores: Vec::new(),
                 created_at: self.ports.clock.now(),
                 version: 1,
             };

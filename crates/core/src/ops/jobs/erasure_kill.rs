@@ -55,10 +55,13 @@ impl Bus {
         let (topic, source) = route
             .map(|route| (kill_topic(&route.topic, &consumers), route.system_id))
             .unzip();
+        let workspace = self.ports.workspaces.get(&key.workspace).await?;
+        // The bus makes the kill itself, so it is later than any restore, whatever the clock says.
+        let least_epoch = workspace.and_then(|workspace| workspace.least_epoch(Millis(i64::MAX)));
         erasure.notice = Some(KillNotice {
             topic,
             source,
-            story_epoch: state.epoch(),
+            story_epoch: state.epoch().max(least_epoch),
             ..KillNotice::new(self.random_uuid(), correlation, number, updated_at)
         });
         consumers.retain(|it| survey.may_have_reached(it) || state.kill_recipients().contains(&it.id));

@@ -15,6 +15,7 @@ use crate::domain::message::{
 };
 use crate::domain::record::{ContentHash, RecordKey, StoryKey, story_digest};
 use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::time::{Millis, ceil_millis};
 use crate::ops::Caller;
 
 /// A message that passed these checks.
@@ -57,6 +58,8 @@ pub(super) struct Snapshot<'d> {
     pub(super) story_id: &'d str,
     pub(super) payload: Value<'d>,
     pub(super) workspace: Arc<Workspace>,
+    /// Set if it was made after a restore.
+    pub(super) least_epoch: Option<u64>,
 }
 
 /// A body that is JSON.
@@ -264,6 +267,8 @@ fn assemble<'d>(
                 story_id,
                 payload: checked.payload,
                 workspace: Arc::clone(&caller.workspace),
+                least_epoch: ceil_millis(checked.timestamp)
+                    .and_then(|made_at| caller.workspace.least_epoch(Millis(made_at))),
             })
         }
         _ => None,

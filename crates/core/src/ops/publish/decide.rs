@@ -153,7 +153,10 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     Step::Record {
         story: Some(Move {
             read: story.map(|story| (story.version, story.head)),
-            state: judgement.next.with_owner(owner.clone()),
+            state: judgement
+                .next
+                .with_owner(owner.clone())
+                .with_least_epoch(snapshot.least_epoch),
         }),
         tolerated,
     }

@@ -31,6 +31,7 @@ use crate::schema;
 use crate::upkeep::backup::{BackupError, Copied, fill_directory};
 use crate::upkeep::check::check;
 use crate::upkeep::clock_gap::latest_time;
+use crate::upkeep::restore_time::note_loss;
 use crate::write::apply::apply_alone;
 use crate::write::log::mark::Mark;
 use crate::write::log::salvage::salvage;
@@ -39,12 +40,12 @@ use crate::write::tx::Tx;
 const LAST_STORED: &str = "max(coalesce((SELECT max(seq) FROM message), 0), coalesce((SELECT max(last_seq) FROM archive_block), 0))";
 
 /// Copies what is readable in `data` to `destination`, which must be empty or absent, with those of the files `beside`
-/// that exist. [`Copied::damaged`] names each loss.
+/// that exist. [`Copied::damaged`] names each loss. After a loss, snapshots that are made after `now` begin a new epoch.
 ///
 /// # Errors
 ///
 /// A bus is using `data`, nothing in it is a database, or the copy cannot be written. Then there is no copy.
-pub fn repair(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied, BackupError> {
+pub fn repair(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> Result<Copied, BackupError> {
     let unreadable = BackupError::unreadable(data);
     if directory::is_in_use(data) {
         return Err(unreadable(OpenError::Locked { pid: None }));
@@ -62,7 +63,7 @@ pub fn repair(data: &Path, destination: &Path, beside: &[&str]) -> Result<Copied
         error,
     };
     let mut copied = fill_directory(data, destination, beside, |part| {
-        rebuild(data, &mut reader, &catalog, part).map_err(unwritable)
+        rebuild(data, &mut reader, &catalog, part, now).map_err(unwritable)
     })?;
     let findings = check(destination)
         .map_err(BackupError::unreadable(destination))?
@@ -79,6 +80,7 @@ fn rebuild(
     reader: &mut TreeReader<'_>,
     catalog: &SchemaCatalog,
     file: &Path,
+    now: Millis,
 ) -> Result<Vec<String>, OpenError> {
     let mut database = database_file::open_database(file)?;
     // The file gets its name and its sync when it is whole.
@@ -114,6 +116,9 @@ fn rebuild(
             .iter()
             .filter_map(|(table, damage)| damage.describe(table)),
     );
+    if !losses.is_empty() {
+        note_loss(&database, now.max(latest_time(&database)?))?;
+    }
     Ok(losses)
 }
 

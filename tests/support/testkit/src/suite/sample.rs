@@ -50,6 +50,7 @@ pub fn workspace(id: &str, now: Millis) -> Workspace {
         strict_message_types: false,
         snapshot_days: None,
         enforce_story_owner: false,
+        restores: Vec::new(),
         created_at: now,
         version: 1,
     }
