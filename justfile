@@ -88,6 +88,12 @@ proof LENGTH="whole":
 chaos LENGTH="whole":
     STORYBUS_CHAOS={{ LENGTH }} cargo test --no-default-features --test storybus -- --nocapture chaos::
 
+# Every consumer ends with the producer's last word: seeded runs of all parts, on one machine and on the local AWS stack
+last-word SEEDS="100" SEEDS_ON_AWS="5": (ci "program")
+    tests/last-word/run target/quick/storybus --seeds {{ SEEDS }}
+    trap local-aws/down EXIT; credentials=$(local-aws/up); \
+      tests/last-word/run target/debug/storybus-with-aws --local-aws "$credentials" --seeds {{ SEEDS_ON_AWS }}
+
 # `storybus verify` while the power is cut, on a loop device; as root
 power-cuts CUTS="20": (ci "program")
     POWER_CUTS={{ CUTS }} PROGRAM=target/quick/storybus python3 tests/machine/test_machine.py -k power

@@ -1,0 +1,161 @@
+"""The bus of one seed, as its operator uses it: on one machine, or a workspace of the local stack."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import time
+import uuid
+
+import boto3
+import httpx
+import local
+from checks.programs import Failed, environment
+from devtools.servers import free_port, serving
+
+# The keys of the emulator, which a bus with --sqs takes too.
+AWS_LOGIN = {
+    "region_name": local.REGION,
+    "aws_access_key_id": "local",
+    "aws_secret_access_key": "local",
+}
+
+
+def variables_of(login):
+    return {
+        "STORYBUS_URL": login["url"],
+        "STORYBUS_CLIENT_ID": login["client_id"],
+        "STORYBUS_CLIENT_SECRET": login["client_secret"],
+    }
+
+
+class Deployment:
+    def __init__(self, program, where):
+        self.program = program
+        self.where = where
+        self.workspace = f"last-word-{uuid.uuid4().hex[:8]}"
+
+    def open_workspace(self, credentials):
+        self.url = credentials["base_url"]
+        self.operator = variables_of({**credentials["operator"], "url": self.url})
+        self.tenant = self.json("workspaces", "create", self.workspace)["tenant"]
+        self.operator["STORYBUS_WORKSPACE"] = self.tenant
+        self.token = self.command("token").strip()
+
+    def command(self, *words, variables=None, codes=(0,)):
+        done = subprocess.run(
+            [self.program, *map(str, words)],
+            cwd=self.where,
+            env=environment(self.operator if variables is None else variables),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=1800,
+        )
+        if done.returncode not in codes:
+            raise Failed(f"{words} ended with {done.returncode}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def json(self, *words, **options):
+        return json.loads(self.command(*words, "--json", **options))
+
+    def read(self, route, **query):
+        """A route of the workspace. None if it knows no such thing."""
+        answer = httpx.get(
+            f"{self.url}admin/tenants/{self.tenant}/{route}",
+            params=query,
+            headers={"authorization": f"Bearer {self.token}"},
+            timeout=60,
+            trust_env=False,
+        )
+        return None if answer.status_code == 404 else answer.raise_for_status().json()
+
+
+class OneMachine(Deployment):
+    is_shared = False
+
+    def __enter__(self):
+        self.port = free_port()
+        self.sqs_endpoint = f"http://127.0.0.1:{self.port}"
+        self.running = contextlib.ExitStack()
+        self.open_workspace(self.start())
+        return self
+
+    def __exit__(self, *_):
+        self.running.close()
+
+    def start(self):
+        flags = f"--addr=127.0.0.1:{self.port}", "--sqs", "--push-allow=127.0.0.1"
+        bus = serving(self.program, self.where, *flags, handover="credentials.json")
+        self.process, credentials = self.running.enter_context(bus)
+        return credentials
+
+    def stop(self):
+        self.process.kill()
+        self.running.close()
+
+    def kill(self):
+        self.stop()
+        self.start()
+
+    def back_up(self):
+        shutil.rmtree(self.where / "backup", ignore_errors=True)
+        self.command("backup", "storybus-data", "backup")
+
+    def restore(self):
+        """Returns what the command has said."""
+        self.stop()
+        shutil.rmtree(self.where / "storybus-data")
+        said = self.command("restore", "backup", "storybus-data")
+        self.start()
+        return said
+
+
+class LocalStack(Deployment):
+    """All seeds share the stack, so they meet for its backup and for its restore."""
+
+    is_shared = True
+
+    def __init__(self, program, where, credentials_file, together, shared):
+        super().__init__(program, where)
+        self.credentials_file = credentials_file
+        self.together = together
+        self.shared = shared
+
+    def __enter__(self):
+        if not (state := local.running()):
+            raise Failed("no local stack runs: start one with local-aws/up")
+        self.sqs_endpoint = state["address"]
+        self.port = httpx.URL(self.sqs_endpoint).port
+        self.open_workspace(json.loads(self.credentials_file.read_text()))
+        return self
+
+    def __exit__(self, *_):
+        # The other seeds would wait for a failed one.
+        self.together.abort()
+
+    def once(self, action):
+        if self.together.wait() == 0:
+            self.shared.append(action())
+        self.together.wait()
+        return self.shared[-1]
+
+    def kill(self):
+        """A function ends by itself. `just proof` kills them."""
+
+    def back_up(self):
+        def create():
+            dynamodb = boto3.client("dynamodb", endpoint_url=self.sqs_endpoint, **AWS_LOGIN)
+            backup = dynamodb.create_backup(
+                TableName=f"{local.STACK}-bus", BackupName=self.workspace
+            )
+            return backup["BackupDetails"]["BackupArn"]
+
+        self.backup = self.once(create)
+
+    def restore(self):
+        words = "restore-stack", local.STACK, "--backup", self.backup, "--yes"
+        said = self.once(lambda: self.command(*words, variables=local.env(self.sqs_endpoint)))
+        # The stack's GrantsSeconds.
+        time.sleep(2)
+        return said

@@ -1,0 +1,77 @@
+"""Every consumer ends with the producer's last word, or the bus says who does not.
+
+Each seed runs two producers, an outbox with its relay, the bus, and consumers with inboxes by pull,
+push and SQS. It mixes edits and kills with what people do to a bus. Every fifth seed has no faults,
+and has to end green. The seed fixes the steps, but not how the processes interleave.
+"""
+
+import argparse
+import collections
+import contextlib
+import shutil
+import sys
+import tempfile
+import threading
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from checks.programs import Failed
+from deployments import LocalStack, OneMachine
+from newsroom import Newsroom
+from verdict import judge
+
+
+def try_seed(seed, deploy):
+    """Returns what the seed has done, or None after a failure."""
+    where = Path(tempfile.mkdtemp(prefix=f"last-word-{seed}-"))
+    with contextlib.ExitStack() as running:
+        bus = running.enter_context(deploy(where))
+        newsroom = Newsroom(seed, bus, running)
+        try:
+            newsroom.work()
+            judge(newsroom)
+        except Exception as error:
+            why = str(error) if isinstance(error, Failed) else traceback.format_exc()
+            story = getattr(error, "story_id", None)
+            steps = [text for about, text in newsroom.history if not story or about in (None, story)]
+            print(f"seed {seed} FAILED, its files are in {where}", *steps, why, sep="\n  ", flush=True)
+            return None
+    shutil.rmtree(where)
+    print(f"seed {seed} passed", flush=True)
+    return newsroom.counts
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="tests/last-word/run", description=__doc__)
+    parser.add_argument("program", type=Path, help="the program storybus")
+    parser.add_argument("--first", type=int, default=0, metavar="SEED", help="default: 0")
+    parser.add_argument("--seeds", type=int, default=3, metavar="COUNT", help="default: 3")
+    parser.add_argument(
+        "--local-aws",
+        type=Path,
+        metavar="CREDENTIALS",
+        help="use the stack of local-aws/up, which printed this file, and restore it once",
+    )
+    options = parser.parse_args()
+    program = options.program.resolve()
+    seeds = range(options.first, options.first + options.seeds)
+    together = threading.Barrier(len(seeds))
+    backups = []
+
+    def deploy(where):
+        if options.local_aws:
+            return LocalStack(program, where, options.local_aws, together, backups)
+        return OneMachine(program, where)
+
+    # A seed mostly waits.
+    with ThreadPoolExecutor(len(seeds) if options.local_aws else 6) as threads:
+        results = list(threads.map(lambda seed: try_seed(seed, deploy), seeds))
+    counts = sum(filter(None, results), collections.Counter())
+    print(", ".join(f"{count} {name}" for name, count in sorted(counts.items())))
+    if failed := [seed for seed, result in zip(seeds, results, strict=True) if result is None]:
+        sys.exit(f"FAILED seeds: {failed}. Repeat one with --first SEED --seeds 1.")
+
+
+if __name__ == "__main__":
+    main()

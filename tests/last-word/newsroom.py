@@ -1,0 +1,232 @@
+"""What editors, vendors and the operator do in one seed."""
+
+import collections
+import dataclasses
+import random
+import re
+import time
+
+from checks.programs import Failed
+from producers import Planning, Wire
+from vendors import WAYS, Vendor
+
+STORIES = 8
+STEPS_OF_A_PHASE = 25
+DESKS = ["som.story.news", "som.story.sport"]
+FILTERS = ["som.story", "som.story", *DESKS]
+# A replay or a redrive that has found nothing.
+DONE_OR_NOTHING = (0, 8)
+
+
+@dataclasses.dataclass
+class Story:
+    id: str
+    topic: str
+    producer: Planning | Wire
+    #: The last word of its producer, unless it is erased.
+    state: dict | None = None
+    is_erased: bool = False
+    events: list = dataclasses.field(default_factory=list)
+
+    @property
+    def is_open(self):
+        return not self.is_erased and (self.state or {}).get("story_type") != "KILLED"
+
+
+class Newsroom:
+    def __init__(self, seed, bus, running):
+        self.dice = random.Random(seed)
+        self.seed = seed
+        self.bus = bus
+        self.running = running
+        self.has_faults = seed % 5 != 0 or bus.is_shared
+        self.began = time.monotonic()
+        self.history = []
+        self.counts = collections.Counter()
+        self.vendors = []
+        #: The operator's own lists since the backup, as the guide asks for.
+        self.erased = set()
+        self.were_reset = set()
+
+    def note(self, kind, story=None, detail=""):
+        self.counts[kind] += 1
+        seconds = time.monotonic() - self.began
+        about = story and story.id
+        self.history.append((about, f"{seconds:6.1f} s  {kind} {about or ''} {detail}"))
+
+    def work(self):
+        self.planning = Planning(self.bus, self.seed, self.running)
+        self.wire = Wire(self.bus, self.running)
+        self.stories = [
+            Story(f"story-{number}", self.dice.choice(DESKS), producer)
+            for number, producer in enumerate([self.planning, self.wire] * (STORIES // 2))
+        ]
+        for way in WAYS:
+            self.add_vendor(way)
+        self.phase()
+        restores = 1 if self.bus.is_shared else self.dice.choice([0, 1, 1, 2]) * self.has_faults
+        for _ in range(restores):
+            self.back_up()
+            self.phase()
+            self.restore()
+        self.phase()
+
+    def phase(self):
+        weights = {self.edit: 30, self.kill_story: 2, self.send_event: 6}
+        if self.has_faults:
+            weights |= {self.release: 4, self.redrive: 2, self.purge: 2, self.replay: 4}
+            weights |= {self.join: 1, self.change_filter: 2, self.reset: 2, self.erase: 1}
+            weights |= {self.kill_process: 3, self.take_offline: 2}
+        for step in self.dice.choices(list(weights), list(weights.values()), k=STEPS_OF_A_PHASE):
+            step(self.dice.choice(self.stories), self.dice.choice(self.vendors))
+
+    # Editors
+
+    def save(self, story, story_type):
+        headline = f"Version {len(self.history)}"
+        story.state = {"story_id": story.id, "slug": "S", "headline": headline}
+        story.state["story_type"] = story_type
+        self.note("saves", story, f"{headline}, {story_type}, on {story.topic}")
+        story.producer.save(story.state, story.topic)
+
+    def edit(self, story, _):
+        if story.is_open:
+            self.save(story, "PLANNED")
+
+    def kill_story(self, story, _):
+        if story.is_open and story.state:
+            self.save(story, "KILLED")
+
+    def send_event(self, story, _):
+        if story.is_open and story.state and story.producer is self.planning:
+            story.events.append(self.planning.enqueue_event(story.id, story.topic))
+            self.note("events", story, story.events[-1].message_id)
+
+    # Vendors
+
+    def release(self, story, vendor):
+        """A bad one, or its fix."""
+        if vendor.query("DELETE FROM bad_release RETURNING 1"):
+            self.note("fixes", detail=vendor.name)
+        else:
+            vendor.query("INSERT INTO bad_release VALUES (?)", story.id)
+            self.note("bad releases", story, vendor.name)
+
+    def take_offline(self, _, vendor):
+        """Or back online."""
+        if vendor.process:
+            self.note("stopped consumers", detail=vendor.name)
+            vendor.stop()
+        else:
+            self.note("started consumers", detail=vendor.name)
+            vendor.restart()
+
+    def kill_process(self, _, vendor):
+        victims = {"bus": self.bus.kill, "relay": self.planning.restart_relay}
+        victims[vendor.name] = vendor.restart
+        name = self.dice.choice(list(victims))
+        self.note("killed processes", detail=name)
+        victims[name]()
+
+    # The operator
+
+    def add_vendor(self, way):
+        name = f"{way}-{len(self.vendors)}"
+        vendor = Vendor(name, way, self.dice.choice(FILTERS), self.bus.where)
+        self.running.callback(vendor.stop)
+        self.vendors.append(vendor)
+        self.register(vendor)
+        return vendor
+
+    def register(self, vendor):
+        self.note("consumers", detail=f"{vendor.name} for {vendor.topic_prefix}")
+        vendor.register(self.bus, max_receives=2 if self.has_faults else 5)
+        vendor.restart()
+
+    def join(self, *_):
+        vendor = self.add_vendor(self.dice.choice(list(WAYS)))
+        if self.dice.random() < 0.7:
+            self.run_job("replay", vendor, "--latest")
+
+    def run_job(self, kind, vendor, *flags):
+        self.note(f"{kind}s", detail=" ".join([vendor.name, *flags]))
+        self.bus.command(kind, vendor.name, *flags, "--wait", codes=DONE_OR_NOTHING)
+
+    def redrive(self, _, vendor):
+        self.run_job("redrive", vendor, "--all", *self.dice.choice([[], ["--skip-outdated"]]))
+
+    def replay(self, story, vendor):
+        kinds = [["--latest"], ["--latest", "--skip-ended"], ["--last=1h"], ["--last=3s"]]
+        kinds.append(["--last=1h", f"--story={story.id}", "--with-events"])
+        self.run_job("replay", vendor, *self.dice.choice(kinds))
+
+    def purge(self, _, vendor):
+        self.note("purges", detail=vendor.name)
+        # SQS takes one purge of a queue a minute.
+        codes = (0, 3, 4) if self.bus.is_shared else (0,)
+        self.bus.command("queue", "purge", vendor.name, "--yes", codes=codes)
+
+    def change_filter(self, _, vendor):
+        vendor.topic_prefix = self.dice.choice(FILTERS)
+        self.set_filter(vendor)
+
+    def set_filter(self, vendor):
+        self.note("filter changes", detail=f"{vendor.name} to {vendor.topic_prefix}")
+        self.bus.command("consumers", "update", vendor.name, "--topic-prefix", vendor.topic_prefix)
+
+    def reset(self, story, _=None, story_type="PLANNED"):
+        """The story begins again with the number 1, also after a kill or an erasure."""
+        if story.state:
+            self.planning.drain()
+            self.note("resets", story)
+            # After a restore, the bus may not know the story.
+            self.bus.command("stories", "reset", story.id, "--yes", codes=(0, 3))
+            story.producer.forget(story.id)
+            story.is_erased = False
+            self.save(story, story_type)
+            self.were_reset.add(story.id)
+
+    def erase(self, story, _=None):
+        if story.state:
+            self.planning.drain()
+            self.note("erasures", story)
+            self.bus.command("stories", "erase", story.id, "--yes", "--wait")
+            story.is_erased = True
+            story.events.clear()
+            self.erased.add(story.id)
+
+    def back_up(self):
+        # A reset counts until the first snapshot after it has reached the bus.
+        self.were_reset &= self.planning.pending_stories()
+        self.erased.clear()
+        self.in_backup = {vendor.name: vendor.topic_prefix for vendor in self.vendors}
+        self.note("backups")
+        self.bus.back_up()
+
+    def restore(self):
+        """The steps of "After a restore" in docs/operating.md."""
+        said = self.bus.restore()
+        self.note("restores")
+        for vendor in self.vendors:
+            if vendor.name not in self.in_backup:
+                self.register(vendor)
+                self.run_job("replay", vendor, "--latest")
+            elif vendor.topic_prefix != self.in_backup[vendor.name]:
+                self.set_filter(vendor)
+        if not (command := re.search(r"outbox resend --delivered-since (\S+)", said)):
+            raise Failed(f"the restore names no command for the producers: {said}")
+        self.note("resends", detail=self.planning.resend(command[1]))
+        for story in self.stories:
+            if story.state and story.id in self.erased | self.were_reset:
+                self.repeat_decisions(story)
+            elif story.state and story.producer is self.wire and not story.is_erased:
+                self.wire.continue_from_bus(story.id)
+                self.note("present states sent again", story)
+                self.wire.save(story.state, story.topic)
+
+    def repeat_decisions(self, story):
+        is_erased = story.is_erased
+        if story.id in self.erased:
+            self.erase(story)
+        if not is_erased:
+            self.reset(story, story_type=story.state["story_type"])

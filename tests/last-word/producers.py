@@ -1,0 +1,90 @@
+"""Two producers: one saves into its outbox, and one builds on what the bus has and publishes."""
+
+import contextlib
+import json
+import sqlite3
+
+from checks.programs import started, wait_for
+from checks.proxy import Proxy
+from deployments import variables_of
+from storybus_client import Producer, StoryOutbox, snapshot_from_state
+
+
+def register(bus, system_id):
+    made = bus.json("producers", "create", system_id, "--system-id", system_id, "--type", "*")
+    return {"url": bus.url, "client_id": made["client_id"], "client_secret": made["client_secret"]}
+
+
+class Planning:
+    """Its relay reaches the bus through a proxy that cuts and delays."""
+
+    def __init__(self, bus, seed, running):
+        self.bus = bus
+        self.login = register(bus, "planning")
+        self.variables = variables_of(self.login) | {"STORYBUS_OUTBOX": "planning.db"}
+        bus.command("outbox", "migrate", variables=self.variables)
+        self.db = sqlite3.connect(bus.where / "planning.db", timeout=60)
+        running.callback(self.db.close)
+        self.stories = StoryOutbox({"system_id": "planning", "system_type": "ncs"})
+        self.stories.create_table(self.db)
+        self.proxy = running.enter_context(Proxy(seed))
+        running.callback(self.proxy.shutdown)
+        self.proxy.bus_port = bus.port
+        self.relay = running.enter_context(contextlib.ExitStack())
+        self.restart_relay()
+
+    def restart_relay(self):
+        self.relay.close()
+        url = self.bus.url.replace(f":{self.bus.port}/", f":{self.proxy.server_address[1]}/")
+        command = [self.bus.program, "relay", "--no-listen", "--timeout-ms=2000"]
+        command.append("--base-delay-ms=50")
+        variables = self.variables | {"STORYBUS_URL": url}
+        log = self.bus.where / "relay.log"
+        self.relay.enter_context(started(command, self.bus.where, log, variables))
+
+    def save(self, state, topic):
+        with self.db:
+            self.db.execute("BEGIN IMMEDIATE")
+            self.stories.save(self.db, state, topic=topic)
+
+    def enqueue_event(self, story_id, topic):
+        with self.db:
+            self.db.execute("BEGIN IMMEDIATE")
+            return self.stories.enqueue_event(self.db, story_id, "acme.note", {}, topic=topic)
+
+    def forget(self, story_id):
+        with self.db:
+            self.db.execute("BEGIN IMMEDIATE")
+            self.stories.forget(self.db, story_id)
+
+    def pending_stories(self):
+        rows = self.db.execute("SELECT payload FROM sender_log WHERE state = 'pending'").fetchall()
+        return {json.loads(payload)["payload"].get("story_id") for (payload,) in rows}
+
+    def drain(self):
+        wait_for("empty outbox", lambda: not self.pending_stories(), self.bus.where / "relay.log")
+
+    def resend(self, since):
+        words = "outbox", "resend", "--delivered-since", since
+        return self.bus.json(*words, variables=self.variables)
+
+
+class Wire:
+    """It knows only the present state of its stories, so its numbers go back with a restored bus."""
+
+    def __init__(self, bus, running):
+        self.producer = running.enter_context(Producer(**register(bus, "wire")))
+        self.last = {}
+
+    def save(self, state, topic):
+        last = self.last.get(state["story_id"])
+        system = {"system_id": "wire", "system_type": "ncs"}
+        if snapshot := snapshot_from_state(last, state, system=system, topic=topic):
+            self.producer.publish(snapshot)
+            self.last[state["story_id"]] = snapshot
+
+    def forget(self, story_id):
+        self.last.pop(story_id, None)
+
+    def continue_from_bus(self, story_id):
+        self.last[story_id] = self.producer.snapshot(story_id)

@@ -1,0 +1,114 @@
+"""Waits until all is quiet, and compares the inboxes with the producers and with what the bus says."""
+
+import time
+
+from checks.programs import Failed
+
+PATIENCE = 300
+# What a story's page calls a consumer that it does not vouch for.
+WARNINGS = ("behind", "no_snapshot", "not_known", "tell_by_hand")
+
+
+class StoryFailed(Failed):
+    def __init__(self, story, text):
+        super().__init__(text)
+        self.story_id = story.id
+
+
+def judge(newsroom):
+    for vendor in newsroom.vendors:
+        vendor.query("DELETE FROM bad_release")
+        if not vendor.process:
+            vendor.restart()
+    newsroom.note("first checks")
+    status = settle(newsroom)
+    if not newsroom.has_faults:
+        require_green(newsroom, status)
+        require_events(newsroom, is_in_order=True)
+    for story, vendor, fault in wrong_copies(newsroom):
+        said = said_about(newsroom, story, vendor)
+        if not newsroom.has_faults or said not in WARNINGS:
+            raise StoryFailed(story, f"{fault}, and the bus says: {said}")
+        newsroom.note("wrong copies that the bus has named", story, f"{fault}: {said}")
+    if newsroom.has_faults:
+        mend(newsroom)
+    for vendor in newsroom.vendors:
+        if doubled := vendor.query("SELECT message_id FROM effects GROUP BY 1 HAVING count(*) > 1"):
+            raise Failed(f"these had two effects at {vendor.name}: {doubled}")
+
+
+def mend(newsroom):
+    """The remedies of the manual have to leave no wrong copy."""
+    for vendor in newsroom.vendors:
+        newsroom.run_job("replay", vendor, "--latest")
+    settle(newsroom)
+    for story, _, fault in wrong_copies(newsroom):
+        raise StoryFailed(story, f"{fault}, after a replay of the last snapshots")
+    for vendor in newsroom.vendors:
+        newsroom.run_job("redrive", vendor, "--all")
+        newsroom.run_job("replay", vendor, "--last=1h")
+    settle(newsroom)
+    for story, _, fault in wrong_copies(newsroom):
+        raise StoryFailed(story, f"{fault}, after a redrive and a replay of everything")
+    require_events(newsroom, is_in_order=False)
+
+
+def settle(newsroom):
+    """Returns `storybus status` when the outbox and all queues are empty."""
+    newsroom.planning.drain()
+    end = time.monotonic() + PATIENCE
+    # On AWS a message is in no queue for a moment, and the archive is late.
+    wanted = 5 if newsroom.bus.is_shared else 1
+    quiet = 0
+    while quiet < wanted:
+        time.sleep(1)
+        status = newsroom.bus.json("status", "--workspace", newsroom.bus.tenant)
+        busy = [it for it in status["consumers"] if it["visible"] or it["in_flight"]]
+        quiet = 0 if busy else quiet + 1
+        if time.monotonic() > end:
+            raise Failed(f"after {PATIENCE} s, these still have messages: {busy}")
+    return status
+
+
+def wrong_copies(newsroom):
+    for story in newsroom.stories:
+        for vendor in newsroom.vendors:
+            if not (story.state and story.topic.startswith(vendor.topic_prefix)):
+                continue
+            sql = "SELECT headline, story_type FROM stories WHERE story_id = ?"
+            has = vendor.query(sql, story.id)
+            right = [[(story.state["headline"], story.state["story_type"])]]
+            if story.is_erased:
+                right = [[("Erased", "KILLED")], []]
+            newsroom.counts["compared copies"] += 1
+            if has not in right:
+                yield story, vendor, f"{vendor.name} has {has} of {story.id}, not {right[0]}"
+
+
+def said_about(newsroom, story, vendor):
+    page = newsroom.bus.read("story-status", story_id=story.id)
+    states = {it["name"]: it["state"] for it in page["consumers"]} if page else {}
+    return states.get(vendor.name)
+
+
+def require_green(newsroom, status):
+    hints = [it for it in status["consumers"] if it["hints"]] + status["producers"]
+    if hints or status["hints"]:
+        raise Failed(f"a run without faults ends with hints: {status}")
+    for story in newsroom.stories:
+        page = story.state and newsroom.bus.read("story-status", story_id=story.id)
+        if story.state and (
+            page["refused_snapshot"] or any(it["state"] in WARNINGS for it in page["consumers"])
+        ):
+            raise StoryFailed(story, f"a run without faults ends with this page: {page}")
+
+
+def require_events(newsroom, is_in_order):
+    for story in newsroom.stories:
+        sent = [event.message_id for event in story.events]
+        for vendor in newsroom.vendors:
+            if story.topic.startswith(vendor.topic_prefix):
+                rows = vendor.query("SELECT message_id FROM effects ORDER BY rowid")
+                got = [message_id for (message_id,) in rows if message_id in sent]
+                if sorted(got) != sorted(sent) or (is_in_order and got != sent):
+                    raise StoryFailed(story, f"{vendor.name} has the events {got}, not {sent}")
