@@ -1231,7 +1231,7 @@ Resources:
       Parameters: !Sub >-
         ${Architecture} ${Tracing} ${ArchiveDays} ${ArchiveSettleSeconds} ${GrantsSeconds}
         ${BaseUrl} ${DomainName} ${AlarmTopicArn} ${AlarmEmail} ${KmsKeyArn} ${EndpointUrl}
-        ${SingleSignOn} ${Push} ${PushAllow} ${ReaderAccounts}
+        ${SingleSignOn} ${Push} ${PushAllow} ${ReaderAccounts} ${PublishConcurrency} ${PullConcurrency}
       After: !If [HasKey, [!Ref KeyUse], !Ref AWS::NoValue]
 
   # Calls each new version of setup before any other function changes. A build for the wrong architecture cannot answer, so the
@@ -2428,6 +2428,9 @@ Resources:
         ]}
 
 Outputs:
+  ReleaseVersion:
+    Description: The release of storybus that is deployed
+    Value: "0.6.0"
   BaseUrl:
     Description: What clients call
     Value: !If [HasBaseUrl, !Ref BaseUrl, !If [HasDomain, !Sub "https://${DomainName}/v1/", !Sub "https://${Api}.execute-api.${AWS::Region}.${AWS::URLSuffix}/v1/"]]

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        recipe: [audit, explore, proof, chaos, libraries, platforms]
+        recipe: [audit, explore, proof, chaos, libraries, libraries-released, last-word, platforms]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
@@ -25,7 +25,8 @@ jobs:
       RECIPE: ${{ matrix.recipe }}
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false}
+        # `libraries-released` takes the tests of an earlier commit.
+        with: {persist-credentials: false, fetch-depth: 0}
       - uses: ./.github/actions/prepare
       - run: micromamba create --quiet --yes --prefix /opt/tools --channel conda-forge just cargo-deny=0.19
       - run: PATH="$PATH:/opt/tools/bin" just "$RECIPE"

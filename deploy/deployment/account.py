@@ -4,6 +4,7 @@ import os
 from typing import Any
 
 import boto3  # type: ignore[import-not-found]
+import botocore.session  # type: ignore[import-not-found]
 from botocore.exceptions import BotoCoreError, ClientError  # type: ignore[import-not-found]
 
 from .tools import DeployError
@@ -19,7 +20,9 @@ class Account:
         self.clients: dict[str, Any] = {}
         try:
             # boto3 itself reads only AWS_DEFAULT_REGION.
-            self.session = boto3.Session(region_name=region or os.environ.get("AWS_REGION") or None)
+            region = region or os.environ.get("AWS_REGION") or None
+            self.settings = botocore.session.Session()
+            self.session = boto3.Session(botocore_session=self.settings, region_name=region)
             self.region: str = self.aws("cloudformation").meta.region_name
             self.id: str = self.aws("sts").get_caller_identity()["Account"]
         except (*AWS_ERRORS, ValueError) as error:
@@ -28,10 +31,21 @@ class Account:
                 "Log in, for example with `aws login` or `aws sso login`, and set AWS_REGION. "
                 "AWS_PROFILE chooses a profile."
             ) from error
-        # For the programs that it starts.
-        self.env = os.environ | {"AWS_REGION": self.region, "AWS_DEFAULT_REGION": self.region}
+
+    @property
+    def env(self) -> dict[str, str]:
+        """For a program that starts now."""
+        env = os.environ | {"AWS_REGION": self.region, "AWS_DEFAULT_REGION": self.region}
         if self.endpoint:
-            self.env["AWS_ENDPOINT_URL"] = self.endpoint
+            env["AWS_ENDPOINT_URL"] = self.endpoint
+        # Rust's SDK cannot ask for the code of an MFA device. Other programs renew their own keys.
+        credentials = self.session.get_credentials()
+        if "mfa_serial" in self.settings.get_scoped_config() and credentials.method == "assume-role":
+            keys = credentials.get_frozen_credentials()
+            env["AWS_ACCESS_KEY_ID"] = keys.access_key
+            env["AWS_SECRET_ACCESS_KEY"] = keys.secret_key
+            env["AWS_SESSION_TOKEN"] = keys.token
+        return env
 
     def aws(self, service: str) -> Any:
         if service not in self.clients:

@@ -1,6 +1,7 @@
 """The steps of deploy/up, from the credentials to a delivered message."""
 
 import argparse
+import contextlib
 import json
 import os
 import pathlib
@@ -13,11 +14,14 @@ import time
 from . import build, tools
 from .account import AWS_ERRORS, Account
 from .plan import Plan, make_plan
+from .release import refuse_downgrade, release_of_template
 from .stack import Stack
 from .tools import DeployError
 
 # SQS frees the name of a deleted queue after this many seconds.
 QUEUE_NAME_DELAY = 60
+# With fewer Lambda instances, waiting consumers can take them all.
+ENOUGH_INSTANCES = 100
 AGAIN = "Correct that, and run the same command again."
 
 
@@ -45,6 +49,9 @@ def bring_up(options: argparse.Namespace, stack: Stack, program: str | None) -> 
         print(f"waiting for CloudFormation: {stack.name} is {stack.status()}", flush=True)
         stack.wait()
     plan = make_plan(stack, dict(options.parameters), options.sandbox)
+    source = (options.build_dir or tools.ROOT) / "template.yaml"
+    if plan.deployed:
+        refuse_downgrade(stack, source)
     if stack.account.endpoint:
         plan.parameters.setdefault("EndpointUrl", stack.account.endpoint)
     file = options.credentials_file or default_credentials_file(plan)
@@ -58,7 +65,7 @@ def bring_up(options: argparse.Namespace, stack: Stack, program: str | None) -> 
         preflight(program, plan)
     template = find_template(options.build_dir, plan)
 
-    confirm(plan, file, options.yes)
+    confirm(plan, release_of_template(source), file, options)
     if plan.has_leftovers:
         step("Removing what the earlier deployment has left")
         plan.remove_leftovers()
@@ -79,7 +86,7 @@ def bring_up(options: argparse.Namespace, stack: Stack, program: str | None) -> 
         step("Not sending a message: the API demands a client certificate, and storybus has none")
     else:
         step("Sending a message through the bus")
-        check(program, plan, file)
+        check(program, plan, file, options.new_operator)
     summarise(program, plan, file)
 
 
@@ -133,8 +140,8 @@ def find_template(finished: pathlib.Path | None, plan: Plan) -> pathlib.Path:
     return template
 
 
-def confirm(plan: Plan, file: pathlib.Path, is_confirmed: bool) -> None:
-    account, lines = plan.stack.account, plan.describe()
+def confirm(plan: Plan, release: str, file: pathlib.Path, options: argparse.Namespace) -> None:
+    account, lines = plan.stack.account, plan.describe(release)
     if not plan.has_data:
         lines.append(f"create the first operator, and write its credentials to {file}")
     elif not file.exists():
@@ -142,13 +149,15 @@ def confirm(plan: Plan, file: pathlib.Path, is_confirmed: bool) -> None:
             f"create an operator, and write its credentials to {file}. "
             "To use one that you have, give --credentials-file"
         )
+    elif options.new_operator:
+        lines.append(f"create an operator, and replace the credentials in {file}")
     step(f"In the account {account.id} and the region {account.region}, this will")
     for line in lines:
         print(textwrap.fill(line, 100, initial_indent="- ", subsequent_indent="  "))
     if not plan.deployed:
         print("AWS charges for the stack, even without traffic: see docs/costs.md.")
     try:
-        if not is_confirmed and input("Continue? [y/N] ").strip().lower() not in ("y", "yes"):
+        if not options.yes and input("Continue? [y/N] ").strip().lower() not in ("y", "yes"):
             raise DeployError("nothing was changed")
     except EOFError:
         raise DeployError("nothing was changed; --yes answers for a script") from None
@@ -163,11 +172,11 @@ def wait_for_queue_names(stack: Stack) -> None:
         time.sleep(QUEUE_NAME_DELAY)
 
 
-def check(program: str, plan: Plan, file: pathlib.Path) -> None:
+def check(program: str, plan: Plan, file: pathlib.Path, needs_operator: bool) -> None:
     url, words = plan.stack.own_url(), ["--credentials-file", str(file)]
-    if not file.exists():
+    if needs_operator or not file.exists():
         words.append("--new-operator")
-    elif not plan.deployed:
+    if file.exists() and not plan.deployed:
         # A stack that is created again over its tables has their operators, but a new address.
         credentials = read_credentials(file)
         if "execute-api" in str(credentials.get("base_url")):
@@ -183,6 +192,7 @@ def summarise(program: str, plan: Plan, file: pathlib.Path) -> None:
     print(f"URL: {stack.own_url() if account.endpoint else outputs['BaseUrl']}")
     if target := outputs.get("DomainTarget"):
         print(f"Its domain must be a CNAME of {target}.")
+    advise_on_instances(account)
     if file.exists():
         print("\nUse it as its operator. The last command prints a link into the console:\n")
         if os.sep in program and shutil.which("storybus") != program:
@@ -194,4 +204,23 @@ def summarise(program: str, plan: Plan, file: pathlib.Path) -> None:
     print(f"\nRemove the stack{' with its data' if is_deleted else '; its tables stay'}:\n")
     remove = [shutil.which("sam") or "sam", "delete", "--stack-name", stack.name]
     endpoint = f"AWS_ENDPOINT_URL={shlex.quote(account.endpoint)} " if account.endpoint else ""
-    print(f"  {endpoint}{shlex.join([*remove, '--region', account.region])}")
+    print(f"  {endpoint}{shlex.join([*remove, *place(account)])}")
+
+
+def place(account: Account) -> list[str]:
+    """The flags that lead another tool of AWS to the same account."""
+    profile = os.environ.get("AWS_PROFILE")
+    # Keys in the environment win over that variable, but not over the flag.
+    is_used = profile and account.session.get_credentials().method != "env"
+    return ["--region", account.region, *(["--profile", str(profile)] if is_used else [])]
+
+
+def advise_on_instances(account: Account) -> None:
+    with contextlib.suppress(*AWS_ERRORS):
+        limits = account.aws("lambda").get_account_settings()["AccountLimit"]
+        if (instances := limits["ConcurrentExecutions"]) < ENOUGH_INSTANCES:
+            request = "aws service-quotas request-service-quota-increase --service-code lambda"
+            request += " --quota-code L-B99A9384 --desired-value 1000"
+            print(f"\nThe account has {instances} Lambda instances, so about {instances // 2} waiting")
+            print(f"consumers fit. With {instances}, publishing stops. Ask for more:\n")
+            print(f"  {request} {shlex.join(place(account))}")

@@ -1,15 +1,19 @@
 """What deploy/up will do with a stack, from what it finds in the account."""
 
+import contextlib
 import dataclasses
 import importlib
 import shlex
 
+from .release import release_of_stack
 from .stack import EMPTY, Stack
 from .tables import INDEXES, LeftTable, left_tables
 from .tools import ROOT, DeployError
 
 # A first deployment that failed, and was rolled back instead of deleted.
 FAILED = ("ROLLBACK_COMPLETE", "ROLLBACK_FAILED")
+# SAM creates it for its bucket. An interruption can leave it empty, and SAM then refuses to go on.
+SAM_STACK = "aws-sam-cli-managed-default"
 # With another value, deleting the stack would fail or leave the tables.
 LEAVES_NOTHING = {
     "DataOnDeletion": "Delete",
@@ -33,6 +37,7 @@ class Plan:
     #: The values of an existing stack; empty for a new one.
     deployed: dict[str, str] = dataclasses.field(default_factory=dict)
     has_failed_stack: bool = False
+    has_empty_sam_stack: bool = False
     unused_tables: list[LeftTable] = dataclasses.field(default_factory=list)
 
     def value(self, name: str) -> str | None:
@@ -45,29 +50,39 @@ class Plan:
 
     @property
     def has_leftovers(self) -> bool:
-        return self.has_failed_stack or bool(self.unused_tables)
+        return self.has_failed_stack or self.has_empty_sam_stack or bool(self.unused_tables)
 
     def remove_leftovers(self) -> None:
         if self.has_failed_stack:
             self.stack.delete()
         # The question may have been open for long.
+        sam_stack = Stack(self.stack.account, SAM_STACK)
+        if self.has_empty_sam_stack and sam_stack.status() == EMPTY:
+            sam_stack.delete()
         tables = left_tables(self.stack.account, self.stack.name) if self.unused_tables else []
         if all(table.is_unused for table in tables):
             for table in tables:
                 table.delete()
 
-    def describe(self) -> list[str]:
+    def describe(self, release: str) -> list[str]:
         name, lines = self.stack.name, []
         if self.has_failed_stack:
             lines.append(f"delete the stack {name}, whose first deployment has failed")
+        if self.has_empty_sam_stack:
+            lines.append(f"delete the empty stack {SAM_STACK}, which an interrupted run has left")
         for table in self.unused_tables:
             lines.append(f"delete the table {table.name}, which an earlier stack left unused")
         if self.deployed:
             lines.append(f"update the stack {name}, which keeps its data, parameters and tags")
+            if (deployed := release_of_stack(self.stack)) == release:
+                lines.append(f"deploy this build of {release}, the release that the stack has")
+            else:
+                lines.append(f"replace its release {deployed} with {release}")
         else:
             lines.append(
-                f"create the stack {name}: a public HTTP API, eleven functions with their IAM "
-                "roles and logs, queues, a topic, a secret, alarms and a dashboard"
+                f"create the stack {name} of release {release}: a public HTTP API, eleven "
+                "functions with their IAM roles and logs, queues, a topic, a secret, alarms and a "
+                "dashboard"
             )
             if self.has_data:
                 lines.append(
@@ -87,6 +102,9 @@ class Plan:
 def make_plan(stack: Stack, given: dict[str, str], is_sandbox: bool) -> Plan:
     status, plan = stack.status(), Plan(stack, dict(given))
     plan.has_failed_stack = status in FAILED
+    # A caller who deploys with --bucket may have no right to that stack.
+    with contextlib.suppress(DeployError):
+        plan.has_empty_sam_stack = Stack(stack.account, SAM_STACK).status() == EMPTY
     if status not in ("", EMPTY, *FAILED):
         plan.deployed = stack.parameters()
         if "ArchiveSettleSeconds" not in plan.deployed or "Prefix" in plan.deployed:

@@ -54,7 +54,7 @@ class Stack:
         return {one["ParameterKey"]: one.get("ParameterValue", "") for one in found}
 
     def outputs(self) -> dict[str, str]:
-        return {one["OutputKey"]: one["OutputValue"] for one in self.describe()["Outputs"]}
+        return {one["OutputKey"]: one["OutputValue"] for one in self.describe().get("Outputs", [])}
 
     def own_url(self) -> str:
         """The base URL at the API's own address. A domain may still lead to another bus."""
@@ -93,8 +93,13 @@ class Stack:
         # https://github.com/aws/aws-sam-cli/issues/9154
         if stack["StackStatus"] == EMPTY:
             with contextlib.suppress(*AWS_ERRORS):
+                cloudformation = self.account.aws("cloudformation")
+                change_sets = cloudformation.list_change_sets(StackName=stack["StackId"])
+                # The stack's name alone may not find them.
+                newest = max(change_sets["Summaries"], key=lambda it: it["CreationTime"], default={})
+                of = {"ChangeSetName": newest["ChangeSetId"]} if newest else {}
                 failed = {"StackName": stack["StackId"], "Filters": {"FailedEvents": True}}
-                answer = self.account.aws("cloudformation").describe_events(**failed)
+                answer = cloudformation.describe_events(**failed, **of)
                 for event in answer["OperationEvents"]:
                     if reason := event.get("ValidationStatusReason"):
                         return f"{event.get('LogicalResourceId', self.name)}: {reason}"

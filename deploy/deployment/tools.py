@@ -48,6 +48,8 @@ def provide(*requirements: pathlib.Path) -> None:
     if pathlib.Path(sys.prefix).resolve() == venv.resolve():
         print(f"installing the tools into {venv}, which takes two minutes", flush=True)
         pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        # An Intel Mac has no wheel of the newest `cryptography`, and would compile it.
+        pip += ["--prefer-binary"]
         pip += [f"--requirement={file}" for file in requirements]
         run_or_explain(pip, "cannot install the tools: check your access to PyPI, and try again")
     elif not is_usable(venv):

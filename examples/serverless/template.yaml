@@ -19,9 +19,16 @@ Parameters:
   QueueName:
     Type: String
     Description: The last part of the consumer's queue_url
+  BusAccount:
+    Type: String
+    Default: ""
+    Description: The AWS account of the queue, if it is another one
   SystemId:
     Type: String
     Default: example-desk
+
+Conditions:
+  IsOwnQueue: !Equals [!Ref BusAccount, ""]
 
 Globals:
   Function:
@@ -173,7 +180,9 @@ Resources:
                 Resource: !GetAtt Current.Arn
               - Effect: Allow
                 Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
-                Resource: !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${QueueName}
+                Resource: !Sub
+                  - arn:${AWS::Partition}:sqs:${AWS::Region}:${Account}:${QueueName}
+                  - Account: !If [IsOwnQueue, !Ref AWS::AccountId, !Ref BusAccount]
 
   Project:
     Type: AWS::Serverless::Function
@@ -184,7 +193,9 @@ Resources:
         Messages:
           Type: SQS
           Properties:
-            Queue: !Sub arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${QueueName}
+            Queue: !Sub
+              - arn:${AWS::Partition}:sqs:${AWS::Region}:${Account}:${QueueName}
+              - Account: !If [IsOwnQueue, !Ref AWS::AccountId, !Ref BusAccount]
             # In a larger batch, a failing message uses up the receives of those behind it.
             BatchSize: 1
             FunctionResponseTypes: [ReportBatchItemFailures]

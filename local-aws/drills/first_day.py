@@ -124,7 +124,7 @@ def fail_then_succeed(shell: Shell, source: Stack, stack: Stack) -> str:
     output = stack.storybus("deploy-preflight", code=1)
     check("will be a new stack" in output and "-bus exists" in output, f"it says {output}")
 
-    expected = ("left unused", "at most 10 functions", "everything works")
+    expected = ("left unused", "at most 10 functions", "everything works", "5 waiting consumers")
     output = shell.up(stack, f"ReaderAccounts={VENDOR} PointInTimeRecovery=false", *expected)
     check(stack.parameters()["ExistingTables"] == "false", "the stack does not own its tables")
     pasted = [line for line in output.partition("link into")[2].splitlines()[2:] if line][:-2]
@@ -136,6 +136,20 @@ def fail_then_succeed(shell: Shell, source: Stack, stack: Stack) -> str:
         check("belongs to another bus" in refusal, f"it says {refusal}")
     shell.up(stack, "--sandbox", "is no sandbox", code=1)
     return output
+
+
+def second_run(shell: Shell, stack: Stack) -> None:
+    """The question names both releases, and an older one is refused. Nothing is deployed."""
+    template = shell.bundle / "template.yaml"
+    text, deployed = template.read_text(), stack.outputs()["ReleaseVersion"]
+    for release, said in [
+        ("99.0.0", f"replace its release {deployed} with 99.0.0"),
+        (deployed, "the release that the stack has"),
+        ("0.5.9", f"has release {deployed}, and this is 0.5.9"),
+    ]:
+        template.write_text(text.replace(f'"{deployed}"', f'"{release}"'))
+        shell.run(f"deploy/up {stack.name} --skip-preflight", said, code=1, answer="n\n")
+    template.write_text(text)
 
 
 def sandbox_leaves_nothing(shell: Shell, other: Stack) -> None:
@@ -169,6 +183,7 @@ def run(source: Stack, is_long: bool) -> str:
         # The emulator lets Setup fail for this name, and makes it wait the next time.
         stack = shell.stack(f"new-{unique_name()}")
         output = fail_then_succeed(shell, source, stack)
+        second_run(shell, stack)
         check_reader_accounts(stack)
         result = commands.run(stack)
         if is_long:

@@ -67,9 +67,11 @@ class Stack:
         answer = self.aws("lambda").invoke(FunctionName=f"{self.name}-setup", Payload=event)
         check("FunctionError" not in answer, f"the sweep failed: {answer['Payload'].read()}")
 
+    def outputs(self) -> dict[str, str]:
+        return {o["OutputKey"]: o["OutputValue"] for o in self.describe()["Outputs"]}
+
     def base_url(self) -> str:
-        outputs = {o["OutputKey"]: o["OutputValue"] for o in self.describe()["Outputs"]}
-        return f"{self.address}/_aws/execute-api/{outputs['ApiId']}/$default/v1/"
+        return f"{self.address}/_aws/execute-api/{self.outputs()['ApiId']}/$default/v1/"
 
     def queue_url(self, name: str) -> str:
         return str(self.aws("sqs").get_queue_url(QueueName=f"{self.name}-{name}.fifo")["QueueUrl"])

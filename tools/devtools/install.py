@@ -47,13 +47,18 @@ def install_group(group: str, python: str = sys.executable) -> Path:
 
 
 def install_requirements(file: Path, venv: Path) -> Path:
-    """A virtual environment for tools that cannot share the lock: SAM, and the emulator of AWS."""
+    """A virtual environment for tools outside the groups, such as SAM and the emulator of AWS."""
     _install_once(
         venv / file.name,
         file.read_text(),
         lambda venv: _create_environment(venv, sys.executable, f"--requirement={file}"),
     )
     return venv
+
+
+def install_library_needs() -> Path:
+    """A virtual environment in which the Python library runs from its source, with boto3."""
+    return install_requirements(MANIFESTS / "requirements-library.txt", HOME / "library-needs")
 
 
 def _install_once(stamp: Path, wanted: str, install: Callable[[Path], None]) -> None:
