@@ -19,6 +19,7 @@ AWS_LOGIN = {
     "aws_access_key_id": "local",
     "aws_secret_access_key": "local",
 }
+HTTP = httpx.Client(timeout=60, trust_env=False, headers={"connection": "close"})
 
 
 def variables_of(login):
@@ -61,12 +62,10 @@ class Deployment:
 
     def read(self, route, **query):
         """A route of the workspace. None if it knows no such thing."""
-        answer = httpx.get(
+        answer = HTTP.get(
             f"{self.url}admin/tenants/{self.tenant}/{route}",
             params=query,
             headers={"authorization": f"Bearer {self.token}"},
-            timeout=60,
-            trust_env=False,
         )
         return None if answer.status_code == 404 else answer.raise_for_status().json()
 

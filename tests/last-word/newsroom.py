@@ -215,7 +215,11 @@ class Newsroom:
                 self.set_filter(vendor)
         if not (command := re.search(r"outbox resend --delivered-since (\S+)", said)):
             raise Failed(f"the restore names no command for the producers: {said}")
-        self.note("resends", detail=self.planning.resend(command[1]))
+        report = self.planning.resend(command[1])
+        self.note("resends", detail=report)
+        # Without its reset, the bus can refuse a story's later snapshots.
+        if report["failed"] and not self.counts["resets"]:
+            raise Failed(f"the resend has failed: {report}")
         for story in self.stories:
             if story.state and story.id in self.erased | self.were_reset:
                 self.repeat_decisions(story)

@@ -66,7 +66,7 @@ class Planning:
 
     def resend(self, since):
         words = "outbox", "resend", "--delivered-since", since
-        return self.bus.json(*words, variables=self.variables)
+        return self.bus.json(*words, variables=self.variables, codes=(0, 3))
 
 
 class Wire:

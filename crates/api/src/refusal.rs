@@ -44,7 +44,7 @@ pub fn not_found() -> Refusal {
     Refusal::policy(
         RefusalKind::NotFound,
         rule::ROUTE_NOT_FOUND,
-        "there is no such path; all are below /v1",
+        "there is no such path; /v1/openapi.json lists the routes",
     )
 }
 

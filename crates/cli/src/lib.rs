@@ -8,8 +8,8 @@
 //! - [`aws`]: the commands for a stack on AWS, such as `deploy-check`.
 //! - [`args`], [`exit`], [`logging`], `settings`, `output`: what a command line tool needs.
 
-pub mod after_restore;
-mod args;
+mod after_restore;
+pub mod args;
 pub mod aws;
 pub mod data;
 pub mod env;

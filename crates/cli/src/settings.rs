@@ -312,7 +312,10 @@ impl Sources {
             Who::Operator => f.clients.operator.clone(),
         });
         let Some(url) = url.or_else(|| file.as_ref().map(|f| f.base_url.clone())) else {
-            bail!("which bus? Give --url, STORYBUS_URL, --credentials-file or STORYBUS_CREDENTIALS");
+            bail!(
+                "which bus? This directory has no storybus-data/credentials.json. Give --url, STORYBUS_URL, \
+                 --credentials-file or STORYBUS_CREDENTIALS"
+            );
         };
         let (id_origin, given_id) = given_id.unzip();
         let Some(client_id) = given_id.or_else(|| known.as_ref().map(|k| k.client_id.clone())) else {

@@ -246,7 +246,7 @@ fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
     let present: Vec<_> = fields
         .into_iter()
         .filter_map(|(name, cell)| Some((name, cell?)))
-        .chain(job.consumers("told").map(|id| ("told", consumers.field(id))))
+        .chain(job.consumers("told").map(|id| ("sent to", consumers.field(id))))
         .chain(
             job.consumers("tell_by_hand")
                 .map(|id| ("tell by hand", consumers.field(id))),

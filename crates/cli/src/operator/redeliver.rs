@@ -17,11 +17,11 @@ use crate::output::{self, Cell, Fields};
 const NOW: &str = "9999-12-31T23:59:59Z";
 
 /// What a consumer has to be ready for.
-const BEHIND: &str = "The messages arrive after newer messages of their story: a consumer that keeps the latest state has to compare sequence_number.";
+const BEHIND: &str = "The messages arrive after newer messages of their story: a consumer that keeps the latest state has to compare story_epoch, then sequence_number.";
 
 pub(super) const REDRIVE_HELP: &str = "Fix the consumer first: a message that it still cannot process becomes a dead letter again. Dead letters go to the end of the queue,
 oldest first, with a new receive count. They arrive after newer messages of their story, so a consumer that keeps the latest state
-has to compare sequence_number.
+has to compare story_epoch, then sequence_number.
 
 Exit codes: 0 accepted, or with --wait done; 8 done, but no message was moved; 6 the job failed or was cancelled; 7 unknown whether the
 job was created: check storybus jobs list.
@@ -31,7 +31,7 @@ Examples:
   storybus redrive rundown --all --skip-outdated --wait";
 
 pub(super) const REPLAY_HELP: &str = "Messages from the archive go to the end of the queue, oldest first, including those that the consumer already processed. They arrive
-after newer messages of their story, so a consumer that keeps the latest state has to compare sequence_number. The consumer's filter
+after newer messages of their story, so a consumer that keeps the latest state has to compare story_epoch, then sequence_number. The consumer's filter
 applies. With --latest the consumer gets the last snapshot of each story, and ends with the newest one whatever is published meanwhile.
 
 Times are UTC unless they have an offset: 2026-09-11T10:30:00+02:00, \"2026-09-11 10:30\", 2026-09-11 (midnight), 10:30 (today) or

@@ -175,7 +175,7 @@ impl Bus {
             Refusal::policy(
                 RefusalKind::Unauthenticated,
                 rules.unauthenticated,
-                "no access token, or one that does not hold (any more): get a new one from /v1/oauth/token and send it as `Authorization: Bearer …`",
+                "the access token is missing, invalid or expired: get a new one from /v1/oauth/token and send it as `Authorization: Bearer …`",
             )
         })
     }

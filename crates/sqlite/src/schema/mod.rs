@@ -108,7 +108,9 @@ fn migrate_to(connection: &mut Connection, migrations: &[&str]) -> Result<(), Op
         tx.pragma_update(None, "application_id", APPLICATION_ID)?;
         tx.pragma_update(None, "user_version", version)?;
         tx.commit()?;
-        tracing::info!(version, "database migrated");
+        if found > 0 {
+            tracing::info!(version, "database migrated");
+        }
     }
     Ok(())
 }

@@ -23,6 +23,12 @@ use crate::settings::{BusArgs, Who};
 const BYTES_AT_ONCE: usize = 4 * 1024 * 1024;
 /// How many failures and stories the text names.
 const SHOWN: usize = 20;
+/// The rules by which the bus has a later snapshot. After a reset, that can have a lower number.
+const OVERTAKEN: [&str; 3] = [
+    rule::SEQUENCE_NUMBER_NOT_INCREASING,
+    rule::UPDATED_AT_BACKWARDS,
+    rule::MESSAGE_SUPERSEDED,
+];
 
 #[derive(Debug, Default, Serialize)]
 struct RepublishReport {
@@ -76,10 +82,7 @@ impl RepublishReport {
             Ok(published) if published.duplicate => self.known += 1,
             Ok(_) => self.new += 1,
             Err(Error::Rejected(refusal)) if refusal.has(rule::STORY_ERASED) => self.overtaken += 1,
-            Err(Error::Rejected(refusal))
-                if refusal.has(rule::SEQUENCE_NUMBER_NOT_INCREASING)
-                    || refusal.has(rule::MESSAGE_SUPERSEDED) =>
-            {
+            Err(Error::Rejected(refusal)) if OVERTAKEN.iter().any(|rule| refusal.has(rule)) => {
                 self.overtaken += 1;
                 is_behind = true;
             }
@@ -112,7 +115,7 @@ impl RepublishReport {
         }
         for story in self.overtaken_stories.iter().take(SHOWN) {
             output::note(&plain(&format!(
-                "the bus has a higher number for the story {story} than this outbox's last. If the story was reset since \
+                "the bus has a later snapshot of the story {story} than this outbox's last. If the story was reset since \
                  the backup, run storybus stories reset {}, and save the story again",
                 quoted(story)
             )));

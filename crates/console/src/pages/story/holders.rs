@@ -69,7 +69,7 @@ impl HolderGroup {
                 SnapshotStatus::Unknown => (
                     "Not known",
                     "plain",
-                    "The queue was purged since, or the last snapshot is in a replay, or too old or too new to trace.",
+                    "The queue was purged or a dead letter deleted since, or the last snapshot is in a replay, or too old or too new to trace.",
                 ),
                 SnapshotStatus::Queued => (
                     "Put in the queue",
