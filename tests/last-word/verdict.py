@@ -27,7 +27,7 @@ def judge(newsroom):
         require_events(newsroom, is_in_order=True)
     for story, vendor, fault in wrong_copies(newsroom):
         said = said_about(newsroom, story, vendor)
-        if not newsroom.has_faults or said not in WARNINGS:
+        if not (newsroom.has_faults and said.get("state") in WARNINGS and said["reason"]):
             raise StoryFailed(story, f"{fault}, and the bus says: {said}")
         newsroom.note("wrong copies that the bus has named", story, f"{fault}: {said}")
     if newsroom.has_faults:
@@ -87,8 +87,7 @@ def wrong_copies(newsroom):
 
 def said_about(newsroom, story, vendor):
     page = newsroom.bus.read("story-status", story_id=story.id)
-    states = {it["name"]: it["state"] for it in page["consumers"]} if page else {}
-    return states.get(vendor.name)
+    return next((it for it in page["consumers"] if it["name"] == vendor.name), {})
 
 
 def require_green(newsroom, status):

@@ -5,7 +5,7 @@ use serde_json::{Value, json as value};
 use storybus_core::Bus;
 use storybus_core::domain::archived::Archived;
 use storybus_core::domain::refusal::RefusalKind;
-use storybus_core::ops::history::{ActivityQuery, HeldSnapshot, NotRoutedBecause, OpenEvent, SnapshotStatus};
+use storybus_core::ops::history::{ActivityQuery, HeldSnapshot, OpenEvent, SnapshotStatus};
 use storybus_core::ops::rights::Action;
 
 use crate::answer::{Answer, json};
@@ -96,7 +96,7 @@ fn holder(held: &HeldSnapshot) -> Value {
         "name": held.name,
         "state": state,
         "sequence_number": held.sequence_number,
-        "reason": held.not_routed.map(NotRoutedBecause::words),
+        "reason": held.reason(),
     })
 }
 

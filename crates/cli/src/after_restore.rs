@@ -26,9 +26,11 @@ pub(crate) fn next_steps(backed_up_at: Option<Millis>) -> String {
     };
     format!(
         "The bus lacks everything that was accepted, acknowledged or changed since {backup}.\n\
-         1. Let the producers send the later messages again.{limit} With an outbox:\n   \
+         1. Create newer clients and secrets again. Deleted secrets and former rights are back: remove them again.\n\
+         2. Let the producers send the later messages again.{limit} With an outbox:\n   \
          storybus outbox resend --delivered-since {since}\n\
-         2. Stories that were erased since then are back: erase them again.\n\
-         3. Reset the stories again that were reset since then, and let their producers send a new snapshot."
+         3. Stories that were erased since then are back: erase them again.\n\
+         4. Reset the stories again that were reset since then, and let their producers send a new snapshot.\n\
+         5. Take a new backup."
     )
 }

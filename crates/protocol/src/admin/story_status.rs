@@ -109,6 +109,6 @@ pub struct StoryHolder {
     pub state: String,
     /// The number of the snapshot that it has, if that is known.
     pub sequence_number: Option<String>,
-    /// Why the bus did not route the last snapshot to it, for people.
+    /// Why it lacks the last snapshot, or may lack it, for people.
     pub reason: Option<String>,
 }

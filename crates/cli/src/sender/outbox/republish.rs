@@ -116,7 +116,7 @@ impl RepublishReport {
         for story in self.overtaken_stories.iter().take(SHOWN) {
             output::note(&plain(&format!(
                 "the bus has a later snapshot of the story {story} than this outbox's last. If the story was reset since \
-                 the backup, run storybus stories reset {}, and save the story again",
+                 the backup, run storybus stories reset {}, and let the producer forget and save it",
                 quoted(story)
             )));
         }

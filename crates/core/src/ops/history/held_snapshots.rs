@@ -98,9 +98,22 @@ pub struct HeldSnapshot {
     pub sequence_number: Option<String>,
     /// Why it lacks the last snapshot, if that never entered its queue.
     pub not_routed: Option<NotRoutedBecause>,
+    last_outcome: Option<SnapshotOutcome>,
 }
 
 impl HeldSnapshot {
+    /// Why it lacks the last snapshot, or may lack it.
+    #[must_use]
+    pub fn reason(&self) -> Option<&'static str> {
+        match self.last_outcome? {
+            SnapshotOutcome::NotRouted => self.not_routed.map(NotRoutedBecause::words),
+            SnapshotOutcome::Unknown => Some("the last snapshot was purged or deleted, or cannot be traced"),
+            SnapshotOutcome::DeadLetter => Some("the last snapshot is a dead letter"),
+            SnapshotOutcome::Pending => Some("the last snapshot waits in its queue"),
+            SnapshotOutcome::Queued | SnapshotOutcome::Acknowledged => None,
+        }
+    }
+
     /// Whether it has no snapshot, and was created after the last one.
     #[must_use]
     pub fn has_joined_later(&self) -> bool {
@@ -109,11 +122,12 @@ impl HeldSnapshot {
 }
 
 /// What became of one snapshot at one consumer. Of several deliveries, the greatest counts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SnapshotOutcome {
     NotRouted,
     Unknown,
     Queued,
+    DeadLetter,
     Pending,
     Acknowledged,
 }
@@ -124,9 +138,8 @@ impl SnapshotOutcome {
             DeliveryState::NotRouted => Self::NotRouted,
             DeliveryState::Gone => Self::Unknown,
             DeliveryState::Delivered => Self::Queued,
-            DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::DeadLettered(_) => {
-                Self::Pending
-            }
+            DeliveryState::DeadLettered(_) => Self::DeadLetter,
+            DeliveryState::Waiting | DeliveryState::InFlight => Self::Pending,
             DeliveryState::Acknowledged => Self::Acknowledged,
         });
         each.max().unwrap_or(Self::Unknown)
@@ -156,7 +169,7 @@ fn held_snapshot(
     outcomes: &[(&Head, SnapshotOutcome)],
     may_have_earlier: bool,
 ) -> HeldSnapshot {
-    use SnapshotOutcome::{Acknowledged, NotRouted, Pending, Queued, Unknown};
+    use SnapshotOutcome::{Acknowledged, DeadLetter, NotRouted, Pending, Queued, Unknown};
     let last = outcomes.first().map(|(head, _)| *head);
     let is_subscribed = outcomes.iter().any(|(head, outcome)| {
         *outcome != NotRouted
@@ -165,7 +178,7 @@ fn held_snapshot(
     let newest = outcomes
         .iter()
         .enumerate()
-        .find(|(_, (_, outcome))| !matches!(outcome, NotRouted | Pending));
+        .find(|(_, (_, outcome))| !matches!(outcome, NotRouted | DeadLetter | Pending));
     let (status, head) = match newest {
         Some((0, (head, Acknowledged))) => (SnapshotStatus::Current, Some(head)),
         Some((0, (_, Queued))) => (SnapshotStatus::Queued, None),
@@ -186,6 +199,7 @@ fn held_snapshot(
         status,
         sequence_number: head.and_then(|head| head.about.sequence_number.clone()),
         not_routed: not_routed.map(|(last, _)| NotRoutedBecause::from_consumer(client, last)),
+        last_outcome: outcomes.first().map(|(_, outcome)| *outcome),
     }
 }
 
