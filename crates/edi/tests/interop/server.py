@@ -31,7 +31,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_HEAD(self):
         self.server.probes += 1
-        self.answer(status=self.server.probe_status)
+        # Without a status it cuts the connection, as a TCP proxy does while its server is down.
+        if self.server.probe_status:
+            self.answer(status=self.server.probe_status)
+        else:
+            self.close_connection = True
 
     def log_message(self, *_):
         pass

@@ -155,12 +155,13 @@ def test_that_setting_gets_a_warning(sides):
         assert (warning in hub.run("partners check")) == (warning in hub.drain()) == is_risky
 
 
-def test_behind_a_gateway_that_is_down_one_message_is_left_in_doubt(sides):
+@pytest.mark.parametrize("probe_status", [503, None])
+def test_behind_a_gateway_that_is_down_one_message_is_left_in_doubt(sides, probe_status):
     hub, server, configure = sides
     configure(dedupes=False, **({} if server.path == "/pay" else {"retry": {"max_delay": "1h"}}))
     serve = server.handler
     server.handler = lambda it: it.answer({"Retry-After": "1"}, status=503)
-    server.probe_status = 503
+    server.probe_status = probe_status
     for key in [1, 2]:
         # The hub for AS4 sets a key by itself.
         Hub.send(hub, document(key), 4, f"--key {key}")

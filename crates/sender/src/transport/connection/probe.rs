@@ -11,8 +11,8 @@ pub(crate) fn is_gateway_failure(status: Option<u16>) -> bool {
 
 /// The result of [`Transport::probe`](crate::transport::Transport::probe) for the reply to a `HEAD` request.
 ///
-/// Any status but 502, 503 and 504 is a success, since few partners expect such a request. So is a
-/// connection that the partner cuts: some do that to every request that they do not understand.
+/// Any status but 502, 503 and 504 is a success, since few partners expect such a request. A cut
+/// connection is none: a TCP proxy, such as a load balancer, does that while its server is down.
 pub fn probe_result(reply: Result<Reply, NoReply>) -> Result<(), Answer> {
     match reply {
         Ok(Reply { status, .. }) if is_gateway_failure(Some(status)) => Err(Answer {
@@ -25,7 +25,10 @@ pub fn probe_result(reply: Result<Reply, NoReply>) -> Result<(), Answer> {
             about: About::Moment,
             left: Left::Nothing,
         }),
-        Err(none) if none.left == Left::Nothing => Err(none.answer()),
-        Ok(_) | Err(_) => Ok(()),
+        Ok(_) => Ok(()),
+        Err(none) => Err(Answer {
+            left: Left::Nothing,
+            ..none.answer()
+        }),
     }
 }
