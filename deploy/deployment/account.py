@@ -40,7 +40,8 @@ class Account:
             env["AWS_ENDPOINT_URL"] = self.endpoint
         # Rust's SDK cannot ask for the code of an MFA device. Other programs renew their own keys.
         credentials = self.session.get_credentials()
-        if "mfa_serial" in self.settings.get_scoped_config() and credentials.method == "assume-role":
+        has_mfa = "mfa_serial" in self.settings.get_scoped_config()
+        if has_mfa and credentials.method == "assume-role":
             keys = credentials.get_frozen_credentials()
             env["AWS_ACCESS_KEY_ID"] = keys.access_key
             env["AWS_SECRET_ACCESS_KEY"] = keys.secret_key

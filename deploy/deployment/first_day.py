@@ -221,6 +221,6 @@ def advise_on_instances(account: Account) -> None:
         if (instances := limits["ConcurrentExecutions"]) < ENOUGH_INSTANCES:
             request = "aws service-quotas request-service-quota-increase --service-code lambda"
             request += " --quota-code L-B99A9384 --desired-value 1000"
-            print(f"\nThe account has {instances} Lambda instances, so about {instances // 2} waiting")
-            print(f"consumers fit. With {instances}, publishing stops. Ask for more:\n")
+            print(f"\nThe account has {instances} Lambda instances, so about {instances // 2}")
+            print(f"waiting consumers fit. With {instances}, publishing stops. Ask for more:\n")
             print(f"  {request} {shlex.join(place(account))}")

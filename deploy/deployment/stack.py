@@ -94,12 +94,13 @@ class Stack:
         if stack["StackStatus"] == EMPTY:
             with contextlib.suppress(*AWS_ERRORS):
                 cloudformation = self.account.aws("cloudformation")
-                change_sets = cloudformation.list_change_sets(StackName=stack["StackId"])
-                # The stack's name alone may not find them.
-                newest = max(change_sets["Summaries"], key=lambda it: it["CreationTime"], default={})
-                of = {"ChangeSetName": newest["ChangeSetId"]} if newest else {}
                 failed = {"StackName": stack["StackId"], "Filters": {"FailedEvents": True}}
-                answer = cloudformation.describe_events(**failed, **of)
+                # The stack's name alone may not find them.
+                sets = cloudformation.list_change_sets(StackName=stack["StackId"])["Summaries"]
+                if sets:
+                    newest = max(sets, key=lambda it: it["CreationTime"])
+                    failed["ChangeSetName"] = newest["ChangeSetId"]
+                answer = cloudformation.describe_events(**failed)
                 for event in answer["OperationEvents"]:
                     if reason := event.get("ValidationStatusReason"):
                         return f"{event.get('LogicalResourceId', self.name)}: {reason}"

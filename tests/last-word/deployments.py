@@ -1,4 +1,4 @@
-"""The bus of one seed, as its operator uses it: on one machine, or a workspace of the local stack."""
+"""The bus of one seed: on one machine, or a workspace of the local stack."""
 
 import contextlib
 import json

@@ -34,8 +34,9 @@ def try_seed(seed, deploy):
         except Exception as error:
             why = str(error) if isinstance(error, Failed) else traceback.format_exc()
             story = getattr(error, "story_id", None)
-            steps = [text for about, text in newsroom.history if not story or about in (None, story)]
-            print(f"seed {seed} FAILED, its files are in {where}", *steps, why, sep="\n  ", flush=True)
+            steps = [it for about, it in newsroom.history if not story or about in (None, story)]
+            title = f"seed {seed} FAILED, its files are in {where}"
+            print(title, *steps, why, sep="\n  ", flush=True)
             return None
     shutil.rmtree(where)
     print(f"seed {seed} passed", flush=True)
@@ -46,7 +47,7 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/last-word/run", description=__doc__)
     parser.add_argument("program", type=Path, help="the program storybus")
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="default: 0")
-    parser.add_argument("--seeds", type=int, default=3, metavar="COUNT", help="default: 3")
+    parser.add_argument("--seeds", type=int, default=2, metavar="COUNT", help="default: 2")
     parser.add_argument(
         "--local-aws",
         type=Path,

@@ -70,7 +70,7 @@ class Planning:
 
 
 class Wire:
-    """It knows only the present state of its stories, so its numbers go back with a restored bus."""
+    """It knows only present states, so its numbers go back with a restored bus."""
 
     def __init__(self, bus, running):
         self.producer = running.enter_context(Producer(**register(bus, "wire")))

@@ -1,4 +1,4 @@
-"""Waits until all is quiet, and compares the inboxes with the producers and with what the bus says."""
+"""Waits until all is quiet, and compares the inboxes with the producers and the bus."""
 
 import time
 
