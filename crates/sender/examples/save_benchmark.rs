@@ -1,5 +1,7 @@
 //! The Rust part of `clients/bench-saves`: prints the seconds of an enqueue and of a save, for each state.
 
+#![expect(clippy::print_stdout, reason = "the benchmark reads the output")]
+
 use std::error::Error;
 
 use serde_json::Value;

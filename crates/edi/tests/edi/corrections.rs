@@ -24,8 +24,11 @@ async fn is_enqueued(database: &Database, text: &str) -> bool {
     let message = checks.message(acme(), None, text.into()).unwrap();
     match database.store.enqueue_together(&checks, &[message]).await {
         Ok(_) => true,
-        Err((_, Error::Refused { rule, .. })) if rule == rule::REFERENCE_REUSED => false,
-        Err((_, error)) => panic!("{error}"),
+        Err((_, error)) => {
+            let is_reused = matches!(&error, Error::Refused { rule, .. } if *rule == rule::REFERENCE_REUSED);
+            assert!(is_reused, "{error}");
+            false
+        }
     }
 }
 

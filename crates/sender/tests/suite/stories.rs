@@ -158,7 +158,7 @@ impl Scenario<'_> {
                 let rule = match &error {
                     SaveError::Conflict { rule, .. } => rule,
                     SaveError::Invalid(_) => "invalid",
-                    other => panic!("{step}: {other}"),
+                    _ => "another error",
                 };
                 assert_eq!(rule, step["raises"], "{step}: {error}");
                 assert!(
@@ -174,8 +174,7 @@ on_both! {
     async fn the_scenarios_hold(db) {
         let cases = cases();
         let mut caller = db.caller().await;
-        for (number, (name, steps)) in cases["scenarios"].as_object().expect("scenarios").iter().enumerate() {
-            println!("{name}");
+        for (number, steps) in cases["scenarios"].as_object().expect("scenarios").values().enumerate() {
             let target = Target::new(format!("bus-{number}")).expect("a target");
             let stories = StoryOutbox::new(target.clone(), system());
             stories.create_table(caller.conn()).await.expect("created");

@@ -12,6 +12,7 @@ use storybus_core::domain::archived::Position;
 use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::job::Turn;
+use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
@@ -132,6 +133,10 @@ impl QueueControl for Moved<SqsQueueControl> {
         self.port.holds_archive(queue)
     }
 
+    async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {
+        self.port.measured_age(queue, now).await
+    }
+
     async fn redeliver(
         &self,
         queue: &QueueKey,
@@ -187,6 +192,10 @@ impl DeadLetters for Moved<DynamoDeadLetters> {
         audit: Option<&AuditEntry>,
     ) -> Result<Vec<Position>, StoreError> {
         self.port.delete(queue, positions, audit).await
+    }
+
+    async fn expired_lately(&self, queue: &QueueKey) -> Result<u64, StoreError> {
+        self.port.expired_lately(queue).await
     }
 
     async fn has_damaged(&self, queue: &QueueKey, wanted: Wanted) -> Result<bool, StoreError> {

@@ -168,6 +168,10 @@ faulty!(QueueControl {
     fn holds_archive(&self, queue: &QueueKey) -> bool {
         self.inner.holds_archive(queue)
     }
+
+    async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {
+        self.inner.measured_age(queue, now).await
+    }
 });
 
 faulty!(DeadLetters {
@@ -186,6 +190,10 @@ faulty!(DeadLetters {
 } without_faults {
     async fn has_damaged(&self, queue: &QueueKey, wanted: Wanted) -> Result<bool, StoreError> {
         self.inner.has_damaged(queue, wanted).await
+    }
+
+    async fn expired_lately(&self, queue: &QueueKey) -> Result<u64, StoreError> {
+        self.inner.expired_lately(queue).await
     }
 
     fn is_position(&self, position: &Position) -> bool {
