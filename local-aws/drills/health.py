@@ -16,7 +16,7 @@ RULE = "story-context.additionalProperties"
 
 
 def status(stack: Stack, workspace: Workspace) -> Json:
-    words = ["status", "--json", "-w", workspace.id, "--credentials-file", stack.credentials_file]
+    words = ["status", "--json", "-w", workspace.id, f"--credentials-file={stack.credentials_file}"]
     document: Json = json.loads(subprocess.check_output([local.storybus(), *words]))
     return document
 
