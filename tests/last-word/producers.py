@@ -10,8 +10,14 @@ from deployments import variables_of
 from storybus_client import Producer, StoryOutbox, snapshot_from_state
 
 
-def register(bus, system_id):
-    made = bus.json("producers", "create", system_id, "--system-id", system_id, "--type", "*")
+def system(bus, name):
+    """A bus gives a system's id to only one producer of all its workspaces."""
+    return {"system_id": f"{name}-{bus.workspace}", "system_type": "ncs"}
+
+
+def register(bus, name):
+    system_id = system(bus, name)["system_id"]
+    made = bus.json("producers", "create", name, "--system-id", system_id, "--type", "*")
     return {"url": bus.url, "client_id": made["client_id"], "client_secret": made["client_secret"]}
 
 
@@ -25,7 +31,7 @@ class Planning:
         bus.command("outbox", "migrate", variables=self.variables)
         self.db = sqlite3.connect(bus.where / "planning.db", timeout=60)
         running.callback(self.db.close)
-        self.stories = StoryOutbox({"system_id": "planning", "system_type": "ncs"})
+        self.stories = StoryOutbox(system(bus, "planning"))
         self.stories.create_table(self.db)
         self.proxy = running.enter_context(Proxy(seed))
         running.callback(self.proxy.shutdown)
@@ -74,12 +80,12 @@ class Wire:
 
     def __init__(self, bus, running):
         self.producer = running.enter_context(Producer(**register(bus, "wire")))
+        self.system = system(bus, "wire")
         self.last = {}
 
     def save(self, state, topic):
         last = self.last.get(state["story_id"])
-        system = {"system_id": "wire", "system_type": "ncs"}
-        if snapshot := snapshot_from_state(last, state, system=system, topic=topic):
+        if snapshot := snapshot_from_state(last, state, system=self.system, topic=topic):
             self.producer.publish(snapshot)
             self.last[state["story_id"]] = snapshot
 
