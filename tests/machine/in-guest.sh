@@ -27,7 +27,8 @@ wait_for_bus() { storybus ping --patience 2m "$@"; }
 
 mount_disk() { # DEVICE DIRECTORY
   sudo mkdir -p "$2"
-  echo "$1 $2 ext4 defaults 0 2" | sudo tee -a /etc/fstab
+  # An emulated machine can need minutes to find its disks.
+  echo "$1 $2 ext4 x-systemd.device-timeout=0 0 2" | sudo tee -a /etc/fstab
   sudo systemctl daemon-reload
   sudo mount "$2"
 }
