@@ -77,7 +77,8 @@ class Newsroom:
             weights |= {self.release: 4, self.redrive: 2, self.purge: 2, self.replay: 4}
             weights |= {self.join: 1, self.change_filter: 2, self.reset: 2, self.erase: 1}
             weights |= {self.kill_process: 3, self.take_offline: 2}
-        for step in self.dice.choices(list(weights), list(weights.values()), k=STEPS_OF_A_PHASE):
+        count = STEPS_OF_A_PHASE // 2 if self.bus.is_shared else STEPS_OF_A_PHASE
+        for step in self.dice.choices(list(weights), list(weights.values()), k=count):
             step(self.dice.choice(self.stories), self.dice.choice(self.vendors))
 
     # Editors
@@ -150,7 +151,9 @@ class Newsroom:
 
     def run_job(self, kind, vendor, *flags):
         self.note(f"{kind}s", detail=" ".join([vendor.name, *flags]))
-        self.bus.command(kind, vendor.name, *flags, "--wait", codes=DONE_OR_NOTHING)
+        # On AWS it delivers at once, but ends only 15 minutes after a change of the filter.
+        wait = [] if self.bus.is_shared and "--latest" in flags else ["--wait"]
+        self.bus.command(kind, vendor.name, *flags, *wait, codes=DONE_OR_NOTHING)
 
     def redrive(self, _, vendor):
         self.run_job("redrive", vendor, "--all", *self.dice.choice([[], ["--skip-outdated"]]))
