@@ -92,20 +92,24 @@ second_boot() {
   echo '::1 bus.example.org' | sudo tee -a /etc/hosts
   wait_for_bus
 
-  echo "-- STORYBUS_DATA names another directory, and then a link does"
+  echo "-- STORYBUS_DATA names another directory"
   sudo systemctl stop storybus
   sudo sed -i '\|/var/lib/storybus|d' /etc/fstab
   sudo umount /var/lib/storybus
   mount_disk /dev/vdb /srv/storybus
   echo STORYBUS_DATA=/srv/storybus | sudo tee -a /etc/default/storybus
-  printf '[Service]\nReadWritePaths=/srv/storybus\n' | sudo install -D /dev/stdin "$DROP_INS/override.conf"
+  printf '[Service]\nStateDirectory=\nReadWritePaths=/srv/storybus\n' | sudo install -D /dev/stdin "$DROP_INS/override.conf"
   restart
   publish waiting.json duplicate
-  sudo sed -i /^STORYBUS_DATA=/d /etc/default/storybus
-  sudo rm -r "$DROP_INS" /var/lib/storybus
+}
+
+third_boot() {
+  echo "-- an installation that finds a link"
+  uninstall
   sudo ln -s /srv/storybus /var/lib/storybus
-  restart
-  publish waiting.json duplicate
+  . ./install-deb.sh
+  wait_for_bus --url http://127.0.0.1:8787
+  [ "$(sudo cat /srv/storybus/lock)" = "$(systemctl show --value --property MainPID storybus)" ]
 
   echo "-- an upgrade from the released package, with changed settings"
   uninstall
@@ -131,10 +135,10 @@ restart() {
 
 uninstall() {
   sudo dpkg --purge storybus
-  sudo rm -rf /var/lib/storybus /backup/20*
+  sudo rm -rf /var/lib/storybus /backup/20* "$DROP_INS"
   sudo groupdel ssl-cert
   sudo userdel _storybus
-  rm ./*.secret
+  rm -f ./*.secret
 }
 
 upgrade() { # SETTING
