@@ -76,6 +76,7 @@ def recover(terminal: Terminal, consumer: dict[str, str], message: str) -> None:
     wait_for("the dead letter", lambda: message in operate("dead-letters list", "web"))
     check(message in operate("dead-letters show", "web", message), "another dead letter is shown")
     operate("redrive", "web", "--all", "--wait")
+    operate("dead-letters delete", "web", "--all", "--yes")
     replay = json.loads(operate("replay", "web", "--latest", "--json"))["job_id"]
     operate("jobs wait", replay)
     operate("jobs show", replay)
