@@ -150,10 +150,12 @@ class Newsroom:
             self.run_job("replay", vendor, "--latest")
 
     def run_job(self, kind, vendor, *flags):
+        # On AWS a replay of the latest holds up the consumer's other jobs until 15 minutes after a
+        # change of its filter. So the only one is the last step of a seed.
+        if self.bus.is_shared and "--latest" in flags:
+            flags = ["--last=1h", "--type=story.context"]
         self.note(f"{kind}s", detail=" ".join([vendor.name, *flags]))
-        # On AWS it delivers at once, but ends only 15 minutes after a change of the filter.
-        wait = [] if self.bus.is_shared and "--latest" in flags else ["--wait"]
-        self.bus.command(kind, vendor.name, *flags, *wait, codes=DONE_OR_NOTHING)
+        self.bus.command(kind, vendor.name, *flags, "--wait", codes=DONE_OR_NOTHING)
 
     def redrive(self, _, vendor):
         self.run_job("redrive", vendor, "--all", *self.dice.choice([[], ["--skip-outdated"]]))

@@ -47,6 +47,7 @@ def mend(newsroom):
     for vendor in newsroom.vendors:
         newsroom.run_job("redrive", vendor, "--all")
         newsroom.run_job("replay", vendor, "--last=1h")
+        newsroom.bus.command("replay", vendor.name, "--latest")
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a redrive and a replay of everything")
@@ -57,8 +58,8 @@ def settle(newsroom):
     """Returns `storybus status` when the outbox and all queues are empty."""
     newsroom.planning.drain()
     end = time.monotonic() + PATIENCE
-    # On AWS a message is in no queue for a moment, and the archive and replays are late.
-    wanted = 15 if newsroom.bus.is_shared else 1
+    # On AWS a message is in no queue for a moment, and the archive is late.
+    wanted = 5 if newsroom.bus.is_shared else 1
     quiet = 0
     while quiet < wanted:
         time.sleep(1)
