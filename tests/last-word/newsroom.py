@@ -69,7 +69,9 @@ class Newsroom:
             self.back_up()
             self.phase()
             self.restore()
-        self.phase()
+        # Later edits can hide what a restore has lost.
+        if not restores or self.seed % 2 == 0:
+            self.phase()
 
     def phase(self):
         weights = {self.edit: 30, self.kill_story: 2, self.send_event: 6}
