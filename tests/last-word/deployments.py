@@ -150,6 +150,7 @@ class LocalStack(Deployment):
             )
             return backup["BackupDetails"]["BackupArn"]
 
+        self.before_backup = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 300))
         self.backup = self.once(create)
 
     def restore(self):
@@ -157,4 +158,5 @@ class LocalStack(Deployment):
         said = self.once(lambda: self.command(*words, variables=local.env(self.sqs_endpoint)))
         # The stack's GrantsSeconds.
         time.sleep(2)
-        return said
+        # With --backup, the command leaves the time to the operator.
+        return said.replace("TIME-OF-THE-BACKUP", self.before_backup)

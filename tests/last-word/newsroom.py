@@ -9,6 +9,7 @@ import time
 from checks.programs import Failed
 from producers import Planning, Wire
 from vendors import WAYS, Vendor
+from verdict import settle
 
 STORIES = 8
 STEPS_OF_A_PHASE = 25
@@ -68,6 +69,8 @@ class Newsroom:
         for _ in range(restores):
             self.back_up()
             self.phase()
+            if self.seed % 2:
+                self.rush()
             self.restore()
         # Later edits can hide what a restore has lost.
         if not restores or self.seed % 2 == 0:
@@ -82,6 +85,16 @@ class Newsroom:
         count = STEPS_OF_A_PHASE // 2 if self.bus.is_shared else STEPS_OF_A_PHASE
         for step in self.dice.choices(list(weights), list(weights.values()), k=count):
             step(self.dice.choice(self.stories), self.dice.choice(self.vendors))
+
+    def rush(self):
+        """Each story gets two more snapshots, which the restore will lose."""
+        for vendor in self.vendors:
+            vendor.query("DELETE FROM bad_release")
+            if not vendor.process:
+                vendor.restart()
+        for story in self.stories * 2:
+            self.edit(story, None)
+        settle(self)
 
     # Editors
 
