@@ -72,8 +72,10 @@ class Newsroom:
             if self.seed % 2:
                 self.rush()
             self.restore()
-        # Later edits can hide what a restore has lost.
-        if not restores or self.seed % 2 == 0:
+        # Later edits can hide what a restore has lost, and a new consumer shows it.
+        if restores and self.seed % 2:
+            self.add_vendor("pull")
+        else:
             self.phase()
 
     def phase(self):
