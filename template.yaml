@@ -98,7 +98,7 @@ Parameters:
     Default: 0
     MinValue: 0
     Description: >-
-      The reserved concurrency of the push function, which is also its maximum. Each busy push consumer uses up to 5 instances, so give at least 5.
+      The reserved concurrency of the push function, which is also its maximum. Each busy push consumer uses up to 5 instances, or its `push_concurrency` if that fits, so give at least 5.
       0 reserves none; then at most 100 instances wait for endpoints that are known to be slow.
   LogRetentionDays:
     Type: Number
@@ -763,7 +763,10 @@ Resources:
               # CloudWatch has no metric among its resources that a policy could name.
               - {Effect: Allow, Action: [cloudwatch:GetMetricStatistics], Resource: "*"}
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - {Effect: Allow, Action: [lambda:ListEventSourceMappings], Resource: "*"}
+              - {Effect: Allow, Action: [lambda:ListEventSourceMappings, lambda:GetAccountSettings], Resource: "*"}
+              - Effect: Allow
+                Action: [lambda:GetFunctionConcurrency]
+                Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"
@@ -1142,7 +1145,10 @@ Resources:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - {Effect: Allow, Action: [lambda:ListEventSourceMappings], Resource: "*"}
+              - {Effect: Allow, Action: [lambda:ListEventSourceMappings, lambda:GetAccountSettings], Resource: "*"}
+              - Effect: Allow
+                Action: [lambda:GetFunctionConcurrency]
+                Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"

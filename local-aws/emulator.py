@@ -435,6 +435,18 @@ def resource(service: str, method: str, path: str, headers: dict[str, str], body
 
 iam_actions.extract_resource_arn = resource
 
+# MiniStack takes a GET of a function's concurrency for its PUT.
+lambda_action_any = original(iam_actions, "_lambda_action")
+
+
+def lambda_action(method: str, path: str) -> str | None:
+    if method == "GET" and path.endswith("/concurrency"):
+        return "GetFunctionConcurrency"
+    return lambda_action_any(method, path)
+
+
+iam_actions._lambda_action = lambda_action
+
 
 if __name__ == "__main__":
     sys.argv = ["ministack"]

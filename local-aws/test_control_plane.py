@@ -101,6 +101,14 @@ class Limits(unittest.TestCase):
         received = service("sqs")._collect_fifo({"messages": messages}, 10, 30, 1)
         self.assertEqual(received, messages[:1])
 
+    def test_a_batch_is_filled_from_one_group(self) -> None:
+        messages = [
+            {"id": str(n), "body": "{}", "group_id": group, "receive_count": 0, "visible_at": 0}
+            for n, group in enumerate("abab")
+        ]
+        received = service("sqs")._collect_fifo({"messages": messages}, 3, 30, 1)
+        self.assertEqual([message["id"] for message in received], ["0", "2", "1"])
+
     def test_a_quote_in_any_attribute_fails_a_filter(self) -> None:
         subscription = {"topic_arn": "t", "attributes": {"FilterPolicy": '{"a": ["1"]}'}}
         for other, passes in (("x", True), ('"', False)):

@@ -28,21 +28,29 @@ def matches_filter(inner: Function, subscription: Json, attributes: Json, *rest:
 
 
 def collect_fifo(inner: Function, queue: Json, most: int, visibility: int, now: float) -> Any:
-    """A hidden message holds back only the later messages of its group.
+    """A batch is filled from one group if it can be, and a hidden message holds back only the later
+    messages of its group.
 
-    LocalStack recorded it: test_fifo_group_visibility_extends_with_change_message_visibility.
+    LocalStack recorded both: test_fifo_receive_message_group_id_ordering and
+    test_fifo_group_visibility_extends_with_change_message_visibility.
     """
     held_groups: set[str] = set()
-    available: list[Json] = []
+    groups: dict[str, list[Json]] = {}
     for message in queue["messages"]:
-        if len(available) == most:
-            break
         sqs._ensure_msg_fields(message)
         if message["visible_at"] > now:
             held_groups.add(message["group_id"])
         elif message["group_id"] not in held_groups:
-            available.append(message)
-    return inner({"messages": available}, most, visibility, now)
+            groups.setdefault(message["group_id"], []).append(message)
+    available = [message for group in groups.values() for message in group]
+    return inner({"messages": available[:most]}, most, visibility, now)
+
+
+def instances_of_mapping(inner: Function, mapping: Json, function: Json, config: Json, queue: Json) -> Any:
+    """MiniStack runs one batch of a FIFO queue at a time, lest two have the same group. That cannot
+    happen to batches of one message, which therefore run side by side as on AWS.
+    """
+    return inner(mapping, function, config, None if mapping["BatchSize"] == 1 else queue)
 
 
 def create_topic(inner: Function, logical_id: str, properties: Json, stack: str) -> Any:
@@ -56,5 +64,6 @@ def create_topic(inner: Function, logical_id: str, properties: Json, stack: str)
 def install() -> None:
     wrap(sns, "_matches_filter_policy", matches_filter)
     wrap(sqs, "_collect_fifo", collect_fifo)
+    wrap(service("lambda_svc"), "_sqs_esm_concurrency", instances_of_mapping)
     handlers = service("cloudformation.provisioners")._RESOURCE_HANDLERS
     wrap(handlers["AWS::SNS::Topic"], "create", create_topic)

@@ -10,6 +10,7 @@
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
+  catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
   health      a refused producer and slow consumers show in `status` and in the alarms
   late-retry  only with --long: a retry that the topic has forgotten is not delivered again
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
@@ -27,6 +28,7 @@ import time
 from collections.abc import Callable
 
 from . import (
+    catch_up,
     deployment,
     first_day,
     health,
@@ -42,7 +44,7 @@ from .checks import Failure
 from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore"]
-DRILLS += ["replay", "recursion", "push", "health", "late-retry", "teardown"]
+DRILLS += ["replay", "recursion", "push", "catch-up", "health", "late-retry", "teardown"]
 
 
 def main() -> None:
@@ -85,6 +87,7 @@ def main() -> None:
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,
+        "catch-up": catch_up.run,
         "health": health.run,
         "late-retry": late_retry.run,
         "teardown": teardown.run,

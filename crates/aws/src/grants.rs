@@ -49,6 +49,8 @@ pub enum On {
     ConsumerAlarms,
     /// The event source mappings of the function that pushes.
     PushSources,
+    /// The function that pushes.
+    PushFunction,
     /// What AWS lets no policy narrow to a resource.
     Everything,
 }
@@ -417,8 +419,10 @@ pub const PUSH_SOURCES: Grants = &[
         &[
             "lambda:ListEventSourceMappings",
             "lambda:CreateEventSourceMapping",
+            "lambda:GetAccountSettings",
         ],
     ),
+    (On::PushFunction, &["lambda:GetFunctionConcurrency"]),
     (
         On::PushSources,
         &[

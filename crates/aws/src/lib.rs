@@ -14,6 +14,7 @@ pub mod damage;
 mod dynamodb;
 mod erasures;
 pub mod grants;
+mod lambda_api;
 pub mod limits;
 mod pace;
 mod partition;

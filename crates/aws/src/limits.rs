@@ -52,7 +52,7 @@
 //! | a filter takes [15 minutes][filter] to change everywhere | `settled_by` in the answer |
 //! | IAM keeps a role in a policy by its unique id | a change that names the reader writes the policy again |
 //! | an event source mapping cannot be changed while it is being created, changed or deleted | removing an endpoint answers 503 until then; the sweeper does the rest (`push_sources.rs`) |
-//! | a new account may have 10 concurrent functions instead of 1,000 | `storybus deploy-check` warns |
+//! | a new account may have 10 concurrent functions instead of 1,000 | `storybus deploy-check` warns; a push consumer gets more than five only if they fit (`push_sources.rs`) |
 //!
 //! [recursion]: https://docs.aws.amazon.com/lambda/latest/dg/invocation-recursion.html
 //! [create]: https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_CreateQueue.html

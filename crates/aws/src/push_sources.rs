@@ -1,35 +1,27 @@
 //! The event source mappings that hand the queue of each push consumer to the function `push`.
 //!
 //! A consumer has one exactly while it has an endpoint. The registry creates and deletes it, and a
-//! sweep repairs what failed. The four requests are signed here: Lambda's SDK would take minutes to
-//! compile. <https://docs.aws.amazon.com/lambda/latest/api/API_CreateEventSourceMapping.html>
+//! sweep repairs what failed. <https://docs.aws.amazon.com/lambda/latest/api/API_CreateEventSourceMapping.html>
 
 use std::collections::HashMap;
-use std::time::Duration;
 
-use aws_credential_types::provider::ProvideCredentials as _;
-use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
-use aws_sigv4::sign::v4;
-use aws_smithy_http_client::Connector;
-use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
-use aws_smithy_runtime_api::client::http::HttpConnector as _;
-use aws_smithy_runtime_api::client::orchestrator::HttpRequest;
-use aws_smithy_types::byte_stream::ByteStream;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use storybus_core::ops::push::FUNCTIONS_PER_CONSUMER;
+use storybus_core::domain::connection::Push;
+use storybus_core::ops::push::PushMapping;
 use storybus_core::ports::{Connections, StoreError};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
 use crate::Aws;
-use crate::call::{Failed, Outcome};
+use crate::call::Failed;
 use crate::dynamodb::item::Attributes as _;
 use crate::dynamodb::keys;
 use crate::dynamodb::query::Range;
+use crate::lambda_api::LambdaApi;
 
 const PATH: &str = "/2015-03-31/event-source-mappings";
-/// How long one request may take.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Without a reservation, push may take one in so many of the account's instances. Publishing needs the others.
+const ACCOUNT_SHARE: u64 = 5;
 /// More consumers than a workspace can have.
 const ALL: usize = 1 << 20;
 
@@ -40,6 +32,64 @@ struct Mapping {
     uuid: String,
     event_source_arn: String,
     state: String,
+    batch_size: u32,
+    scaling_config: Option<ScalingConfig>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ScalingConfig {
+    maximum_concurrency: Option<u32>,
+}
+
+impl Mapping {
+    fn instances(&self) -> Option<u32> {
+        self.scaling_config.as_ref()?.maximum_concurrency
+    }
+
+    /// Lambda disables a mapping whose queue was missing.
+    fn is_enabled_with(&self, settings: PushMapping) -> bool {
+        self.state != "Disabled"
+            && self.instances() == Some(settings.instances)
+            && self.batch_size == settings.batch_size
+    }
+}
+
+/// The instances that all push consumers together may take, less those of their mappings.
+struct InstanceBudget {
+    total: u32,
+    taken: u32,
+}
+
+impl InstanceBudget {
+    fn new(total: u32, mappings: &[Mapping]) -> Self {
+        Self {
+            total,
+            taken: mappings.iter().filter_map(Mapping::instances).sum(),
+        }
+    }
+
+    /// The consumer's mapping, or the default if its instances do not fit beside those of the others.
+    fn fit(&self, consumer: &ConnectionId, push: &Push, present: Option<&Mapping>) -> PushMapping {
+        let wanted = PushMapping::for_concurrency(push.concurrency);
+        let own = present.and_then(Mapping::instances).unwrap_or(0);
+        let free = self.total.saturating_sub(self.taken.saturating_sub(own));
+        if wanted.exceeds_default() && wanted.instances > free {
+            tracing::warn!(
+                %consumer,
+                push_concurrency = wanted.instances,
+                free,
+                "too few Lambda instances are free for a consumer's push_concurrency, so it has five; \
+                 raise the account's concurrency, or PushConcurrency if it is set"
+            );
+            return PushMapping::DEFAULT;
+        }
+        wanted
+    }
+}
+
+fn needs_budget(push: &Push) -> bool {
+    PushMapping::for_concurrency(push.concurrency).exceeds_default()
 }
 
 #[derive(Debug, Deserialize)]
@@ -52,7 +102,7 @@ struct Page {
 /// The mappings of the function `push`.
 pub struct PushSources {
     aws: Aws,
-    connector: Connector,
+    lambda: LambdaApi,
 }
 
 impl Aws {
@@ -67,38 +117,67 @@ impl PushSources {
     pub(crate) fn new(aws: &Aws) -> Self {
         Self {
             aws: aws.clone(),
-            connector: Connector::builder()
-                .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
-                .build(),
+            lambda: LambdaApi::new(aws),
         }
     }
 
-    /// Lets the function receive from a consumer's queue.
-    pub(crate) async fn attach(&self, consumer: &ConnectionId) -> Result<(), StoreError> {
+    /// Lets the function receive from a consumer's queue, with as many instances as it may have.
+    pub(crate) async fn attach(&self, consumer: &ConnectionId, push: &Push) -> Result<(), StoreError> {
         let queue = self.queue_arn(consumer);
+        let total = if needs_budget(push) {
+            self.instances_for_push().await
+        } else {
+            0
+        };
         let attach = || async {
-            match self.list(Some(&queue)).await?.first() {
-                // Lambda disables a mapping whose queue was missing.
-                Some(mapping) if mapping.state == "Disabled" => {
+            let only = Some(queue.as_str()).filter(|_| !needs_budget(push));
+            let mappings = self.list(only).await?;
+            let present = mappings.iter().find(|mapping| mapping.event_source_arn == queue);
+            let settings = InstanceBudget::new(total, &mappings).fit(consumer, push, present);
+            let mut body = json!({
+                "Enabled": true,
+                "BatchSize": settings.batch_size,
+                "FunctionResponseTypes": ["ReportBatchItemFailures"],
+                "ScalingConfig": {"MaximumConcurrency": settings.instances},
+            });
+            let answer = match present {
+                Some(mapping) if mapping.is_enabled_with(settings) => return Ok(()),
+                Some(mapping) => {
                     let path = format!("{PATH}/{}", mapping.uuid);
-                    self.ask("PUT", &path, Some(json!({"Enabled": true})))
-                        .await
-                        .map(drop)
+                    self.lambda.ask("PUT", &path, Some(body)).await
                 }
-                Some(_) => Ok(()),
                 None => {
-                    let mapping = json!({
-                        "EventSourceArn": queue,
-                        "FunctionName": self.aws.config.push_function(),
-                        "BatchSize": 10,
-                        "FunctionResponseTypes": ["ReportBatchItemFailures"],
-                        "ScalingConfig": {"MaximumConcurrency": FUNCTIONS_PER_CONSUMER},
-                    });
-                    self.ask("POST", PATH, Some(mapping)).await.map(drop)
+                    body["EventSourceArn"] = queue.as_str().into();
+                    body["FunctionName"] = self.aws.config.push_function().into();
+                    self.lambda.ask("POST", PATH, Some(body)).await
                 }
-            }
+            };
+            answer.map(drop)
         };
         self.aws.caller.write(attach).await
+    }
+
+    /// The function's reservation, or else its share of the account. Zero if Lambda does not say, as
+    /// under a permissions boundary that lacks these calls: pushing goes on with the default.
+    async fn instances_for_push(&self) -> u32 {
+        let ask = || async {
+            let function = self.aws.config.push_function();
+            let path = format!("/2019-09-30/functions/{function}/concurrency");
+            let function: Value = self.lambda.get(&path).await?;
+            if let Some(reserved) = function["ReservedConcurrentExecutions"].as_u64() {
+                return Ok(reserved);
+            }
+            let account: Value = self.lambda.get("/2016-08-19/account-settings").await?;
+            let unreserved = account["AccountLimit"]["UnreservedConcurrentExecutions"].as_u64();
+            Ok(unreserved.unwrap_or(0) / ACCOUNT_SHARE)
+        };
+        match self.aws.caller.read(ask).await {
+            Ok(instances) => instances.try_into().unwrap_or(u32::MAX),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read how many Lambda instances push may take");
+                0
+            }
+        }
     }
 
     /// Takes a consumer's queue from the function.
@@ -110,26 +189,40 @@ impl PushSources {
         Ok(())
     }
 
-    /// Gives each push consumer an enabled mapping, and deletes all others. Returns the number of
-    /// repairs.
+    /// Gives each push consumer an enabled mapping with its settings, and deletes all others. Returns
+    /// the number of repairs.
     ///
     /// # Errors
     ///
     /// A repair failed; the others were made.
     pub async fn reconcile(&self, registry: &dyn Connections) -> Result<usize, StoreError> {
-        let mappings = self.aws.caller.read(|| self.list(None)).await?.into_iter();
-        let mut unclaimed: HashMap<_, _> = mappings.map(|m| (m.event_source_arn.clone(), m)).collect();
-        let mut wrong = Vec::new();
+        let mappings = self.aws.caller.read(|| self.list(None)).await?;
+        let mut pushed = Vec::new();
         for item in self.aws.range(Range::of(keys::WORKSPACES)).await? {
             let workspace = item.need_parsed("sk")?;
             let consumers = registry
                 .list(Some(&workspace), ConnectionKind::Consumer, None, ALL)
                 .await?;
-            for consumer in consumers.into_iter().filter(|consumer| consumer.push().is_some()) {
-                let mapping = unclaimed.remove(&self.queue_arn(&consumer.id));
-                if mapping.is_none_or(|mapping| mapping.state == "Disabled") {
-                    wrong.push(consumer.id);
-                }
+            pushed.extend(
+                consumers
+                    .iter()
+                    .filter_map(|consumer| Some((consumer.id.clone(), consumer.push()?.clone()))),
+            );
+        }
+        let is_budget_needed = pushed.iter().any(|(_, push)| needs_budget(push));
+        let total = if is_budget_needed {
+            self.instances_for_push().await
+        } else {
+            0
+        };
+        let budget = InstanceBudget::new(total, &mappings);
+        let mut unclaimed: HashMap<_, _> = mappings.iter().map(|m| (&m.event_source_arn, m)).collect();
+        let mut wrong = Vec::new();
+        for (consumer, push) in pushed {
+            let present = unclaimed.remove(&self.queue_arn(&consumer));
+            let settings = budget.fit(&consumer, &push, present);
+            if !present.is_some_and(|mapping| mapping.is_enabled_with(settings)) {
+                wrong.push(consumer);
             }
         }
         wrong.extend(
@@ -150,10 +243,9 @@ impl PushSources {
     /// Reads the consumer again, because an operator may have changed it since the lists were read.
     async fn repair(&self, registry: &dyn Connections, consumer: &ConnectionId) -> Result<(), StoreError> {
         let stored = registry.get(consumer).await?;
-        if stored.is_some_and(|stored| stored.push().is_some()) && !self.aws.is_closing().await? {
-            self.attach(consumer).await
-        } else {
-            self.detach(consumer).await
+        match stored.as_ref().and_then(|stored| stored.push()) {
+            Some(push) if !self.aws.is_closing().await? => self.attach(consumer, push).await,
+            _ => self.detach(consumer).await,
         }
     }
 
@@ -178,7 +270,7 @@ impl PushSources {
     async fn delete(&self, mapping: &Mapping) -> Result<(), StoreError> {
         let path = format!("{PATH}/{}", mapping.uuid);
         let delete = || async {
-            match self.ask("DELETE", &path, None).await {
+            match self.lambda.ask("DELETE", &path, None).await {
                 Err(failed) if !failed.is_absent() => Err(failed),
                 _ => Ok(()),
             }
@@ -203,10 +295,7 @@ impl PushSources {
                         .filter_map(|(name, value)| Some((name, value?))),
                 )
                 .finish();
-            let body = self.ask("GET", &format!("{PATH}?{query}"), None).await?;
-            let page: Page = serde_json::from_slice(&body).map_err(|error| {
-                Failed::new(Outcome::Unknown, format!("cannot read Lambda's answer: {error}"))
-            })?;
+            let page: Page = self.lambda.get(&format!("{PATH}?{query}")).await?;
             all.extend(
                 page.event_source_mappings
                     .into_iter()
@@ -217,74 +306,5 @@ impl PushSources {
                 return Ok(all);
             }
         }
-    }
-
-    /// One request to Lambda.
-    async fn ask(&self, method: &str, path: &str, body: Option<Value>) -> Result<Vec<u8>, Failed> {
-        let body = body.map(|body| body.to_string()).unwrap_or_default();
-        let request = self.signed(method, path, body).await;
-        let request = request.map_err(|error| Failed::new(Outcome::NotSent, error.to_string()))?;
-        let exchange = async {
-            let response = self
-                .connector
-                .call(request)
-                .await
-                .map_err(|error| error.to_string())?;
-            let code = response.headers().get("x-amzn-errortype").map(str::to_owned);
-            let status = response.status().as_u16();
-            let body = ByteStream::new(response.into_body()).collect().await;
-            Ok::<_, String>((status, code, body.map_err(|error| error.to_string())?.to_vec()))
-        };
-        let exchanged = tokio::time::timeout(TIMEOUT, exchange).await;
-        let (status, code, body) = exchanged
-            .unwrap_or_else(|_| Err("it did not answer in time".to_owned()))
-            .map_err(|why| Failed::new(Outcome::Unknown, format!("cannot reach Lambda: {why}")))?;
-        if (200..300).contains(&status) {
-            return Ok(body);
-        }
-        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let code = code.as_deref().or(error["__type"].as_str());
-        let message = error["message"].as_str().or(error["Message"].as_str());
-        let code = code.and_then(|code| code.split(':').next());
-        Err(Failed::answered(status, code, message.unwrap_or_default()))
-    }
-
-    async fn signed(
-        &self,
-        method: &str,
-        path: &str,
-        body: String,
-    ) -> Result<HttpRequest, Box<dyn std::error::Error + Send + Sync>> {
-        let (shared, config) = (&self.aws.shared, &self.aws.config);
-        let url = match shared.endpoint_url() {
-            Some(endpoint) => format!("{}{path}", endpoint.trim_end_matches('/')),
-            None => format!("{}{path}", crate::service_endpoint("lambda", &config.region)),
-        };
-        let provider = shared
-            .credentials_provider()
-            .ok_or("there are no AWS credentials")?;
-        let identity = provider.provide_credentials().await?.into();
-        let parameters = v4::SigningParams::builder()
-            .identity(&identity)
-            .region(&config.region)
-            .name("lambda")
-            .time(crate::pace::now())
-            .settings(SigningSettings::default())
-            .build()?;
-        let content_type = ("content-type", "application/json");
-        let signable = SignableRequest::new(
-            method,
-            &url,
-            [content_type].into_iter(),
-            SignableBody::Bytes(body.as_bytes()),
-        )?;
-        let (signature, _) = sign(signable, &parameters.into())?.into_parts();
-        let mut request = HttpRequest::new(body.into());
-        request.set_method(method)?;
-        request.set_uri(url)?;
-        for (name, value) in signature.headers().chain([content_type]) {
-            request.headers_mut().insert(name.to_owned(), value.to_owned());
-        }
-        Ok(request)
     }
 }

@@ -57,6 +57,9 @@ fn written(on: On) -> &'static str {
         On::PushSources => {
             r#"!Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*""#
         }
+        On::PushFunction => {
+            r#"!Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push""#
+        }
         On::Everything => r#""*""#,
     }
 }

@@ -1,6 +1,7 @@
 //! What the bus makes of an endpoint's answers.
 
 use serde_json::json;
+use storybus_core::ops::push::PushMapping;
 
 use super::{HOSTS, Host, Pushed, URL, message_id, retry_after, silence, status, stories};
 
@@ -83,6 +84,39 @@ fn stories_go_side_by_side_as_far_as_the_consumer_allows() {
             assert_eq!(most, Some(expected), "{host:?} {limit}");
         }
     }
+}
+
+/// The most requests at a time for 20 stories of 12 messages, which were published in turns.
+fn side_by_side_in_a_backlog(concurrency: Option<u32>, mapping: PushMapping) -> Option<usize> {
+    let pushed = Pushed::new(|_, _| status(204));
+    pushed.change(json!({"push_concurrency": concurrency})).is_ok();
+    let mut in_turns = stories(20, 12);
+    in_turns.sort_by_key(|number| number % 100);
+    pushed.publish(in_turns);
+    pushed.start_with(Host::Functions, mapping).run(90);
+    assert_eq!(pushed.accepted(), stories(20, 12));
+    let seen = pushed.seen();
+    // At the end, batches are mixed from what is left of the stories.
+    seen[..100].iter().map(|seen| seen.side_by_side).max()
+}
+
+#[test]
+fn functions_reach_the_concurrency_of_a_consumer_with_a_backlog() {
+    for (concurrency, expected) in [(None, 5), (Some(1), 1), (Some(2), 2), (Some(16), 16)] {
+        let mapping = PushMapping::for_concurrency(concurrency);
+        assert_eq!(side_by_side_in_a_backlog(concurrency, mapping), Some(expected));
+    }
+    assert_eq!(side_by_side_in_a_backlog(Some(16), PushMapping::DEFAULT), Some(5));
+}
+
+#[test]
+fn with_too_few_instances_functions_stay_within_the_concurrency() {
+    let pushed = Pushed::new(|_, _| status(204));
+    pushed.change(json!({"push_concurrency": 16})).is_ok();
+    pushed.publish(stories(100, 1));
+    pushed.start_with(Host::Functions, PushMapping::DEFAULT).run(40);
+    let most = pushed.seen().iter().map(|seen| seen.side_by_side).max();
+    assert_eq!((most, pushed.accepted()), (Some(15), stories(100, 1)));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use storybus_api::Api;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::webhook::{Reply, Request};
-use storybus_core::ops::push::{Budget, FUNCTIONS_PER_CONSUMER, Pusher};
+use storybus_core::ops::push::{Budget, PushMapping, Pusher};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock as _, Endpoints};
 use storybus_testkit::FakeClock;
@@ -237,6 +237,12 @@ impl Pushed {
 
     /// Starts the host. It pushes until it is dropped, which is its sudden end.
     fn start(&self, host: Host) -> Running<'_> {
+        let concurrency = self.admin("GET", "", None).json["push_concurrency"].take();
+        let concurrency = serde_json::from_value(concurrency).expect("a number or null");
+        self.start_with(host, PushMapping::for_concurrency(concurrency))
+    }
+
+    fn start_with(&self, host: Host, mapping: PushMapping) -> Running<'_> {
         let work = async move {
             match host {
                 Host::Process => {
@@ -244,17 +250,19 @@ impl Pushed {
                         .run(&Budget::new(512, 1 << 26), std::future::pending())
                         .await
                 }
-                Host::Functions => drop(join_all((0..FUNCTIONS_PER_CONSUMER).map(|_| self.function())).await),
+                Host::Functions => {
+                    drop(join_all((0..mapping.instances).map(|_| self.function(mapping))).await)
+                }
             }
         };
         Running(&self.world.clock, Box::pin(work))
     }
 
-    /// What Lambda does with one instance.
-    async fn function(&self) {
+    /// What Lambda does with one instance. Like SQS, the queue fills a batch from one story if it can.
+    async fn function(&self, mapping: PushMapping) {
         let (clock, queues) = (&self.world.clock, &self.world.api.bus().ports().queues);
         let receive = Receive {
-            max: 10,
+            max: mapping.batch_size as usize,
             wait: SECOND * 20,
             visibility: SECOND * 90,
             max_receives: u32::MAX,

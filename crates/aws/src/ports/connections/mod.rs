@@ -191,10 +191,12 @@ impl DynamoConnections {
         }
     }
 
-    /// Starts the pushes of a consumer that is written. After a failure the next sweep does.
-    async fn start_pushing(&self, consumer: &ConnectionId) {
-        if let Err(error) = PushSources::new(&self.aws).attach(consumer).await {
-            tracing::warn!(%consumer, %error, "a consumer's event source mapping is left to the sweeper");
+    /// Starts the pushes of a consumer that is written, if it has an endpoint. After a failure the next sweep does.
+    async fn start_pushing(&self, consumer: &Connection) {
+        if let Some(push) = consumer.push()
+            && let Err(error) = PushSources::new(&self.aws).attach(&consumer.id, push).await
+        {
+            tracing::warn!(consumer = %consumer.id, %error, "a consumer's event source mapping is left to the sweeper");
         }
     }
 
@@ -267,8 +269,8 @@ impl Connections for DynamoConnections {
         {
             tracing::warn!(consumer = %connection.id, %error, "what was made of a consumer is left to the sweeper");
         }
-        if made.is_ok() && connection.push().is_some() {
-            self.start_pushing(&connection.id).await;
+        if made.is_ok() {
+            self.start_pushing(connection).await;
         }
         made
     }
@@ -320,8 +322,9 @@ impl Connections for DynamoConnections {
         if whose(connection).is_some() && before.is_switched_off() != connection.is_switched_off() {
             self.renew_alarms(connection).await;
         }
-        if revision(connection) > revision(&before) {
-            self.start_pushing(&connection.id).await;
+        let concurrency = |connection: &Connection| connection.push().map(|push| push.concurrency);
+        if revision(connection) > revision(&before) || concurrency(connection) != concurrency(&before) {
+            self.start_pushing(connection).await;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use crate::domain::push_header::{MAX_HEADERS, PushHeader};
 use crate::domain::refusal::Refusal;
 use crate::domain::webhook::SigningKey;
 
-/// The largest `push_concurrency`: on AWS, five functions with ten stories each.
+/// The largest `push_concurrency`.
 pub const MAX_PUSH_CONCURRENCY: u32 = 50;
 /// The most bytes of `push_trust`: about ten certificates.
 pub const MAX_PUSH_TRUST: usize = 16 * 1024;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 
 use super::endpoint::Limits;
+use super::mapping::PushMapping;
 use super::pusher::{Next, Pusher, SETTLING};
 use super::target::Target;
 use crate::domain::delivery::Delivery;
@@ -14,8 +15,6 @@ use crate::domain::time::Millis;
 use crate::ops::admin::push_settings::MAX_PUSH_CONCURRENCY;
 use crate::ops::token_cache::locked;
 
-/// The most functions that push for one consumer at a time, each with up to ten stories.
-pub const FUNCTIONS_PER_CONSUMER: u32 = 5;
 /// The most functions of a bus that wait for endpoints which are known to be slow.
 const SLOW_FUNCTIONS: u32 = 100;
 /// How many seats a function asks for before it gives up.
@@ -41,12 +40,14 @@ struct Function<'a> {
     has_asked_to_probe: Mutex<bool>,
 }
 
+/// They hold with either mapping that the consumer can have: a batch of one message needs no limit.
 fn limits(target: &Target) -> Limits {
     let most = target.push.concurrency.unwrap_or(MAX_PUSH_CONCURRENCY);
+    let instances = PushMapping::DEFAULT.instances;
     Limits {
         max_rejections: target.max_rejections,
-        at_once: (most / FUNCTIONS_PER_CONSUMER).max(1) as usize,
-        lanes: most.min(FUNCTIONS_PER_CONSUMER),
+        at_once: (most / instances).max(1) as usize,
+        lanes: most.min(instances),
     }
 }
 
@@ -129,7 +130,7 @@ impl<'a> Function<'a> {
     /// Takes a seat where only some functions may run, and adds its key to `taken`. Returns whether this
     /// function may run.
     async fn take_seats(&self, target: &Target, taken: &mut Vec<String>) -> bool {
-        let own = Some(limits(target).lanes).filter(|lanes| *lanes < FUNCTIONS_PER_CONSUMER);
+        let own = target.push.concurrency.filter(|most| *most == 1);
         let is_slow = self.pusher.endpoint(|endpoint| endpoint.is_slow);
         let groups = [
             (self.pusher.queue.consumer.as_str(), own),
