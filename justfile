@@ -145,6 +145,12 @@ bench-edi MESSAGES="5000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/edi.py target/dist/storybus {{ MESSAGES }}
 
+# The processor time and memory of the Lambda functions, next to a publish with AWS Powertools; Linux only
+bench-functions *ARGS:
+    AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo build --profile lambda -p storybus-fn-publish -p storybus-fn-pull -p storybus-fn-support
+    venv=$(tools/install bench/lambda/requirements.txt target/bench-functions); trap local-aws/down EXIT; \
+      "$venv/bin/python" bench/lambda/functions.py "$(local-aws/up)" target/lambda {{ ARGS }}
+
 # The archive's size and speed, on which docs/costs.md rests
 bench:
     cargo build --profile dist -p storybus-bench --no-default-features
