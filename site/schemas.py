@@ -151,6 +151,7 @@ def generate(types: Json) -> Json:
     job, erasure = schemas["Job"], convert(types, types["Erasure"], "Erasure")
     job["properties"] = erasure["properties"] | job["properties"]
     job["properties"]["kind"]["enum"].append("erasure")
+    job["properties"]["kind"]["description"] += " `erasure`: Erases a story."
     job["description"] += " An erasure has the same members, with an empty `consumer`."
     job["properties"]["moved"]["description"] += " Of an erasure: how many it has erased."
     # The remaining differences between the types and the released document.

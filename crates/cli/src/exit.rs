@@ -28,7 +28,7 @@ pub const HELP: &str = "Exit codes:
   0  success (publish: accepted, or a duplicate)
   1  failure; the message says why
   2  nothing was done: a flag, file, setting or address cannot be used
-  3  the bus rejected the request; the same request will be rejected again
+  3  the bus refused the request; the same request will be refused again
   4  no final answer in time; it is safe to repeat the command (send: the outbox keeps the message)
   5  the disk of the bus is full or has failed; check the disk, then restart
   6  the job failed or was cancelled (with --wait)

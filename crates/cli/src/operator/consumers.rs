@@ -37,7 +37,7 @@ pub enum ConsumersVerb {
     /// Create a consumer with its queue, and print its secret once
     #[command(
         after_help = "Without a filter the consumer receives every message that is published from now on. A message received --max-receives times without an
-acknowledgement becomes a dead letter on the next receive.
+acknowledgment becomes a dead letter on the next receive.
 
 Example:
   storybus consumers create rundown --type story.context --from-latest --secret-file rundown.secret"
@@ -105,7 +105,7 @@ pub struct Settings {
     /// Only messages from these systems (system_id). Repeatable, or a,b
     #[arg(long = "source", value_name = "SYSTEM_ID", value_delimiter = ',')]
     sources: Option<Vec<ResettableText>>,
-    /// Receives without acknowledgement after which a message becomes a dead letter, 1 to 1,000; initially 5
+    /// Receives without acknowledgment after which a message becomes a dead letter, 1 to 1,000; initially 5
     #[arg(long, value_name = "N")]
     max_receives: Option<u32>,
     /// Visibility timeout: time until an unacknowledged message is delivered again, in seconds or as 5m, from 1s to 12h; initially 60s

@@ -213,7 +213,7 @@ pub(crate) fn foreign(status: u16) -> String {
 
 /// A refusal for people.
 fn describe(status: u16, violations: &[Reason], client_id: &str) -> String {
-    let mut text = format!("the bus rejected the request ({status})");
+    let mut text = format!("the bus refused the request ({status})");
     for v in violations {
         let place = match v.path.as_deref() {
             None => String::new(),
@@ -275,7 +275,7 @@ mod tests {
         );
         assert_eq!(
             text,
-            "the bus rejected the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the client already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
+            "the bus refused the request (409)\n  secret.limit: two\\u001b[2J live\n  means:   the client already has two valid secrets, the maximum\n  to do:   delete the unused one: storybus secrets list ID, storybus secrets delete ID SECRET_ID; signing secrets need --push\n  fault:   caller; retry: no\n  page:    storybus explain secret.limit"
         );
         let text = describe(403, &[reason(rule::OPERATOR_NOT_REGISTERED, "m", None)], "p1");
         assert!(text.contains("(p1 is not an operator)"), "{text}");

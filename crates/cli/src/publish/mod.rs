@@ -29,13 +29,13 @@ use crate::settings::{BusArgs, Who};
 #[command(
     after_help = "A file contains one SOM envelope, or one on each line (up to 64 MiB), and the bus validates them. The bytes are sent unchanged; only
 a byte-order mark is removed, and UTF-16 converted to UTF-8, with a note. Messages of one line each go in batches, without their
-line ends. Each story keeps the order of the files and lines. A rejected message holds back nothing, so later snapshots can
+line ends. Each story keeps the order of the files and lines. A refused message holds back nothing, so later snapshots can
 supersede it. --dry-run finds invalid messages first; it checks each one alone.
 
 Timeouts, network errors, 408, 429, 5xx and 409 commit.contention are retried with the same bytes until --patience is over;
 the bus recognizes a message that it has accepted before. If a message gets no final answer, nothing more is sent.
 
-Exit codes: 0 all accepted, or duplicates; 3 some rejected; 4 no final answer; 2 a file, a flag or the credentials cannot be used.
+Exit codes: 0 all accepted, or duplicates; 3 some refused; 4 no final answer; 2 a file, a flag or the credentials cannot be used.
 
 Examples:
   storybus publish story.json
@@ -267,9 +267,9 @@ fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
     let advice = match status {
         // the client has logged in anew just before
         401 => {
-            "the bus rejects the token that it has just issued: the client was disabled or deleted, or the signing key is being rotated; in that case try again in a few minutes"
+            "the bus refuses the token that it has just issued: the client was disabled or deleted, or the signing key is being rotated; in that case try again in a few minutes"
         }
-        403 => "an operator has to grant this; until then the message is rejected",
+        403 => "an operator has to grant this; until then the message is refused",
         409 if is(rule::STORY_ERASED) => "stop publishing this story, or ask an admin to reset it",
         409 if is(rule::MESSAGE_ID_REUSED) => "a changed message needs a new message_id",
         409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: a newer snapshot of the story is published",
@@ -277,9 +277,16 @@ fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
             "the story has changed: create the next snapshot from its current state"
         }
         413 => "send references instead of content",
-        _ => "correct the message; the same bytes will be rejected again",
+        400 if violations.iter().any(lacks_som_version) => {
+            "this is no SOM envelope; `storybus example story.context` prints a valid message"
+        }
+        _ => "correct the message; the same bytes will be refused again",
     };
     advice.to_owned()
+}
+
+fn lacks_som_version(violation: &Reason) -> bool {
+    violation.rule == "envelope.required" && violation.message.contains("som_version")
 }
 
 fn article(kind: &str) -> &'static str {
@@ -335,7 +342,21 @@ mod tests {
             "{text}"
         );
         let text = told(401, "policy", "producer.unauthenticated", r#""m""#);
-        assert!(text.contains("-> the bus rejects the token"), "{text}");
+        assert!(text.contains("-> the bus refuses the token"), "{text}");
+        let text = told(
+            400,
+            "schema",
+            "envelope.required",
+            r#""the member `som_version` is missing""#,
+        );
+        assert!(text.contains("`storybus example story.context`"), "{text}");
+        let text = told(
+            400,
+            "schema",
+            "envelope.required",
+            r#""the member `topic` is missing""#,
+        );
+        assert!(text.contains("-> correct the message"), "{text}");
         let text = told(400, "policy", "message.not_json", r#""at byte 12""#);
         assert!(
             text.contains("at byte 12\n  in the file: key must be a string at line 3"),

@@ -52,7 +52,7 @@ pub struct ReceiveArgs {
     /// Do not warn of plain HTTP, because a reverse proxy with TLS is in front
     #[arg(long)]
     proxy: bool,
-    /// Serve /metrics at this address, without a log-in
+    /// Serve /metrics at this address, without a login
     #[arg(long, value_name = "ADDR", value_parser = parse_addr)]
     metrics_listen: Option<SocketAddr>,
     /// Recognise a repeated message for this long, at least 1d

@@ -55,7 +55,7 @@ pub struct RelayArgs {
     /// Serve /healthz and /metrics at this address; port 0 lets the system choose one
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9464", value_parser = parse_addr)]
     listen: SocketAddr,
-    /// Allow --listen with an address that other machines reach, although there is no log-in
+    /// Allow --listen with an address that other machines reach, although there is no login
     #[arg(long)]
     listen_beyond_loopback: bool,
     /// Do not serve /healthz and /metrics

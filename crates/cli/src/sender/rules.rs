@@ -152,7 +152,7 @@ What to do: give the producer's --client-id and secret.",
     ),
     (
         "slow_down",
-        "The bus makes log-ins wait: too many have failed lately, or come at once. It passes by itself.
+        "The bus makes logins wait: too many have failed lately, or come at once. It passes by itself.
 
 What to do: if it lasts, look for a program that logs in with a wrong secret.",
     ),
@@ -172,7 +172,7 @@ pub(crate) fn page(rule: &str) -> Option<String> {
         .ok()
         .filter(|s| (100..1000).contains(s))?;
     Some(format!(
-        "# http.{status}\n\nThe answer {status} was not the bus's own: a gateway, a proxy, a log-in page or another service stands between, or the URL is wrong.
+        "# http.{status}\n\nThe answer {status} was not the bus's own: a gateway, a proxy, a login page or another service stands between, or the URL is wrong.
 A yes is believed, and a message refused for good, only by the bus's own word (but for 413: something on the way carries no message so large).
 
 What to do: compare the URL with what the bus's operator gave you, and ask whoever runs what stands between. A 5xx may pass by itself.\n

@@ -218,17 +218,10 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
         Problem::PushStalled => (
             "bad",
             match &health.push {
-                Some(push) => {
-                    let last = push
-                        .last_failure
-                        .iter()
-                        .map(|last| format!(" (last failure: {last})"));
-                    format!(
-                        "has messages that wait, because {}{}",
-                        push.why_stalled(),
-                        last.collect::<String>()
-                    )
-                }
+                Some(push) => match &push.last_failure {
+                    Some(last) => format!("is behind: {} (last failure: {last})", push.why_stalled()),
+                    None => format!("is behind: {}", push.why_stalled()),
+                },
                 None => "has an endpoint that is slow".to_owned(),
             },
             "Messages wait for 14 days. The attempts show what the endpoint answers, and let you free a story.",

@@ -38,6 +38,14 @@ const OPERATOR: Rules = Rules {
     not_registered: rule::OPERATOR_NOT_REGISTERED,
 };
 
+fn with_article(kind: ConnectionKind) -> &'static str {
+    match kind {
+        ConnectionKind::Producer => "a producer",
+        ConnectionKind::Consumer => "a consumer",
+        ConnectionKind::Operator => "an operator",
+    }
+}
+
 impl Rules {
     fn forbidden(&self, message: &str) -> Refusal {
         Refusal::policy(RefusalKind::Forbidden, self.not_registered, message)
@@ -182,7 +190,8 @@ impl Bus {
 
     async fn live(&self, claims: &Claims, rules: &Rules) -> Result<Arc<Connection>, Refusal> {
         if claims.kind != rules.kind {
-            return Err(rules.forbidden("this client is of another kind"));
+            let (own, needed) = (with_article(claims.kind), with_article(rules.kind));
+            return Err(rules.forbidden(&format!("this client is {own}, and the request needs {needed}")));
         }
         let connection = self
             .ports

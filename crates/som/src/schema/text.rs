@@ -96,7 +96,14 @@ pub(super) fn failed(graph: &Graph<'_>, check: &Check<'_>, value: Value<'_>) -> 
             }
             let mut out = String::new();
             join(&mut out, names);
-            out.push_str(" is not allowed with the values of the other members; remove it, or correct them");
+            // The usual mistake of a producer's first kill.
+            if out == "`lifecycle`" {
+                out.push_str(" is only for a story whose `story_type` is ACTIVE; remove it");
+            } else {
+                out.push_str(
+                    " is not allowed with the values of the other members; remove it, or correct them",
+                );
+            }
             out
         }
         // What rules through its parts alone.

@@ -209,6 +209,23 @@ fn idempotency_key(header: Option<&str>, message_id: &str) -> Result<(), Refusal
     ))
 }
 
+/// Names them, because the usual cause is a `system_id` that was copied from an example.
+fn allowed_system_ids(allowed: &[String]) -> String {
+    const NAMED: usize = 5;
+    let named: Vec<_> = allowed.iter().take(NAMED).map(|id| format!("`{id}`")).collect();
+    let named = named.join(", ");
+    match allowed.len() {
+        0 => "this producer has no system_id; an operator can grant one".to_owned(),
+        1..=NAMED => {
+            format!("this producer may use only the system_id {named}; an operator can grant another")
+        }
+        all => format!(
+            "this producer may use only the system_id {named} and {} more; an operator can grant another",
+            all - NAMED
+        ),
+    }
+}
+
 fn grants(producer: &Producer, checked: &Checked<'_>) -> Result<(), Refusal> {
     let mut violations = Vec::new();
     if !producer.system_ids.iter().any(|s| s == checked.system_id) {
@@ -216,7 +233,7 @@ fn grants(producer: &Producer, checked: &Checked<'_>) -> Result<(), Refusal> {
             Violation::new(
                 Source::Policy,
                 rule::PRODUCER_SYSTEM_ID_NOT_ALLOWED,
-                "this producer may not speak for that system_id; an operator can grant it",
+                allowed_system_ids(&producer.system_ids),
             )
             .at("/originating_system/system_id"),
         );
