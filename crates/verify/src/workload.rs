@@ -15,10 +15,13 @@ use crate::history::{DeliveryPath, RunHistory};
 use crate::producers::StoryProducer;
 use crate::readers::{QueueReader, VISIBILITY};
 use crate::run_state::RunState;
-use crate::workspace::{ScratchClients, ScratchWorkspace};
+use crate::workspace::{ARCHIVE_DELAY, ScratchClients, ScratchWorkspace};
 
 const POLL: Duration = Duration::from_millis(250);
 const HOUR: Duration = Duration::from_secs(3600);
+/// On AWS a replay waits for the archive, and then for the stack's `ArchiveSettleSeconds`.
+const LONGEST_SETTLING: Duration = Duration::from_secs(300);
+const REPLAYING: &str = "replaying";
 
 /// The size of a run.
 #[derive(Debug, Clone, Copy)]
@@ -148,7 +151,7 @@ impl<'a> VerifyWorkload<'a> {
         self.run_job("redrive", json!({}), rejected, DeliveryPath::Redrive)
             .await?;
 
-        self.phase.set("replaying");
+        self.phase.set(REPLAYING);
         // By the bus's clock, which may differ from ours. It takes a future `to` for now.
         let Some(began) = self.state.borrow().first_enqueued_at else {
             return Ok(());
@@ -250,8 +253,12 @@ impl<'a> VerifyWorkload<'a> {
         if awaited != *last_awaited {
             (*last_awaited, *since) = (awaited, now);
         }
-        // On AWS a replay first waits for the archive.
-        let limit = self.workspace.patience + self.settings.lost_after + Duration::from_secs(90);
+        let allowance = if self.phase.get() == REPLAYING {
+            ARCHIVE_DELAY + LONGEST_SETTLING
+        } else {
+            Duration::from_secs(90)
+        };
+        let limit = self.workspace.patience + self.settings.lost_after + allowance;
         if now < *since + limit {
             return Ok(());
         }

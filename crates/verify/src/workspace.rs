@@ -16,6 +16,8 @@ use crate::error::{VerifyError, until_answered};
 
 /// How long a new queue may take to deliver its first message.
 const FIRST_DELIVERY: Duration = Duration::from_secs(90);
+/// How long the archive may lack a message on AWS: a batch that failed once returns after six minutes.
+pub(crate) const ARCHIVE_DELAY: Duration = Duration::from_secs(360 + 90);
 /// So high that only a rejection makes a dead letter.
 const MAX_RECEIVES: u32 = 1000;
 
@@ -148,7 +150,7 @@ impl ScratchWorkspace {
             )));
         }
         let route = format!("/{}/messages/{}", clients.tenant, answer.message_id);
-        for _ in 0..FIRST_DELIVERY.as_secs() {
+        for _ in 0..ARCHIVE_DELAY.as_secs() {
             if self.get("trace a message", &route).await?["archived"] == true {
                 return Ok(());
             }
@@ -156,7 +158,7 @@ impl ScratchWorkspace {
         }
         Err(VerifyError::Stalled(format!(
             "the message did not reach the archive within {} s: look at the log of the function archive",
-            FIRST_DELIVERY.as_secs()
+            ARCHIVE_DELAY.as_secs()
         )))
     }
 
