@@ -6,8 +6,10 @@ CloudFormation. Eventual consistency is not emulated: lists and filters change a
 
 from . import (
     backups,
+    clock,
     delivery,
     dynoxide,
+    holds,
     metrics,
     new_account,
     queues,
@@ -30,3 +32,5 @@ def install() -> None:
     validation.install()
     metrics.install()
     new_account.install()
+    holds.install()
+    clock.install()

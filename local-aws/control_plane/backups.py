@@ -20,6 +20,8 @@ dynamodb, gateway = service("dynamodb"), service("apigateway")
 histories: dict[str, dict[int, Any]] = collections.defaultdict(dict)
 # By a table's id: when its restore began.
 restored_at: dict[str, float] = {}
+# The ids of restored tables that nobody has looked at yet.
+not_described: set[str] = set()
 
 
 def error(code: str, message: str) -> Any:
@@ -52,8 +54,19 @@ def describe_history(inner: Function, data: Json) -> Any:
 def restore(inner: Function, data: Json) -> Any:
     answer = inner(data)
     if answer[0] == 200:
-        restored_at[dynamodb._tables[data["TargetTableName"]]["TableId"]] = time.time()
+        table_id = dynamodb._tables[data["TargetTableName"]]["TableId"]
+        restored_at[table_id] = time.time()
+        not_described.add(table_id)
     return answer
+
+
+def describe(inner: Function, data: Json) -> Any:
+    """The first look at a restored table finds it unfinished, however slow the machine is."""
+    table_id = dynamodb._tables.get(data.get("TableName"), {}).get("TableId")
+    if table_id in not_described:
+        not_described.remove(table_id)
+        restored_at[table_id] = time.time()
+    return inner(data)
 
 
 def restore_to_time(inner: Function, data: Json) -> Any:
@@ -123,6 +136,7 @@ def install() -> None:
     wrap(dynamodb, "_describe_continuous_backups", describe_history)
     wrap(dynamodb, "_restore_table_to_point_in_time", restore_to_time)
     wrap(dynamodb, "_restore_table_from_backup", restore)
+    wrap(dynamodb, "_describe_table", describe)
     wrap(dynamodb, "_table_description", description)
     wrap(dynamodb, "_create_backup", once_available)
     wrap(dynamodb, "_update_continuous_backups", once_available)

@@ -12,12 +12,15 @@
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
   health      a refused producer and slow consumers show in `status` and in the alarms
-  late-retry  only with --long: a retry that the topic has forgotten is not delivered again
+  late-retry  a retry that the topic has forgotten is not delivered again
+  retention   a receive lasts 12 hours at most, and messages and dead letters 14 days
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
 
-All drills run by default, in this order. The teardown deletes the local stack: run local-aws/down
-afterwards. With --long, the replay takes 30 minutes, the endpoint is away for an hour, the first
-day includes a sandbox and the tables of a deleted stack, and deployments really fail.
+All drills run by default, in this order. `late-retry` and `retention` move the emulator's clock,
+with libfaketime. The teardown deletes the local stack: run local-aws/down afterwards.
+
+With --long, the replay takes 30 minutes, the endpoint is away for an hour, the first day includes
+profiles, a sandbox and the tables of a deleted stack, and deployments really fail.
 """
 
 import argparse
@@ -37,14 +40,15 @@ from . import (
     rehearsal,
     replay,
     restore,
+    retention,
     teardown,
     upgrade,
 )
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore"]
-DRILLS += ["replay", "recursion", "push", "catch-up", "health", "late-retry", "teardown"]
+DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore", "replay", "recursion"]
+DRILLS += ["push", "catch-up", "health", "late-retry", "retention", "teardown"]
 
 
 def main() -> None:
@@ -90,10 +94,15 @@ def main() -> None:
         "catch-up": catch_up.run,
         "health": health.run,
         "late-retry": late_retry.run,
+        "retention": retention.run,
         "teardown": teardown.run,
     }
-    usual = [name for name in DRILLS if options.long or name != "late-retry"]
-    for name in sorted(set(options.drills or usual), key=DRILLS.index):
+    order = list(DRILLS)
+    if options.long:
+        # It moves the clock too, and the earlier drills compare the emulator's time with ours.
+        order.remove("deployment")
+        order.insert(order.index("late-retry"), "deployment")
+    for name in sorted(set(options.drills or DRILLS), key=order.index):
         began = time.monotonic()
         try:
             result = drills[name](stack)

@@ -5,7 +5,6 @@ import json
 import pathlib
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 
 from .bus import Workspace, operator, unique_name
@@ -168,11 +167,11 @@ def long(source: Stack) -> str:
         deployment.succeeds()
         deployment.stack.check_bus()
 
-        workspace, created = Workspace(deployment.stack), time.monotonic()
+        workspace = Workspace(deployment.stack)
         deployment.delete()
         deployment.fails("already exists")
         # The sweep leaves a younger workspace alone, because SNS may not list its topic yet.
-        time.sleep(max(0.0, created + 301 - time.monotonic()))
+        deployment.stack.move_clock(301)
         deployment.succeeds(ExistingTables="true")
         # This needs both the operator and the workspace of the deleted stack.
         operator(deployment.stack).call(f"admin/tenants/{workspace.id}")

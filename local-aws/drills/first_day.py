@@ -20,6 +20,9 @@ from .upgrade import make_bundle
 
 QUICK = ("ArchiveSettleSeconds=1", "GrantsSeconds=1", "PushAllow=127.0.0.1")
 VENDOR = "044455556666"
+ANYONE = json.dumps(
+    {"Statement": [{"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}]}
+)
 
 
 @contextlib.contextmanager
@@ -152,6 +155,34 @@ def second_run(shell: Shell, stack: Stack) -> None:
     template.write_text(text)
 
 
+def with_profiles(shell: Shell, stack: Stack) -> None:
+    """A profile is used and printed, also one that asks for the code of an MFA device."""
+    role = stack.aws("iam").create_role(RoleName=unique_name(), AssumeRolePolicyDocument=ANYONE)
+    everything = json.dumps({"Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]})
+    name, arn = role["Role"]["RoleName"], role["Role"]["Arn"]
+    stack.aws("iam").put_role_policy(RoleName=name, PolicyName="all", PolicyDocument=everything)
+    (shell.bundle / "config").write_text(
+        "[profile desk]\naws_access_key_id = local\naws_secret_access_key = local\n"
+        f"[profile mfa]\nsource_profile = desk\nrole_arn = {arn}\n"
+        "mfa_serial = arn:aws:iam::000000000000:mfa/desk\n"
+    )
+    # Without a terminal, the code is read from the standard input.
+    up = f"AWS_CONFIG_FILE=$PWD/config setsid -w deploy/up {stack.name} --yes"
+    before = operator(stack).id
+    shell.run(f"{up} --profile desk --new-operator", "everything works", "--profile desk")
+    check(operator(stack).id != before, "--new-operator has kept the operator")
+    shell.run(f"{up} --profile mfa", "everything works", "--profile mfa", answer="123456\n")
+
+
+def after_an_interrupted_sam(shell: Shell, source: Stack) -> None:
+    """SAM's own stack is empty if Ctrl-C came at its first change set."""
+    sam_stack, stack = shell.stack("aws-sam-cli-managed-default"), shell.stack(unique_name())
+    source.aws("cloudformation").delete_stack(StackName=sam_stack.name)
+    leave_empty_stack(sam_stack)
+    output = shell.up(stack, "--sandbox", f"delete the empty stack {sam_stack.name}", "works")
+    shell.remove(output)
+
+
 def sandbox_leaves_nothing(shell: Shell, other: Stack) -> None:
     stack, kept = shell.stack(unique_name()), packages(other)
     for _ in range(2):  # the second time, the file has the operator of a deleted bus
@@ -180,6 +211,8 @@ def continue_with_tables(shell: Shell, stack: Stack, output: str) -> None:
 def run(source: Stack, is_long: bool) -> str:
     with tempfile.TemporaryDirectory() as directory, ten_instances(source):
         shell = Shell(source.address, pathlib.Path(directory))
+        if is_long:
+            after_an_interrupted_sam(shell, source)
         # The emulator lets Setup fail for this name, and makes it wait the next time.
         stack = shell.stack(f"new-{unique_name()}")
         output = fail_then_succeed(shell, source, stack)
@@ -187,6 +220,7 @@ def run(source: Stack, is_long: bool) -> str:
         check_reader_accounts(stack)
         result = commands.run(stack)
         if is_long:
+            with_profiles(shell, stack)
             sandbox_leaves_nothing(shell, stack)
             continue_with_tables(shell, stack, output)
         stack.delete()

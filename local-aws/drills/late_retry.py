@@ -5,7 +5,7 @@ import time
 import uuid
 
 from .bus import Workspace, rfc3339, unique_name
-from .checks import check
+from .checks import check, wait_for
 from .stack import Stack
 
 DEDUPLICATION = 300
@@ -35,7 +35,8 @@ def run(stack: Stack) -> str:
         ExpressionAttributeNames={"#state": "state"},
         ExpressionAttributeValues={":recorded": {"S": "RECORDED"}},
     )
-    time.sleep(DEDUPLICATION + 5)
+    wait_for("the archive", lambda: stack.queued("archive") == 0)
+    stack.move_clock(DEDUPLICATION + 5)
     answer = producer.call("jwt/messages", envelope)
     check(not answer.get("duplicate"), f"the record was marked: {json.dumps(answer)}")
     delivered = workspace.drain(consumer)

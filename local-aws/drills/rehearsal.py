@@ -23,7 +23,7 @@ def rehearse(stack: Stack, bundle: pathlib.Path, answer: str, code: int, *words:
     before, env = account(), local.env(stack.address)
     env["PATH"] = f"{local.environment() / 'bin'}{os.pathsep}{env['PATH']}"
     command = [f"{bundle}/deploy/rehearse", "--endpoint-url", stack.address, "--duration", "3"]
-    command += ["--storybus", local.storybus(), "GrantsSeconds=1", *words]
+    command += ["--storybus", local.storybus(), *words]
     done = subprocess.run(command, cwd=bundle, env=env, input=answer.encode(), capture_output=True)
     output = (done.stdout + done.stderr).decode()
     check(done.returncode == code, f"it ended with {done.returncode}: {output}")

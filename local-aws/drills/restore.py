@@ -1,11 +1,15 @@
 """A restore that is killed after each of its steps, and the deletion of a stack without tables."""
 
+import contextlib
+import json
 import pathlib
 import signal
 import subprocess
 import tempfile
 import time
 import urllib.error
+import urllib.request
+from collections.abc import Iterator
 from typing import Any
 
 from .bus import Workspace, operator, rfc3339
@@ -109,11 +113,30 @@ def refusals(stack: Stack, too_early: str, good: str) -> None:
     check(table(stack, "bus")["TableId"] == before, "a refused restore replaced the table")
 
 
-def interrupt(stack: Stack, step: str, *words: str) -> None:
-    """Presses Ctrl-C at a step."""
+@contextlib.contextmanager
+def holding(stack: Stack, action: str) -> Iterator[None]:
+    """The emulator does not answer this action on the bus's table."""
+
+    def hold(**call: str) -> None:
+        headers = {"x-amz-target": "DynamoDB_20120810.EmulatorHold"}
+        request = urllib.request.Request(stack.address, json.dumps(call).encode(), headers)
+        urllib.request.urlopen(request, timeout=30).close()
+
+    hold(Action=action, TableName=f"{stack.name}-bus")
+    try:
+        yield
+    finally:
+        hold()
+
+
+def interrupt(stack: Stack, step: str, before_action: str, *words: str) -> None:
+    """Presses Ctrl-C after a step. However late that comes, the command cannot pass the action."""
     command = [local.storybus(), "restore-stack", stack.name, *words, "--yes"]
     env, pipe = local.env(stack.address), subprocess.PIPE
-    with subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True) as process:
+    with (
+        holding(stack, before_action),
+        subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True) as process,
+    ):
         check(any(line.startswith(step) for line in process.stdout or []), f"no step '{step}'")
         process.send_signal(signal.SIGINT)
         said = process.communicate()[1]
@@ -122,7 +145,7 @@ def interrupt(stack: Stack, step: str, *words: str) -> None:
 
 def give_up(stack: Stack, backup: str) -> None:
     """Gives up before and after the table is replaced. Each time, the table gets its settings."""
-    interrupt(stack, "the traffic is stopped", "--backup", backup)
+    interrupt(stack, "the traffic is stopped", "DeleteTable", "--backup", backup)
     for command in ("deploy-check", "deploy-preflight"):
         output = stack.storybus(command, code=1)
         check("a restore has stopped" in output, f"{command} does not name the restore: {output}")
@@ -133,7 +156,7 @@ def give_up(stack: Stack, backup: str) -> None:
     check("already replaced" not in output and not is_stopped(stack), f"--abort said: {output}")
     check_settings(stack, "bus")
 
-    interrupt(stack, f"waiting for {name}\n", "--backup", backup)
+    interrupt(stack, f"waiting for {name}\n", "UpdateContinuousBackups", "--backup", backup)
     wait_for("the table", lambda: table(stack, "bus")["TableStatus"] == "ACTIVE")
     output = stack.storybus("restore-stack", "--abort")
     check("already replaced" in output and not is_stopped(stack), f"--abort said: {output}")

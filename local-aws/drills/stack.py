@@ -3,12 +3,15 @@
 import dataclasses
 import functools
 import importlib
+import json
 import pathlib
 import subprocess
 import time
+import urllib.error
+import urllib.request
 from typing import Any
 
-from .checks import check, wait_for
+from .checks import Failure, check, wait_for
 
 Json = dict[str, Any]
 
@@ -66,6 +69,16 @@ class Stack:
         event = b'{"sweep": true}'
         answer = self.aws("lambda").invoke(FunctionName=f"{self.name}-setup", Payload=event)
         check("FunctionError" not in answer, f"the sweep failed: {answer['Payload'].read()}")
+
+    def move_clock(self, seconds: int) -> None:
+        """Moves the time of the whole emulator forward, for good. Tokens expire with it."""
+        url = f"{self.address}/2016-08-19/account-settings/clock"
+        body = json.dumps({"Seconds": seconds}).encode()
+        request = urllib.request.Request(url, body, method="PUT")
+        try:
+            urllib.request.urlopen(request, timeout=90).close()
+        except urllib.error.HTTPError as error:
+            raise Failure(f"cannot move the clock: {error.read().decode()}") from error
 
     def outputs(self) -> dict[str, str]:
         return {o["OutputKey"]: o["OutputValue"] for o in self.describe()["Outputs"]}

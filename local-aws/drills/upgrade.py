@@ -66,6 +66,14 @@ def make_bundle(directory: pathlib.Path) -> pathlib.Path:
     return bundle
 
 
+def upgrade_by_deploy_up(stack: Stack, bundle: pathlib.Path) -> None:
+    words = ["--yes", "--storybus", local.storybus(), "--credentials-file", stack.credentials_file]
+    words += [f"--tag={name}={value}" for name, value in TAGS.items()]
+    output = local.step(local.env(stack.address), "up", stack.name, *words, root=bundle)
+    said = re.search(r"replace its release (.+) with (.+)", output)
+    check(said and said[2] == stack.outputs()["ReleaseVersion"], f"no two releases in: {output}")
+
+
 def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.Path) -> None:
     change = command_of(new, "Change a parameter", stack)
     sam(stack, old or new, change, {k: v for k, v in source.parameters().items() if k in LOCAL})
@@ -87,7 +95,10 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     # Stands for new code: every function gets a new version.
     template, variables = new / "template.yaml", "\n      Variables:\n"
     template.write_text(template.read_text().replace(variables, f"{variables}        NEW: code\n"))
-    sam(stack, new, [*command_of(new, "Upgrade", stack), "--tags"], TAGS)
+    if old:
+        upgrade_by_deploy_up(stack, new)
+    else:
+        sam(stack, new, [*command_of(new, "Upgrade", stack), "--tags"], TAGS)
 
     setup = stack.aws("lambda").get_function_configuration(FunctionName=f"{stack.name}-setup")
     check("NEW" in setup["Environment"]["Variables"], "the stack was not updated")

@@ -1,0 +1,33 @@
+"""Holds back a call of DynamoDB, so that a drill can interrupt a command at a known step.
+
+The action `EmulatorHold`, which AWS does not have, names an action and a table. An empty object
+ends the hold. A call that was held has no effect.
+"""
+
+import asyncio
+import json
+from typing import Any
+
+from .patching import Function, Json, service, wrap
+
+dynamodb = service("dynamodb")
+hold: Json = {}
+
+
+async def call_dynamodb(
+    inner: Function, method: str, path: str, headers: Json, body: bytes, query: Json
+) -> Any:
+    action = headers.get("x-amz-target", "").rpartition(".")[2]
+    if action == "EmulatorHold":
+        hold.clear()
+        hold.update(json.loads(body))
+        return 204, {}, b""
+    if action == hold.get("Action") and json.loads(body)["TableName"] == hold["TableName"]:
+        while hold:
+            await asyncio.sleep(0.1)
+        return dynamodb.error_response_json("InternalServerError", "The call was held.", 500)
+    return await inner(method, path, headers, body, query)
+
+
+def install() -> None:
+    wrap(dynamodb, "handle_request", call_dynamodb)
