@@ -41,8 +41,9 @@ bench-console:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     LOAD=$PWD/target/dist/peers-load tests/console/run target/dist/storybus speed.mjs
 
-# Writes the lock of the Python tools anew, after a change of tools/pyproject.toml; needs uv
+# Writes the locks of the tools anew, after a change of tools/pyproject.toml or tools/package.json; needs uv
 lock-tools:
+    cd tools && npm install --package-lock-only --ignore-scripts --omit-lockfile-registry-resolved
     cd tools && uv pip compile --quiet --universal --python-version 3.10 --no-header --no-annotate \
       $(sed -n 's/^\([a-z0-9_-]*\) = .*/--group \1/p' pyproject.toml) --output-file constraints.txt
 

@@ -22,8 +22,10 @@ def install_group(group: str, python: str = sys.executable) -> Path:
     """A folder with the group's tools, in `python` (a virtual environment) and `node_modules`."""
     home = HOME / group
     pyproject, constraints = MANIFESTS / "pyproject.toml", MANIFESTS / "constraints.txt"
+    node_lock = MANIFESTS / "package-lock.json"
     manifest = json.loads((MANIFESTS / "package.json").read_text())
-    packages = {it: manifest["devDependencies"][it] for it in manifest["groups"].get(group, [])}
+    versions = manifest["devDependencies"]
+    packages = {it: versions[it] for it in manifest["groups"].get(group, [])}
     python_groups = re.findall(r"(?m)^([\w-]+) = ", pyproject.read_text())
     if group not in python_groups and not packages:
         known = ", ".join(sorted({*python_groups, *manifest["groups"]}))
@@ -34,14 +36,18 @@ def install_group(group: str, python: str = sys.executable) -> Path:
         _download(venv / "bin/pip", "install", f"--group={pyproject}:{group}", "-c", constraints)
 
     def install_node(_: Path) -> None:
-        (home / "package.json").write_text(json.dumps({"dependencies": packages}))
-        _download("npm", "install", "--prefix", home, "--ignore-scripts", "--no-package-lock")
+        (home / "package.json").write_text(json.dumps({"devDependencies": packages}))
+        # npm keeps the locked versions, and leaves out what the group does not need.
+        (home / "package-lock.json").write_text(node_lock.read_text())
+        _download("npm", "install", "--prefix", home, "--ignore-scripts", "--include=dev")
 
     if group in python_groups:
         wanted = _version(python) + pyproject.read_text() + constraints.read_text()
         _install_once(home / "python" / "installed.txt", wanted, install_python)
     if packages:
-        wanted = _version("node") + json.dumps(packages)
+        if json.loads(node_lock.read_text())["packages"][""]["devDependencies"] != versions:
+            sys.exit(f"{node_lock} is older than package.json: run `just lock-tools`")
+        wanted = _version("node") + json.dumps(packages) + node_lock.read_text()
         _install_once(home / "node_modules" / "installed.txt", wanted, install_node)
     return home
 
