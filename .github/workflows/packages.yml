@@ -112,7 +112,20 @@ jobs:
         with: {path: built}
       # Several jobs make the same library for npm.
       - run: find built -type f -exec cp {} . \; && sha256sum storybus* > SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes storybus* SHA256SUMS
+      # A build that failed has left no artifact.
+      - name: Name what the draft lacks
+        run: |
+          touch lacking.md
+          while read -r target packages; do
+            [ -d "built/$target" ] || echo "**Missing for $target:** $packages." | tee --append lacking.md
+          done <<END
+          aarch64-unknown-linux-gnu the archive
+          x86_64-unknown-linux-musl the archive, the Debian package, the image, and the packages for PyPI and npm
+          aarch64-unknown-linux-musl the archive, the Debian package, the image, and the packages for PyPI and npm
+          x86_64-apple-darwin the archive, and the packages for PyPI and npm
+          aarch64-apple-darwin the archive, and the packages for PyPI and npm
+          END
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes --notes-file lacking.md storybus* SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

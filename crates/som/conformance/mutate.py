@@ -68,7 +68,7 @@ def examples(folder):
     """(name, envelope, whether it must be accepted)"""
     out = []
     for base, _, files in sorted(os.walk(folder)):
-        for file in sorted(files):
+        for file in sorted(name for name in files if name.endswith('.json')):
             name = os.path.relpath(os.path.join(base, file), folder)
             with open(os.path.join(base, file), encoding='utf-8') as f:
                 x = json.load(f)
