@@ -177,6 +177,10 @@ bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
+# How fast the libraries' loops catch up, next to those of a commit; takes six minutes
+bench-loops COMMIT="276bbc35": (ci "program")
+    clients/bench target/quick/storybus {{ COMMIT }} --catch-up
+
 # A save of a story next to an enqueue, in three languages and with up to 100,000 stories
 bench-saves *ARGS: (ci "program")
     cargo build --profile quick --no-default-features --example save_benchmark
