@@ -273,8 +273,15 @@ fn the_envelope_is_that_of_som() {
         members[free]["additionalProperties"] = json!(true);
     }
     members["modification_header"]["properties"]["history"] = json!({"description": "An array."});
-    members["@context"] = json!({"description": "A JSON-LD context: a string or an object."});
-    let schemas = &openapi().json["components"]["schemas"];
+    members["@context"] = json!({});
+    let mut schemas = openapi().json["components"]["schemas"].take();
+    // SOM describes no member.
+    for name in ["Envelope", "OriginatingSystem"] {
+        let members = schemas[name]["properties"].as_object_mut().expect("properties");
+        for member in members.values_mut() {
+            member.as_object_mut().expect("an object").remove("description");
+        }
+    }
     assert_eq!(schemas["OriginatingSystem"], som["$defs"]["originating_system"]);
     let mut ours = schemas["Envelope"].clone();
     for schema in [&mut som, &mut ours] {
