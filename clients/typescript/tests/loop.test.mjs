@@ -307,6 +307,18 @@ test("the messages of a receive are acknowledged together", async () => {
   }
 });
 
+test("while a failed message may come again, messages are received one by one", async () => {
+  const queue = new Fifo(30);
+  let hasFailed = false;
+  const handler = () => {
+    if (hasFailed) return;
+    hasFailed = true;
+    throw new Error("no");
+  };
+  await queue.drain(handler, { maxMessages: 10 });
+  assert.deepEqual(queue.acks, Array(30).fill(1));
+});
+
 test("handled messages do not wait long for their acknowledgment", async () => {
   for (const event of ["hang", "failure", "reject", "stop"]) {
     const queue = new Fifo(11);

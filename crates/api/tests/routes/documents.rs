@@ -274,7 +274,7 @@ fn the_envelope_is_that_of_som() {
     }
     members["modification_header"]["properties"]["history"] = json!({"description": "An array."});
     members["@context"] = json!({});
-    let mut schemas = openapi().json["components"]["schemas"].take();
+    let mut schemas = openapi().json["components"]["schemas"].clone();
     // SOM describes no member.
     for name in ["Envelope", "OriginatingSystem"] {
         let members = schemas[name]["properties"].as_object_mut().expect("properties");

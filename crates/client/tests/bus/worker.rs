@@ -237,6 +237,32 @@ async fn a_stop_gives_a_reason_to_the_messages_that_cannot_come_again() {
 }
 
 #[tokio::test]
+async fn a_message_that_kills_the_process_dies_alone() {
+    let queue = SimulatedQueue::start([0.0; 20].into_iter(), 5).await;
+    while !queue.state.lock().unwrap().entries.is_empty() {
+        let crash = tokio::sync::Notify::new();
+        let handle = async |message: Message| {
+            queue.clock.sleep(SECOND / 5).await;
+            if message.receipt_handle.starts_with("9/") {
+                crash.notify_one();
+            }
+            queue.clock.sleep(SECOND / 5).await;
+            Ok::<_, &str>(())
+        };
+        let worker = Worker::new(queue.consumer()).concurrency(5);
+        let process = async {
+            tokio::select! {
+                ended = worker.run(|message| handle(message), drained(&queue)) => ended.unwrap(),
+                () = crash.notified() => {}
+            }
+        };
+        queue.clock.drive(process).await;
+    }
+    let dead = Vec::from_iter(queue.state.lock().unwrap().dead.keys().copied());
+    assert_eq!(dead, [9]);
+}
+
+#[tokio::test]
 async fn a_loop_that_keeps_up_has_about_one_receive_and_handles_a_backlog_side_by_side() {
     let queue = SimulatedQueue::start((0..40).map(f64::from).chain([45.0; 12]), 5).await;
     let (worker, seen) = (

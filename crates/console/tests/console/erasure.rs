@@ -9,6 +9,8 @@ use storybus_core::Bus;
 use storybus_core::domain::webhook::{Reply, Request};
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::ports::Endpoints;
+use storybus_testkit::clock::START;
+use storybus_testkit::executor::run;
 
 use crate::pushes::{Quoting, pushed_room};
 use crate::world::{Room, World};
@@ -122,6 +124,59 @@ fn answers_go_with_their_story_and_others_stay() {
         left.contains("657261736564") && !left.contains("Witness") && !left.contains("Erased"),
         "{left}"
     );
+}
+
+#[test]
+fn the_answers_of_a_dozen_endpoints_all_go() {
+    let world = World::new();
+    let room = world.room("news");
+    let members = |n| json!({"name": format!("site {n}"), "push_url": "https://cms.example/hook"});
+    let sites: Vec<_> = (0..12).map(|n| world.consumer(&room, members(n))).collect();
+    world.publish(&room, world.snapshot(&room, "Witness"));
+    let quoting = || {
+        let paths = sites
+            .iter()
+            .map(|site| format!("tenants/{}/consumers/{}/push-attempts", room.id, site.id));
+        let attempts = paths.map(|path| world.manage("GET", &path, json!({})).to_string());
+        attempts.filter(|text| text.contains("Witness")).count()
+    };
+    for site in &sites {
+        world.push(&room, &site.id);
+    }
+    assert_eq!(quoting(), 12);
+    erase(&world, &room, "news");
+    assert_eq!(quoting(), 0);
+}
+
+#[test]
+fn a_replay_between_any_two_steps_of_an_erasure_does_not_undo_the_kill() {
+    for steps_before_replay in 0..8 {
+        let world = World::new();
+        let room = world.room("desk");
+        world.publish(&room, world.snapshot(&room, "Witness"));
+        world.wait(1);
+        let replays = format!("tenants/{}/consumers/{}/replays", room.id, room.consumer.id);
+        let period =
+            json!({"from": START.to_rfc3339(), "to": START.plus(Duration::from_secs(1)).to_rfc3339()});
+        let replay = world.manage("POST", &replays, period);
+        let erasure = world.manage("DELETE", &format!("tenants/{}/stories/desk", room.id), json!({}));
+        let step = |job: &Value| {
+            let id = job["job_id"].as_str().unwrap().parse().unwrap();
+            run(world.api.bus().job_step(&id)).unwrap()
+        };
+        for _ in 0..steps_before_replay {
+            step(&erasure);
+        }
+        while step(&replay) == Stepped::Goes {}
+        let mut received = world.settle_all(&room, &room.consumer, None);
+        world.finish_jobs();
+        received.extend(world.settle_all(&room, &room.consumer, None));
+        let last = received.last().unwrap();
+        assert_eq!(
+            last["payload"]["story_type"], "KILLED",
+            "after {steps_before_replay} steps"
+        );
+    }
 }
 
 #[test]

@@ -169,6 +169,35 @@ mod tests {
     }
 
     #[test]
+    fn after_a_doubt_only_one_message_at_a_time_is_at_risk() {
+        for (kind, window) in [
+            (TargetFailureKind::Doubt, 1),
+            (TargetFailureKind::MessageFailed, 21),
+        ] {
+            let mut traffic = Traffic::new(MOST, false);
+            takes(&mut traffic, 20);
+            fails(&mut traffic, kind, (1, 1), None);
+            assert_eq!(traffic.window(), window, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn an_answer_between_failed_connections_shows_that_there_is_no_outage() {
+        let mut traffic = Traffic::new(MOST, true);
+        let outage = TargetFailureKind::Outage {
+            patience: SECOND * 100,
+        };
+        for at in 1..20 {
+            let kind = if at % 5 == 0 {
+                TargetFailureKind::MessageFailed
+            } else {
+                outage
+            };
+            assert_eq!(fails(&mut traffic, kind, (at, at), None), None, "at {at}");
+        }
+    }
+
+    #[test]
     fn an_outage_pauses_from_the_fifth_message_until_the_patience_is_over() {
         let mut traffic = Traffic::new(MOST, true);
         let outage = TargetFailureKind::Outage {

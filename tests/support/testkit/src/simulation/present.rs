@@ -296,15 +296,22 @@ pub async fn replay_latest(storage: Storage, seed: u64) -> Counts {
 ///
 /// # Panics
 ///
-/// If the archive or the snapshots have anything of the story afterwards, or lack anything of another.
+/// If the archive or the snapshots have anything of the story afterwards, or lack anything of another,
+/// or if the job ends while a snapshot may be on its way.
 /// Or unless the consumer gets a kill last, with a number above every published snapshot, and again
 /// from a replay of the latest.
 pub async fn erase(storage: Storage, seed: u64) {
     let newsroom = Newsroom::new(storage, seed).await;
     let bus = newsroom.bus(Arc::new(Plan::new()));
-    newsroom
-        .finish(&bus.as_host().erasure_start("w1", "s0").await.unwrap())
-        .await;
+    let job = bus.as_host().erasure_start("w1", "s0").await.unwrap();
+    newsroom.finish(&job).await;
+    // On AWS a snapshot that was on its way is archived after the first pass.
+    let outlasts_late_snapshots =
+        job.created_at.until(newsroom.clock.now()) > Settings::default().window + LAG;
+    assert!(
+        storage == Storage::AtOnce || outlasts_late_snapshots,
+        "seed {seed}"
+    );
 
     newsroom.check_kill(storage, seed).await;
     let latest = ReplayMembers {
