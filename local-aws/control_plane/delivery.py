@@ -46,7 +46,9 @@ def collect_fifo(inner: Function, queue: Json, most: int, visibility: int, now: 
     return inner({"messages": available[:most]}, most, visibility, now)
 
 
-def instances_of_mapping(inner: Function, mapping: Json, function: Json, config: Json, queue: Json) -> Any:
+def instances_of_mapping(
+    inner: Function, mapping: Json, function: Json, config: Json, queue: Json
+) -> Any:
     """MiniStack runs one batch of a FIFO queue at a time, lest two have the same group. That cannot
     happen to batches of one message, which therefore run side by side as on AWS.
     """

@@ -1,7 +1,7 @@
 """Holds back a call of DynamoDB, so that a drill can interrupt a command at a known step.
 
-The action `EmulatorHold`, which AWS does not have, names an action and a table. An empty object
-ends the hold. A call that was held has no effect.
+A PUT of Lambda's `/2016-08-19/account-settings/hold`, which AWS does not have, names an action and
+a table. An empty object ends the hold. A call that was held has no effect.
 """
 
 import asyncio
@@ -14,14 +14,20 @@ dynamodb = service("dynamodb")
 hold: Json = {}
 
 
+async def call_lambda(
+    inner: Function, method: str, path: str, headers: Json, body: bytes, query: Json
+) -> Any:
+    if method != "PUT" or not path.endswith("/account-settings/hold"):
+        return await inner(method, path, headers, body, query)
+    hold.clear()
+    hold.update(json.loads(body))
+    return 204, {}, b""
+
+
 async def call_dynamodb(
     inner: Function, method: str, path: str, headers: Json, body: bytes, query: Json
 ) -> Any:
     action = headers.get("x-amz-target", "").rpartition(".")[2]
-    if action == "EmulatorHold":
-        hold.clear()
-        hold.update(json.loads(body))
-        return 204, {}, b""
     if action == hold.get("Action") and json.loads(body)["TableName"] == hold["TableName"]:
         while hold:
             await asyncio.sleep(0.1)
@@ -30,4 +36,5 @@ async def call_dynamodb(
 
 
 def install() -> None:
+    wrap(service("lambda_svc"), "handle_request", call_lambda)
     wrap(dynamodb, "handle_request", call_dynamodb)

@@ -118,8 +118,8 @@ def holding(stack: Stack, action: str) -> Iterator[None]:
     """The emulator does not answer this action on the bus's table."""
 
     def hold(**call: str) -> None:
-        headers = {"x-amz-target": "DynamoDB_20120810.EmulatorHold"}
-        request = urllib.request.Request(stack.address, json.dumps(call).encode(), headers)
+        url = f"{stack.address}/2016-08-19/account-settings/hold"
+        request = urllib.request.Request(url, json.dumps(call).encode(), method="PUT")
         urllib.request.urlopen(request, timeout=30).close()
 
     hold(Action=action, TableName=f"{stack.name}-bus")

@@ -246,9 +246,8 @@ class Newsroom:
             if story.state and story.id in self.erased | self.were_reset:
                 self.repeat_decisions(story)
             elif story.state and story.producer is self.wire and not story.is_erased:
-                self.wire.continue_from_bus(story.id)
                 self.note("present states sent again", story)
-                self.wire.save(story.state, story.topic)
+                self.wire.send_again(story.state, story.topic)
 
     def repeat_decisions(self, story):
         is_erased = story.is_erased

@@ -92,5 +92,9 @@ class Wire:
     def forget(self, story_id):
         self.last.pop(story_id, None)
 
-    def continue_from_bus(self, story_id):
-        self.last[story_id] = self.producer.snapshot(story_id)
+    def send_again(self, state, topic):
+        """After a restore. On AWS the bus can show this state, and yet have forgotten the story."""
+        last = self.producer.snapshot(state["story_id"])
+        snapshot = snapshot_from_state(last, state, system=self.system, topic=topic)
+        self.last[state["story_id"]] = snapshot or last.next_snapshot({})
+        self.producer.publish(self.last[state["story_id"]])

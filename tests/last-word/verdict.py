@@ -44,6 +44,11 @@ def mend(newsroom):
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a replay of the last snapshots")
+    # Only a newcomer shows whether a replay keeps the epochs.
+    newsroom.run_job("replay", newsroom.add_vendor("pull"), "--last=1h")
+    settle(newsroom)
+    for story, _, fault in wrong_copies(newsroom):
+        raise StoryFailed(story, f"{fault}, after a replay of the whole time")
     for vendor in newsroom.vendors:
         newsroom.run_job("redrive", vendor, "--all")
         newsroom.run_job("replay", vendor, "--last=1h")
