@@ -34,8 +34,8 @@ use crate::envelope::{Built, Draft};
 use crate::message::Target;
 use crate::outbox::{Conn, State, enqueue};
 use crate::ports::{SystemClock, SystemRandom};
-use rows::{LOCK_ROW, Outcome, StoryRows};
-use state::{HIGHEST_NUMBER, SNAPSHOT_TYPE, Snapshot, StoryState};
+use rows::{LOCK_ROW, SaveOutcome, StoryRows};
+use state::{HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState};
 
 /// What has become of a story's last save.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl StoryOutbox {
         let mut rows = StoryRows::new(conn.reborrow(), &self.target, state.story_id());
         rows.lock().await?;
         let mut base = rows.last().await?;
-        let refused = base.take_if(|last| last.outcome == Outcome::Known(State::Refused));
+        let refused = base.take_if(|last| last.outcome == SaveOutcome::Known(State::Refused));
         if let Some(refused) = &refused {
             base = rows.last_unrefused().await?;
             // Events may have joined a story whose first snapshot was refused.
@@ -104,19 +104,19 @@ impl StoryOutbox {
         }
         let last = base.as_ref().map(|base| &base.snapshot);
         let next = state.into_snapshot(last, &self.system, &options, &SystemClock, &SystemRandom)?;
-        let last_number = last.map(Snapshot::number).transpose()?;
+        let last_number = last.map(ParsedSnapshot::number).transpose()?;
         if refused.is_some() {
             rows.delete(last_number.map_or(0, |it| it + 1)..=HIGHEST_NUMBER)
                 .await?;
         }
         let last_number = last_number.unwrap_or_default();
         if let Some(base) = &base
-            && base.outcome != Outcome::InDoubt
+            && base.outcome != SaveOutcome::InDoubt
             && base.snapshot.has_state_of(&next)?
         {
             return Ok(None);
         }
-        let is_delivered = base.is_some_and(|base| base.outcome == Outcome::Known(State::Delivered));
+        let is_delivered = base.is_some_and(|base| base.outcome == SaveOutcome::Known(State::Delivered));
         let first_kept = if is_delivered { last_number } else { 0 };
         let message = next.clone().into_message(self.target.clone())?;
         rows.insert(last_number + 1, message.key.as_str(), &next.bytes, first_kept)
@@ -173,7 +173,7 @@ impl StoryOutbox {
     /// Continues a story from the envelope of the bus's last snapshot. False if the table is as far
     /// already.
     pub async fn adopt<'c>(&self, conn: impl Into<Conn<'c>>, envelope: &[u8]) -> Result<bool, SaveError> {
-        let snapshot = Snapshot::parse(envelope)?;
+        let snapshot = ParsedSnapshot::parse(envelope)?;
         let number = snapshot.number()?;
         let mut conn = conn.into();
         let mut rows = StoryRows::new(conn.reborrow(), &self.target, snapshot.story_id());
@@ -204,8 +204,8 @@ impl StoryOutbox {
             return Ok(None);
         };
         let state = match last.outcome {
-            Outcome::Known(state) => state,
-            Outcome::InDoubt => State::Refused,
+            SaveOutcome::Known(state) => state,
+            SaveOutcome::InDoubt => State::Refused,
         };
         Ok(Some(SaveStatus {
             state,

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use super::error::{SaveError, invalid};
-use super::state::Snapshot;
+use super::state::ParsedSnapshot;
 use crate::keys::story_key;
 use crate::message::Target;
 use crate::outbox::extension::{Arg, Sql};
@@ -75,17 +75,17 @@ pub(super) async fn create_table(mut conn: Conn<'_>) -> Result<(), SaveError> {
 
 /// What has become of a save.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum SaveOutcome {
     /// The state of its message.
     Known(State),
     /// It is refused, but an attempt may have arrived.
     InDoubt,
 }
 
-pub(super) struct Save {
+pub(super) struct SavedSnapshot {
     pub(super) envelope: Vec<u8>,
-    pub(super) snapshot: Snapshot,
-    pub(super) outcome: Outcome,
+    pub(super) snapshot: ParsedSnapshot,
+    pub(super) outcome: SaveOutcome,
     pub(super) rule: Option<String>,
     pub(super) detail: Option<String>,
 }
@@ -114,11 +114,11 @@ impl<'a> StoryRows<'a> {
         self.change(&LOCK, &[]).await
     }
 
-    pub(super) async fn last(&mut self) -> Result<Option<Save>, SaveError> {
+    pub(super) async fn last(&mut self) -> Result<Option<SavedSnapshot>, SaveError> {
         self.read(&LAST).await
     }
 
-    pub(super) async fn last_unrefused(&mut self) -> Result<Option<Save>, SaveError> {
+    pub(super) async fn last_unrefused(&mut self) -> Result<Option<SavedSnapshot>, SaveError> {
         self.read(&LAST_UNREFUSED).await
     }
 
@@ -165,16 +165,16 @@ impl<'a> StoryRows<'a> {
         Ok(())
     }
 
-    async fn read(&mut self, sql: &Sql) -> Result<Option<Save>, SaveError> {
+    async fn read(&mut self, sql: &Sql) -> Result<Option<SavedSnapshot>, SaveError> {
         let key = [Arg::Text(self.target.as_str()), Arg::Text(&self.story)];
         let Some(row) = self.conn.row(sql, &key).await? else {
             return Ok(None);
         };
         let envelope = row.text(0)?.into_bytes();
-        Ok(Some(Save {
-            snapshot: Snapshot::parse(&envelope)?,
+        Ok(Some(SavedSnapshot {
+            snapshot: ParsedSnapshot::parse(&envelope)?,
             envelope,
-            outcome: State::parse(&row.text(1)?).map_or(Outcome::InDoubt, Outcome::Known),
+            outcome: State::parse(&row.text(1)?).map_or(SaveOutcome::InDoubt, SaveOutcome::Known),
             rule: row.text_or_null(2)?,
             detail: row.text_or_null(3)?,
         }))

@@ -76,7 +76,7 @@ pub fn snapshot_from_state(
     clock: &dyn Clock,
     random: &dyn Random,
 ) -> Result<Option<Built>, SaveError> {
-    let last = last.map(Snapshot::parse).transpose()?;
+    let last = last.map(ParsedSnapshot::parse).transpose()?;
     let state = StoryState::from_serializable(state)?;
     let next = state.into_snapshot(last.as_ref(), system, options, clock, random)?;
     match last {
@@ -87,7 +87,7 @@ pub fn snapshot_from_state(
 
 /// What the next snapshot needs of an earlier one.
 #[derive(Deserialize)]
-pub(super) struct Snapshot {
+pub(super) struct ParsedSnapshot {
     pub(super) message_id: MessageId,
     pub(super) correlation_id: String,
     som_version: String,
@@ -96,7 +96,7 @@ pub(super) struct Snapshot {
     payload: Members,
 }
 
-impl Snapshot {
+impl ParsedSnapshot {
     pub(super) fn parse(envelope: &[u8]) -> Result<Self, SaveError> {
         // The parser's own text can quote the payload.
         let snapshot = serde_json::from_slice::<Self>(envelope).ok();
@@ -174,7 +174,7 @@ impl StoryState {
 
     pub(super) fn into_snapshot(
         mut self,
-        last: Option<&Snapshot>,
+        last: Option<&ParsedSnapshot>,
         system: &Value,
         options: &SaveOptions,
         clock: &dyn Clock,

@@ -104,7 +104,7 @@ impl UnclearedHold {
 
 /// What a decision keeps from the audience, the most serious last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) enum Restriction {
+pub(super) enum EditorialRestriction {
     Withheld,
     Suppressed,
 }
@@ -112,7 +112,7 @@ pub(super) enum Restriction {
 /// The last decision about an asset, a link or a telling. The most urgent one is the greatest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct DecisionEntry {
-    pub(super) restriction: Option<Restriction>,
+    pub(super) restriction: Option<EditorialRestriction>,
     at: Millis,
     ordinal: u64,
     pub(super) position: String,
@@ -180,8 +180,8 @@ impl StoryIndex {
             .and_then(ceil_millis);
         let entry = DecisionEntry {
             restriction: match action {
-                "SUPPRESSED" => Some(Restriction::Suppressed),
-                "WITHHELD" => Some(Restriction::Withheld),
+                "SUPPRESSED" => Some(EditorialRestriction::Suppressed),
+                "WITHHELD" => Some(EditorialRestriction::Withheld),
                 _ => None,
             },
             // A time in the future would hide every later decision.

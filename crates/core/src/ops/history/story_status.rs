@@ -9,7 +9,7 @@ use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
 use super::StoryDetail;
 use super::held_snapshots::HeldSnapshot;
-use super::story_index::Restriction;
+use super::story_index::EditorialRestriction;
 use super::trace::{Audience, DeliveryState};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head, Position};
@@ -324,10 +324,13 @@ impl Bus {
         let troubles = [
             (may_read && is_held, StoryTrouble::Hold),
             (
-                restriction == Some(Restriction::Suppressed),
+                restriction == Some(EditorialRestriction::Suppressed),
                 StoryTrouble::Suppressed,
             ),
-            (restriction == Some(Restriction::Withheld), StoryTrouble::Withheld),
+            (
+                restriction == Some(EditorialRestriction::Withheld),
+                StoryTrouble::Withheld,
+            ),
             (is_dead, StoryTrouble::DeadLetter),
             (is_behind, StoryTrouble::ConsumerBehind),
             (!index.is_complete, StoryTrouble::NotChecked),
