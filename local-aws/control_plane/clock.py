@@ -6,6 +6,7 @@ the same time. The clock never goes back. The monotonic clock, and so every thro
 """
 
 import asyncio
+import datetime
 import importlib
 import json
 import pathlib
@@ -50,7 +51,15 @@ def environment_of_instance(inner: Function, *arguments: Any) -> Any:
     }
 
 
+def request_time_failure(inner: Function, signature: object) -> Any:
+    """Functions sign with the moved time, and the drills with the real one."""
+    moved = datetime.datetime.fromtimestamp(time.time()).astimezone()
+    return inner(signature, now=moved) and inner(signature)
+
+
 def install() -> None:
     time.time = lambda: real_time() + seconds_ahead
+    signatures = importlib.import_module("ministack.core.sigv4")
+    wrap(signatures, "request_time_failure", request_time_failure)
     wrap(functions, "handle_request", call_lambda)
     wrap(functions, "_provided_worker_env", environment_of_instance)
