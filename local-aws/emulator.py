@@ -87,7 +87,9 @@ async def receive(data, url):
     queue, now = sqs._get_q(data.get("QueueUrl", url), "sqs:ReceiveMessage"), time.time()
     idle, queue["storybus_received"] = now - queue.get("storybus_received", 0), now
     if queue["is_fifo"] and idle > IDLE and not is_unlimited():
-        queue.setdefault("storybus_attempts", {})[attempt] = (now + ATTEMPT_LIFETIME, THROTTLED)
+        # Without an id of the caller's, SQS makes a new one for each receive.
+        if attempt is not None:
+            queue.setdefault("storybus_attempts", {})[attempt] = (now + ATTEMPT_LIFETIME, THROTTLED)
         raise sqs._Err("RequestThrottled", "The request was denied due to request throttling.", 400)
     token = _attempt.set(attempt)
     try:

@@ -107,20 +107,10 @@ class LocalStack:
         """Takes one message from the archive's queue, and wraps it as Lambda does."""
         name = f"{STACK}-archive.fifo"
         url = self.queues.get_queue_url(QueueName=name)["QueueUrl"]
-
-        def receive() -> Any:
-            return self.queues.receive_message(
-                QueueUrl=url,
-                MessageAttributeNames=["All"],
-                MessageSystemAttributeNames=["All"],
-                ReceiveRequestAttemptId=str(uuid.uuid4()),
-            )
-
-        try:
-            [message] = receive()["Messages"]
-        except self.queues.exceptions.ClientError:
-            # SQS throttles the first receive of an idle queue, and then refuses its attempt id.
-            [message] = receive()["Messages"]
+        received = self.queues.receive_message(
+            QueueUrl=url, MessageAttributeNames=["All"], MessageSystemAttributeNames=["All"]
+        )
+        [message] = received["Messages"]
         self.queues.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
         attributes = {
             key: {"stringValue": value["StringValue"], "dataType": value["DataType"]}
