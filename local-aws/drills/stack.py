@@ -114,14 +114,14 @@ class Stack:
         }
 
     def total(self, namespace: str, metric: str, **dimensions: str) -> int:
-        """The sum of a metric over the last day."""
+        """The sum of a metric since yesterday, also if a drill has moved the clock."""
         now = int(time.time())
         answer = self.aws("cloudwatch").get_metric_statistics(
             Namespace=namespace,
             MetricName=metric,
             Dimensions=[{"Name": name, "Value": value} for name, value in dimensions.items()],
             StartTime=now - 86_400,
-            EndTime=now + 60,
+            EndTime=now + 30 * 86_400,
             Period=3600,
             Statistics=["Sum"],
         )
