@@ -127,7 +127,7 @@ pub(super) fn run(noun: &Noun<WorkspacesVerb>) -> Result<(), Failure> {
                 let id = created.id();
                 output::next(&[
                     (
-                        format!("storybus producers create NAME --system-id ID --type story.* -w {id}"),
+                        format!("storybus producers create NAME --system-id ID --type 'story.*' -w {id}"),
                         "who publishes",
                     ),
                     (format!("storybus consumers create NAME -w {id}"), "who reads"),
