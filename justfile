@@ -51,6 +51,9 @@ lock-tools:
 platforms:
     .ci/platforms
 
+# One function through cargo-lambda and zig, as `sam build` builds it
+lambda-build: (ci "lambda_build")
+
 # The RustSec advisories; needs the network
 audit:
     cargo deny --all-features check advisories

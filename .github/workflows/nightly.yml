@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        recipe: [audit, test-long, explore, proof, chaos, libraries, libraries-released, last-word, platforms]
+        recipe: [audit, test-long, explore, proof, chaos, libraries, libraries-released, last-word, lambda-build, platforms]
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
