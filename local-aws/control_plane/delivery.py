@@ -34,15 +34,17 @@ def collect_fifo(inner: Function, queue: Json, most: int, visibility: int, now: 
     LocalStack recorded both: test_fifo_receive_message_group_id_ordering and
     test_fifo_group_visibility_extends_with_change_message_visibility.
     """
-    held_groups: set[str] = set()
-    groups: dict[str, list[Json]] = {}
+    held_groups: set[str | None] = set()
+    groups: dict[str | None, list[Json]] = {}
     for message in queue["messages"]:
-        sqs._ensure_msg_fields(message)
+        if "sys" not in message or "visible_at" not in message:
+            sqs._ensure_msg_fields(message)
+        group = message.get("group_id")
         if message["visible_at"] > now:
-            held_groups.add(message["group_id"])
-        elif message["group_id"] not in held_groups:
-            groups.setdefault(message["group_id"], []).append(message)
-    available = [message for group in groups.values() for message in group]
+            held_groups.add(group)
+        elif group not in held_groups:
+            groups.setdefault(group, []).append(message)
+    available = [message for messages in groups.values() for message in messages]
     return inner({"messages": available[:most]}, most, visibility, now)
 
 

@@ -32,8 +32,10 @@
 //! | `cloudwatch:UntagResource` | 20 | the same |
 //! | `lambda:ListEventSourceMappings` | 15 for all of Lambda's | one for a changed push consumer, and one for 100 of them in a sweep |
 //! | `lambda:CreateEventSourceMapping` | the same | one for a new push endpoint |
-//! | `lambda:UpdateEventSourceMapping` | the same | one for a mapping that was disabled |
+//! | `lambda:UpdateEventSourceMapping` | the same | one for a mapping that was disabled, or whose instances change |
 //! | `lambda:DeleteEventSourceMapping` | the same | one after the other in the teardown |
+//! | `lambda:GetFunctionConcurrency` | the same | one for a changed consumer with more than five instances, and one for all of them in a sweep |
+//! | `lambda:GetAccountSettings` | the same | the same |
 //! | `secretsmanager:DescribeSecret` | thousands | one for a new workspace, a new or changed consumer, and a sweep |
 //!
 //! Sources: <https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/cloudwatch_limits.html>,

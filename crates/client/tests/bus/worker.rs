@@ -252,7 +252,7 @@ async fn a_message_that_kills_the_process_dies_alone() {
         let worker = Worker::new(queue.consumer()).concurrency(5);
         let process = async {
             tokio::select! {
-                ended = worker.run(|message| handle(message), drained(&queue)) => ended.unwrap(),
+                ended = worker.run(&handle, drained(&queue)) => ended.unwrap(),
                 () = crash.notified() => {}
             }
         };

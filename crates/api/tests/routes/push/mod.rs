@@ -22,6 +22,7 @@ use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock as _, Endpoints};
 use storybus_testkit::FakeClock;
 use storybus_testkit::clock::START;
+use storybus_testkit::executor::run;
 
 use crate::world::{Answer, Room, World, ask, note};
 
@@ -237,8 +238,15 @@ impl Pushed {
 
     /// Starts the host. It pushes until it is dropped, which is its sudden end.
     fn start(&self, host: Host) -> Running<'_> {
-        let concurrency = self.admin("GET", "", None).json["push_concurrency"].take();
-        let concurrency = serde_json::from_value(concurrency).expect("a number or null");
+        let stored = run(self
+            .world
+            .api
+            .bus()
+            .ports()
+            .connections
+            .get(&self.queue().consumer));
+        let stored = stored.expect("the registry").expect("the consumer");
+        let concurrency = stored.push().and_then(|push| push.concurrency);
         self.start_with(host, PushMapping::for_concurrency(concurrency))
     }
 
