@@ -66,7 +66,7 @@ def run(command: Command, where: Path, variables: Variables | None = None) -> st
     with tempfile.NamedTemporaryFile() as log:
         with started(command, where, Path(log.name), variables) as process:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(5 * PATIENCE)
+                process.wait(15 * PATIENCE)
             code = process.returncode
         output = log.read().decode(errors="replace")
     if code != 0:
