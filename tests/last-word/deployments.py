@@ -60,6 +60,9 @@ class Deployment:
     def json(self, *words, **options):
         return json.loads(self.command(*words, "--json", **options))
 
+    def knows(self, story_id):
+        return self.read(f"stories/{story_id}") is not None
+
     def read(self, route, **query):
         """A route of the workspace. None if it knows no such thing."""
         answer = HTTP.get(

@@ -252,6 +252,9 @@ class Newsroom:
     def repeat_decisions(self, story):
         is_erased = story.is_erased
         if story.id in self.erased:
+            if story.producer is self.wire and not self.bus.knows(story.id):
+                self.note("placeholders", story)
+                self.wire.send_again(story.state | {"headline": "To be erased"}, story.topic)
             self.erase(story)
         if not is_erased:
             self.reset(story, story_type=story.state["story_type"])
