@@ -14,7 +14,7 @@ import time
 from . import build, tools
 from .account import AWS_ERRORS, Account
 from .plan import Plan, make_plan
-from .release import refuse_downgrade, release_of_template
+from .release import release_of_template
 from .stack import Stack
 from .tools import DeployError
 
@@ -50,8 +50,8 @@ def bring_up(options: argparse.Namespace, stack: Stack, program: str | None) -> 
         stack.wait()
     plan = make_plan(stack, dict(options.parameters), options.sandbox)
     source = (options.build_dir or tools.ROOT) / "template.yaml"
-    if plan.deployed:
-        refuse_downgrade(stack, source)
+    # The deployment would refuse it too, but only after the builds and the question.
+    stack.refuse_downgrade(source)
     if stack.account.endpoint:
         plan.parameters.setdefault("EndpointUrl", stack.account.endpoint)
     file = options.credentials_file or default_credentials_file(plan)

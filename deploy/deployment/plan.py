@@ -5,7 +5,6 @@ import dataclasses
 import importlib
 import shlex
 
-from .release import release_of_stack
 from .stack import EMPTY, Stack
 from .tables import INDEXES, LeftTable, left_tables
 from .tools import ROOT, DeployError
@@ -74,7 +73,7 @@ class Plan:
             lines.append(f"delete the table {table.name}, which an earlier stack left unused")
         if self.deployed:
             lines.append(f"update the stack {name}, which keeps its data, parameters and tags")
-            if (deployed := release_of_stack(self.stack)) == release:
+            if (deployed := self.stack.release()) == release:
                 lines.append(f"deploy this build of {release}, the release that the stack has")
             else:
                 lines.append(f"replace its release {deployed} with {release}")

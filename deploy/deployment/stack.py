@@ -10,6 +10,7 @@ import time
 from typing import Any
 
 from .account import AWS_ERRORS, Account
+from .release import UNNAMED, minor_release, release_of_template
 from .tools import DeployError
 
 Json = dict[str, Any]
@@ -55,6 +56,18 @@ class Stack:
 
     def outputs(self) -> dict[str, str]:
         return {one["OutputKey"]: one["OutputValue"] for one in self.describe().get("Outputs", [])}
+
+    def release(self) -> str:
+        return self.outputs().get("ReleaseVersion", UNNAMED)
+
+    def refuse_downgrade(self, template: pathlib.Path) -> None:
+        """Only the versions of one minor release read each other's data."""
+        deployed, own = self.release(), release_of_template(template)
+        if minor_release(own) < minor_release(deployed):
+            raise DeployError(
+                f"the stack {self.name} has release {deployed}, and this is {own}, which may "
+                f"misread its data\nUse a clone or a bundle of {deployed} or later."
+            )
 
     def own_url(self) -> str:
         """The base URL at the API's own address. A domain may still lead to another bus."""
@@ -147,6 +160,7 @@ class Stack:
         reads_samconfig: bool = False,
     ) -> None:
         """Creates or updates the stack without asking. It keeps its other parameters and tags."""
+        self.refuse_downgrade(template)
         command = ["sam", "deploy", "--template-file", str(template), "--stack-name", self.name]
         command += self.package_options(bucket)
         command += ["--capabilities", "CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]

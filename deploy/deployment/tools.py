@@ -21,6 +21,14 @@ class DeployError(Exception):
     """Says what failed, why, and what to do."""
 
 
+def use_profile(profile: str | None) -> None:
+    """As in the AWS CLI, the flag `--profile` wins over keys in the environment."""
+    if profile:
+        for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
+            os.environ.pop(name, None)
+        os.environ["AWS_PROFILE"] = profile
+
+
 def has(requirements: pathlib.Path) -> bool:
     """Whether this Python has exactly these versions."""
     lines = requirements.read_text().splitlines()

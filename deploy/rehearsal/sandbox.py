@@ -47,7 +47,9 @@ class Sandbox:
 
     FIXED_PARAMETERS: ClassVar = LEAVES_NOTHING | {"PointInTimeRecovery": "true"}
 
-    def __init__(self, options: argparse.Namespace, program: str, directory: pathlib.Path) -> None:
+    def __init__(
+        self, options: argparse.Namespace, account: Account, program: str, directory: pathlib.Path
+    ) -> None:
         self.name = f"rehearsal-{secrets.token_hex(5)}"
         self.program, self.directory = program, directory
         self.duration: int = options.duration
@@ -55,16 +57,20 @@ class Sandbox:
         self.credentials_file = directory / "operator.json"
         self.secrets: set[str] = set()
         self.base_url = ""
-        self.account = Account(endpoint=options.endpoint_url)
+        self.account = account
         self.stack = Stack(self.account, self.name)
         self.aws, self.search = self.account.aws, self.account.search
         self.endpoint, self.region = self.account.endpoint, self.account.region
-        # The caller's variables and profiles could name another bus.
-        self.env = {k: v for k, v in self.account.env.items() if not k.startswith("STORYBUS_")}
-        self.env["STORYBUS_CONFIG"] = str(directory / "profiles.toml")
         (directory / "profiles.toml").touch()
         if self.endpoint:
             self.parameters["PushAllow"] = "127.0.0.1"
+
+    @property
+    def env(self) -> dict[str, str]:
+        """For a program that starts now: the keys of an assumed role end before a rehearsal."""
+        # The caller's variables and profiles could name another bus.
+        env = {k: v for k, v in self.account.env.items() if not k.startswith("STORYBUS_")}
+        return env | {"STORYBUS_CONFIG": str(self.directory / "profiles.toml")}
 
     def run(self, *command: object) -> subprocess.CompletedProcess[str]:
         words, nothing = list(map(str, command)), subprocess.DEVNULL

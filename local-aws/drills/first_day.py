@@ -146,7 +146,7 @@ def second_run(shell: Shell, stack: Stack) -> None:
     template = shell.bundle / "template.yaml"
     text, deployed = template.read_text(), stack.outputs()["ReleaseVersion"]
     for release, said in [
-        ("99.0.0", f"replace its release {deployed} with 99.0.0"),
+        ("0.100.0-rc.1", f"replace its release {deployed} with 0.100.0-rc.1"),
         (deployed, "the release that the stack has"),
         ("0.5.9", f"has release {deployed}, and this is 0.5.9"),
     ]:

@@ -10,9 +10,16 @@ from .first_day import ten_instances
 from .stack import Stack, local
 from .upgrade import make_bundle
 
+# To the emulator, a key of twelve digits is that account.
+DESK = "111122223333"
+PROFILE = f"[profile desk]\naws_access_key_id = {DESK}\naws_secret_access_key = local\n"
+
 
 def rehearse(stack: Stack, bundle: pathlib.Path, answer: str, code: int, *words: str) -> str:
-    """Answers its question, checks that it leaves everything as it was, and returns its report."""
+    """Answers its question, and checks that it leaves everything as it was.
+
+    Returns its report, or its output if there is none.
+    """
 
     def account() -> object:
         buckets = [bucket["Name"] for bucket in stack.aws("s3").list_buckets()["Buckets"]]
@@ -22,6 +29,7 @@ def rehearse(stack: Stack, bundle: pathlib.Path, answer: str, code: int, *words:
 
     before, env = account(), local.env(stack.address)
     env["PATH"] = f"{local.environment() / 'bin'}{os.pathsep}{env['PATH']}"
+    env["AWS_CONFIG_FILE"] = str(bundle / "config")
     command = [f"{bundle}/deploy/rehearse", "--endpoint-url", stack.address, "--duration", "3"]
     command += ["--storybus", local.storybus(), *words]
     done = subprocess.run(command, cwd=bundle, env=env, input=answer.encode(), capture_output=True)
@@ -30,13 +38,16 @@ def rehearse(stack: Stack, bundle: pathlib.Path, answer: str, code: int, *words:
     check(account() == before, f"it left or changed something: {output}")
     report = "".join(file.read_text() for file in bundle.glob("rehearsal.md"))
     check("000000000000" not in report, f"the report has the account: {report}")
-    return report
+    return report or output
 
 
 def run(stack: Stack, is_long: bool) -> str:
     with tempfile.TemporaryDirectory() as directory:
         bundle = make_bundle(pathlib.Path(directory))
-        check(not rehearse(stack, bundle, "n\n", 1), "it went on after a no")
+        (bundle / "config").write_text(PROFILE)
+        said = rehearse(stack, bundle, "n\n", 1, "--profile", "desk", "--region", "eu-west-1")
+        check(f"{DESK} and the region eu-west-1" in said, f"it names another place: {said}")
+        check("nothing was created" in said, f"it went on after a no: {said}")
         if not is_long:
             report = rehearse(stack, bundle, "y\n", 1, "PullConcurrency=1000")
             check("first error: PullFunction" in report, f"the cause is missing: {report}")

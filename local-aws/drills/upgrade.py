@@ -133,6 +133,15 @@ def pipeline(stack: Stack, bundle: pathlib.Path) -> None:
     tags = {tag["Key"]: tag["Value"] for tag in stack.describe()["Tags"]}
     check(tags == TAGS, f"deploy/stack left the tags {tags}")
 
+    release = stack.outputs()["ReleaseVersion"]
+    template.write_text(template.read_text().replace(f'"{release}"', '"0.5.9"'))
+    try:
+        local.step(local.env(stack.address), "stack", "--build-dir", bundle, stack.name)
+        refusal = ""
+    except SystemExit as error:
+        refusal = str(error)
+    check("and this is 0.5.9" in refusal, f"deploy/stack took an older release: {refusal}")
+
 
 def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> None:
     """Deploys module.yaml as Terraform and CDK do, under a name that is too long for a prefix."""
