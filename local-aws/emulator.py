@@ -13,12 +13,12 @@ import sys
 import threading
 import time
 
-from ministack.app import main
+from ministack import app
 from ministack.core import iam_actions, iam_evaluator
 from ministack.services import lambda_svc, sns, sqs
 
 import control_plane
-from control_plane.patching import original
+from control_plane.patching import original, wrap
 from control_plane.request import is_unlimited
 
 ATTEMPT_LIFETIME = 300
@@ -409,6 +409,9 @@ def evaluate(context, policies, *limits):
 
 iam_evaluator.evaluate = evaluate
 
+# Requests reach AWS over TLS, and the policy of SAM's bucket denies all others.
+wrap(app, "pin_request_origin", lambda inner, source_ip, _is_secure: inner(source_ip, True))
+
 # The calls that change tags name their topic or alarm in a parameter that MiniStack does not read.
 # https://docs.aws.amazon.com/sns/latest/api/API_TagResource.html
 resource_any = original(iam_actions, "extract_resource_arn")
@@ -452,4 +455,4 @@ iam_actions._lambda_action = lambda_action
 
 if __name__ == "__main__":
     sys.argv = ["ministack"]
-    main()
+    app.main()
