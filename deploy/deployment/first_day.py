@@ -189,9 +189,12 @@ def summarise(program: str, plan: Plan, file: pathlib.Path) -> None:
     stack, account = plan.stack, plan.stack.account
     outputs = stack.outputs()
     step(f"The bus {stack.name} is running")
+    print(f"Release: {stack.release()}")
     print(f"URL: {stack.own_url() if account.endpoint else outputs['BaseUrl']}")
     if target := outputs.get("DomainTarget"):
         print(f"Its domain must be a CNAME of {target}.")
+    if email := plan.parameters.get("AlarmEmail"):
+        print(f"Alarms reach {email} only after it has confirmed the mail from AWS.")
     advise_on_instances(account)
     if file.exists():
         print("\nUse it as its operator. The last command prints a link into the console:\n")

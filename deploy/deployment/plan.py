@@ -5,6 +5,7 @@ import dataclasses
 import importlib
 import shlex
 
+from .release import minor_release
 from .stack import EMPTY, Stack
 from .tables import INDEXES, LeftTable, left_tables
 from .tools import ROOT, DeployError
@@ -26,6 +27,10 @@ def sandbox_parameters() -> dict[str, str]:
     settings = importlib.import_module("tomlkit").parse((ROOT / "samconfig.toml").read_text())
     overrides = settings["sandbox"]["deploy"]["parameters"]["parameter_overrides"]
     return dict(word.split("=", 1) for word in shlex.split(overrides)) | LEAVES_NOTHING
+
+
+def as_words(parameters: dict[str, str]) -> str:
+    return shlex.join(f"{name}={value}" for name, value in parameters.items())
 
 
 @dataclasses.dataclass
@@ -77,6 +82,8 @@ class Plan:
                 lines.append(f"deploy this build of {release}, the release that the stack has")
             else:
                 lines.append(f"replace its release {deployed} with {release}")
+            if minor_release(deployed) < minor_release(release):
+                lines[-1] += ". You cannot go back, so read CHANGELOG.md first"
         else:
             lines.append(
                 f"create the stack {name} of release {release}: a public HTTP API, eleven "
@@ -93,8 +100,11 @@ class Plan:
             else:
                 lines.append("create two tables, which stay when the stack is deleted")
         changed = {k: v for k, v in self.parameters.items() if self.deployed.get(k) != v}
+        before = {name: self.deployed[name] for name in changed if name in self.deployed}
         if changed:
-            lines.append(f"set {shlex.join(f'{k}={v}' for k, v in changed.items())}")
+            lines.append(f"set {as_words(changed)}")
+        if before:
+            lines[-1] += f", in place of {as_words(before)}"
         return lines
 
 

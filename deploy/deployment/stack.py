@@ -66,7 +66,7 @@ class Stack:
         if minor_release(own) < minor_release(deployed):
             raise DeployError(
                 f"the stack {self.name} has release {deployed}, and this is {own}, which may "
-                f"misread its data\nUse a clone or a bundle of {deployed} or later."
+                f"misread its data\nUse a clone or a bundle of {deployed}."
             )
 
     def own_url(self) -> str:

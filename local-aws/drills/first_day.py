@@ -146,12 +146,14 @@ def second_run(shell: Shell, stack: Stack) -> None:
     template = shell.bundle / "template.yaml"
     text, deployed = template.read_text(), stack.outputs()["ReleaseVersion"]
     for release, said in [
-        ("0.100.0-rc.1", f"replace its release {deployed} with 0.100.0-rc.1"),
-        (deployed, "the release that the stack has"),
+        ("0.100.0-rc.1", f"replace its release {deployed} with 0.100.0-rc.1. You cannot go back"),
+        (f"{deployed}9", f"replace its release {deployed} with {deployed}9 - set"),
+        (deployed, "that the stack has - set ArchiveDays=9, in place of ArchiveDays=30"),
         ("0.5.9", f"has release {deployed}, and this is 0.5.9"),
     ]:
         template.write_text(text.replace(f'"{deployed}"', f'"{release}"'))
-        shell.run(f"deploy/up {stack.name} --skip-preflight", said, code=1, answer="n\n")
+        line = f"deploy/up {stack.name} ArchiveDays=9 --skip-preflight"
+        shell.run(line, said, code=1, answer="n\n")
     template.write_text(text)
 
 

@@ -70,7 +70,7 @@ def upgrade_by_deploy_up(stack: Stack, bundle: pathlib.Path) -> None:
     words = ["--yes", "--storybus", local.storybus(), "--credentials-file", stack.credentials_file]
     words += [f"--tag={name}={value}" for name, value in TAGS.items()]
     output = local.step(local.env(stack.address), "up", stack.name, *words, root=bundle)
-    said = re.search(r"replace its release (.+) with (.+)", output)
+    said = re.search(r"replace its release (.+) with (.+)\. You cannot go back", output)
     check(said and said[2] == stack.outputs()["ReleaseVersion"], f"no two releases in: {output}")
 
 
