@@ -170,7 +170,7 @@ bench-mixed *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/mixed.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
-# A bus with a million messages: its rate, its memory, and a start after a kill; takes seven minutes
+# A bus with a million messages: its rate, its memory, and a start after a kill; takes a quarter of an hour
 bench-large *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/large.py target/dist/storybus target/dist/peers-load {{ ARGS }}
