@@ -193,7 +193,8 @@ def summarise(program: str, plan: Plan, file: pathlib.Path) -> None:
     print(f"URL: {stack.own_url() if account.endpoint else outputs['BaseUrl']}")
     if target := outputs.get("DomainTarget"):
         print(f"Its domain must be a CNAME of {target}.")
-    if email := plan.parameters.get("AlarmEmail"):
+    email = plan.parameters.get("AlarmEmail")
+    if email and not plan.value("AlarmTopicArn"):
         print(f"Alarms reach {email} only after it has confirmed the mail from AWS.")
     advise_on_instances(account)
     if file.exists():
