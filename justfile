@@ -117,7 +117,7 @@ test-java: (ci "program")
     clients/check-java target/quick/storybus
 
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
-libraries-released COMMIT="276bbc35": (ci "program")
+libraries-released COMMIT="dbac1573": (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
 # The serverless example on the emulator of AWS, in both languages, while its functions are killed
