@@ -21,6 +21,9 @@ from deployments import LocalStack, OneMachine
 from newsroom import Newsroom
 from verdict import judge
 
+# One without faults, one with restores that lose snapshots, and one that also erases stories.
+SHORT_FORM = [0, 1, 4]
+
 
 def try_seed(seed, deploy):
     """Returns what the seed has done, or None after a failure."""
@@ -47,7 +50,7 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/last-word/run", description=__doc__)
     parser.add_argument("program", type=Path, help="the program storybus")
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="default: 0")
-    parser.add_argument("--seeds", type=int, default=2, metavar="COUNT", help="default: 2")
+    parser.add_argument("--seeds", type=int, metavar="COUNT", help="default: the short form of CI")
     parser.add_argument(
         "--local-aws",
         type=Path,
@@ -56,7 +59,9 @@ def main():
     )
     options = parser.parse_args()
     program = options.program.resolve()
-    seeds = range(options.first, options.first + options.seeds)
+    if options.first and not options.seeds:
+        parser.error("--first needs --seeds")
+    seeds = range(options.first, options.first + options.seeds) if options.seeds else SHORT_FORM
     together = threading.Barrier(len(seeds))
     backups = []
 
@@ -72,6 +77,8 @@ def main():
     print(", ".join(f"{count} {name}" for name, count in sorted(counts.items())))
     if failed := [seed for seed, result in zip(seeds, results, strict=True) if result is None]:
         sys.exit(f"FAILED seeds: {failed}. Repeat one with --first SEED --seeds 1.")
+    if not options.seeds and not any(it["erasures"] and it["restores"] for it in results):
+        sys.exit("FAILED: no seed has both an erasure and a restore. Add one to SHORT_FORM.")
 
 
 if __name__ == "__main__":

@@ -38,12 +38,13 @@ def judge(newsroom):
 
 
 def mend(newsroom):
-    """The remedies of the manual have to leave no wrong copy."""
+    """The remedies of the manual have to leave no wrong copy, and no warning."""
     for vendor in newsroom.vendors:
         newsroom.run_job("replay", vendor, "--latest")
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a replay of the last snapshots")
+    require_no_warning(newsroom)
     # Only a newcomer shows whether a replay keeps the epochs.
     newsroom.run_job("replay", newsroom.add_vendor("pull"), "--last=1h")
     settle(newsroom)
@@ -56,6 +57,7 @@ def mend(newsroom):
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a redrive and a replay of everything")
+    require_no_warning(newsroom)
     require_events(newsroom, is_in_order=False)
 
 
@@ -106,6 +108,19 @@ def require_green(newsroom, status):
             page["refused_snapshot"] or any(it["state"] in WARNINGS for it in page["consumers"])
         ):
             raise StoryFailed(story, f"a run without faults ends with this page: {page}")
+
+
+def require_no_warning(newsroom):
+    """A consumer whose filter has left the story may keep an old copy, and so its warning."""
+    for story in newsroom.stories:
+        if not story.state:
+            continue
+        page = newsroom.bus.read("story-status", story_id=story.id)
+        names = [it.name for it in newsroom.vendors if story.topic.startswith(it.topic_prefix)]
+        listed = [it for it in page["consumers"] if it["name"] in names]
+        newsroom.counts["pages without a warning"] += 1
+        if page["refused_snapshot"] or any(it["state"] in WARNINGS for it in listed):
+            raise StoryFailed(story, f"after the remedies, the story's page still warns: {page}")
 
 
 def require_events(newsroom, is_in_order):
