@@ -119,6 +119,18 @@ impl Newsroom {
         assert!(kill > Some(highest), "{storage:?}, seed {seed}");
     }
 
+    async fn check_kill_and_its_replay(self: &Arc<Self>, storage: Storage, seed: u64) {
+        self.check_kill(storage, seed).await;
+        let latest = ReplayMembers {
+            latest: Some(true),
+            ..ReplayMembers::default()
+        };
+        let bus = self.bus(Arc::new(Plan::new()));
+        self.finish(&bus.as_host().replay_start("w1", "c1", &latest).await.unwrap())
+            .await;
+        self.check_kill(storage, seed).await;
+    }
+
     /// A workspace whose stories have two snapshots each, and a consumer that came after them.
     async fn new(storage: Storage, seed: u64) -> Arc<Self> {
         let clock = FakeClock::automatic();
@@ -313,15 +325,7 @@ pub async fn erase(storage: Storage, seed: u64) {
         "seed {seed}"
     );
 
-    newsroom.check_kill(storage, seed).await;
-    let latest = ReplayMembers {
-        latest: Some(true),
-        ..ReplayMembers::default()
-    };
-    newsroom
-        .finish(&bus.as_host().replay_start("w1", "c1", &latest).await.unwrap())
-        .await;
-    newsroom.check_kill(storage, seed).await;
+    newsroom.check_kill_and_its_replay(storage, seed).await;
     let sent = newsroom.script.lock().unwrap().sent.clone();
     for wait in [Duration::from_secs(3600), Duration::from_secs(8 * 86_400)] {
         newsroom.clock.advance(wait);
@@ -347,4 +351,31 @@ pub async fn erase(storage: Storage, seed: u64) {
     );
     let host = bus.as_host();
     assert!(host.snapshot("w1", "s0").await.is_err() && host.snapshot("w1", "s1").await.is_ok());
+}
+
+/// Erases a story on AWS, where a snapshot that was on its way reaches the topic after the first
+/// steps of the job. The seed chooses their number. Returns whether the snapshot followed the kill.
+///
+/// # Panics
+///
+/// Unless the consumer gets a kill last, and again from a replay of the latest.
+pub async fn erase_before_a_late_snapshot(seed: u64) -> bool {
+    let newsroom = Newsroom::new(Storage::Lagging, seed).await;
+    let late = Plan::new()
+        .next(Call::Publish, Fault::Late)
+        .next(Call::Publish, Fault::StopBefore);
+    newsroom.publish(0, late.clone()).await;
+    let bus = newsroom.bus(Arc::new(Plan::new()));
+    let job = bus.as_host().erasure_start("w1", "s0").await.unwrap();
+    for _ in 0..seed % 8 {
+        bus.job_step(&job.id).await.unwrap();
+        newsroom.clock.advance(Duration::from_secs(1));
+    }
+    let taken = newsroom.memory.taken();
+    let follows_kill = taken.iter().any(|it| is_kill_notice_id(it.message_id));
+    late.arrive().await;
+    assert_eq!(newsroom.memory.taken().len(), taken.len() + 1, "seed {seed}");
+    newsroom.finish(&job).await;
+    newsroom.check_kill_and_its_replay(Storage::Lagging, seed).await;
+    follows_kill
 }

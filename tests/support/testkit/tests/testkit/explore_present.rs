@@ -2,7 +2,7 @@
 
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::by_length;
-use storybus_testkit::simulation::present::{Storage, erase, replay_latest};
+use storybus_testkit::simulation::present::{Storage, erase, erase_before_a_late_snapshot, replay_latest};
 
 fn seeds() -> std::ops::Range<u64> {
     0..by_length(100, 3_000, 1_000_000)
@@ -39,4 +39,11 @@ fn an_erased_story_stays_erased_whatever_fails_and_is_sent_again() {
         run(erase(Storage::AtOnce, seed));
         run(erase(Storage::Lagging, seed));
     }
+}
+
+#[test]
+fn a_kill_that_a_late_snapshot_has_replaced_is_published_again() {
+    let seeds = 0..seeds().end / 5;
+    let after_the_kill = seeds.filter(|seed| run(erase_before_a_late_snapshot(*seed)));
+    assert!(after_the_kill.count() > 0, "no snapshot followed the kill");
 }
