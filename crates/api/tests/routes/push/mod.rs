@@ -24,7 +24,7 @@ use storybus_testkit::FakeClock;
 use storybus_testkit::clock::START;
 use storybus_testkit::executor::run;
 
-use crate::world::{Answer, Room, World, ask, note};
+use crate::world::{Answer, Room, USUAL_SEED, World, ask, note};
 
 const URL: &str = "https://cms.example/hook";
 const SECOND: Duration = Duration::from_secs(1);
@@ -162,7 +162,11 @@ struct Pushed {
 
 impl Pushed {
     fn new(script: impl Fn(u64, u64) -> Reply + Send + Sync + 'static) -> Self {
-        let mut world = World::on(FakeClock::new());
+        Self::seeded(USUAL_SEED, script)
+    }
+
+    fn seeded(seed: u64, script: impl Fn(u64, u64) -> Reply + Send + Sync + 'static) -> Self {
+        let mut world = World::seeded(FakeClock::new(), seed);
         let endpoint = Arc::new(Endpoint {
             clock: world.clock.clone(),
             script: Box::new(script),

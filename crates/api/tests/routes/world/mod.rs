@@ -23,6 +23,9 @@ pub(crate) use document::{Document, asyncapi, names, openapi};
 pub(crate) use sample::{note, snapshot};
 pub(crate) use stories::snapshot_of;
 
+/// The snapshots of answers have the ids that this seed gives.
+pub(crate) const USUAL_SEED: u64 = 7;
+
 /// A bus with one operator.
 pub(crate) struct World {
     pub(crate) clock: FakeClock,
@@ -69,14 +72,15 @@ impl Default for World {
 
 impl World {
     pub(crate) fn new() -> Self {
-        Self::on(FakeClock::automatic())
+        Self::seeded(FakeClock::automatic(), USUAL_SEED)
     }
 
-    pub(crate) fn on(clock: FakeClock) -> Self {
+    /// The seed decides the ids, the secrets and the jitter of the bus.
+    pub(crate) fn seeded(clock: FakeClock, seed: u64) -> Self {
         let memory = Memory::new(Arc::new(clock.clone()));
         let ports = Ports {
             clock: Arc::new(clock.clone()),
-            random: Arc::new(SeededRandom::new(7)),
+            random: Arc::new(SeededRandom::new(seed)),
             stores: memory.stores(),
             rates: Arc::new(MemoryRates::default()),
             hasher: Arc::new(PlainHasher),
