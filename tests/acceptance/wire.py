@@ -68,7 +68,13 @@ class WireProducer(WireClient):
         self.path, self.system_id = f"tenants/{created['tenant']}", created["system_ids"][0]
 
     def publish(self, message, headers=()):
-        return self.call("POST", f"{self.path}/messages", message, headers)
+        """Sends again after `bus.unavailable`, as a producer does: the machine may be busy."""
+        end = time.monotonic() + 60
+        while True:
+            answer = self.call("POST", f"{self.path}/messages", message, headers)
+            if answer.rules != ["bus.unavailable"] or time.monotonic() > end:
+                return answer
+            time.sleep(int(answer.headers["retry-after"]))
 
     def validate(self, message):
         return self.call("POST", f"{self.path}/validate", message)

@@ -8,6 +8,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use crate::bus::wait_for;
+
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     /// What came behind the last answer.
@@ -148,6 +150,14 @@ impl Client {
 
     pub(crate) fn publish(&mut self, envelope: &Value) -> Answer {
         self.post("/v1/jwt/messages", envelope)
+    }
+
+    /// Sends again after `503 bus.unavailable`, as a producer does. A bus gives that answer when a
+    /// publish has waited for a third of `--in-flight-seconds`, which happens on a busy machine.
+    pub(crate) fn publish_with_retries(&mut self, envelope: &Value) -> Answer {
+        wait_for("answer but bus.unavailable", || {
+            Some(self.publish(envelope)).filter(|answer| answer.rule() != "bus.unavailable")
+        })
     }
 
     /// Receives everything that is there and acknowledges it: the message ids in order.

@@ -58,7 +58,9 @@ fn a_publication_fails_when_asked_to() {
         assert_eq!((answer.status, answer.rule()), (503, "bus.publish_failed"));
     }
     assert_eq!(
-        bus.log_in(&first, "producer").publish(&message).status,
+        bus.log_in(&first, "producer")
+            .publish_with_retries(&message)
+            .status,
         202,
         "a first attempt again"
     );

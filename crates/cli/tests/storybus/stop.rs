@@ -137,7 +137,7 @@ fn killed_at_any_instant_it_keeps_what_it_answered() {
                 }
                 break;
             }
-            let answer = client.publish(&message);
+            let answer = client.publish_with_retries(&message);
             assert!(
                 matches!(answer.status, 200 | 202),
                 "a kill leaves nothing in flight: {answer:?}"
