@@ -22,6 +22,10 @@ test-aws: (ci "aws_tests")
 explore:
     STORYBUS_EXPLORE=whole just ci tests long_tests aws_tests
 
+# The jobs of the nightly workflow, or those that are named; takes hours. Run it for each release
+nightly *JOBS:
+    .ci/nightly {{ JOBS }}
+
 # The web console in Chromium, on one machine; needs Node.js 20
 test-console *FILES:
     cargo build --no-default-features
