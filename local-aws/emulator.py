@@ -6,6 +6,7 @@ The package control_plane adds throttles, delays, the recursion guard and the fa
 """
 
 import contextvars
+import gc
 import json
 import os
 import re
@@ -455,4 +456,5 @@ iam_actions._lambda_action = lambda_action
 
 if __name__ == "__main__":
     sys.argv = ["ministack"]
+    gc.set_threshold(50_000)  # it keeps all items in memory, and each collection would visit them
     app.main()

@@ -42,6 +42,8 @@ jobs:
       options: --init --privileged
     env:
       STORYBUS_CI_CACHE: /var/cache/storybus-ci
+      # Its files would not fit into GitHub's cache.
+      CARGO_INCREMENTAL: "0"
       STEPS: ${{ matrix.steps }}
     steps:
       - uses: actions/checkout@v5
@@ -52,8 +54,7 @@ jobs:
         with:
           path: /var/cache/storybus-ci
           key: ci-${{ strategy.job-index }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
-      # Every run has the same path, but other files: compile our own crates again.
-      - run: rm -f "$STORYBUS_CI_CACHE/checkout" && echo "$STEPS" | xargs .ci/run debian_packages
+      - run: echo "$STEPS" | xargs .ci/run debian_packages
       # Also after a failure, so that the run with the fix does not start cold.
       - if: ${{ !cancelled() && steps.cache.outputs.cache-hit != 'true' }}
         uses: actions/cache/save@v5

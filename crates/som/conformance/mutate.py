@@ -265,9 +265,9 @@ def main():
         else:
             cases.append((f'{n} from {base}', text(maker.broken(x)), None))
 
-    command = ['cargo', 'run', '--release', '-q', '-p', 'storybus-som', '--example', 'violations']
+    command = ['cargo', 'run', '-q', '--no-default-features', '--example', 'violations']  # with the tests' build
     run = lambda *args, **kw: subprocess.run([*command, *args], check=True, stdout=subprocess.PIPE, text=True, encoding='utf-8',
-                                             cwd=here, **kw).stdout
+                                             cwd=os.path.join(here, '..', '..', '..'), **kw).stdout
     known = set(run('--', '--rules').split())
     answers = run(input=''.join(t + '\n' for _, t, _ in cases)).splitlines()
     assert len(answers) == len(cases), (len(answers), len(cases))

@@ -52,6 +52,8 @@ pub(crate) fn shared_as(key: &str, endpoint: &str) -> SdkConfig {
         .behavior_version(BehaviorVersion::latest())
         .region(Region::new(REGION))
         .endpoint_url(endpoint)
+        // The default client would read all root certificates, for each of hundreds of clients.
+        .http_client(aws_smithy_http_client::Builder::new().build_http())
         .credentials_provider(aws_sdk_dynamodb::config::SharedCredentialsProvider::new(
             Credentials::new(key, "test", None, None, "tests"),
         ))
