@@ -330,3 +330,18 @@ def test_a_message_that_is_rebuilt_from_its_body_keeps_its_epoch_or_says_so(capl
     assert "made from a body" in caplog.text and "restored" not in caplog.text
     assert not inbox.handle(db, webhook(story(sequence_number=3)), print)
     assert "restored" in caplog.text
+
+
+def test_an_epoch_outlasts_its_message_within_a_bound():
+    db = sqlite3.connect(":memory:")
+    inbox.create_table(db)
+    assert inbox.handle(db, story(sequence_number=200), print)
+    forgotten, elsewhere, kept = (story(sequence_number=it).body for it in (2, 3, 1))
+    for body in (forgotten, kept, elsewhere):
+        Received(body, {"story_epoch": 7})
+    for number in range(100_000 - 2):
+        Received(f'{{"message_id": "{number}"}}', {"story_epoch": 7})
+    # A second bus delivers the same message without an epoch.
+    Received(elsewhere, {"receipt_handle": "h"})
+    applied = [inbox.handle(db, Received(it), print) for it in (forgotten, elsewhere, kept)]
+    assert applied == [False, False, True]

@@ -1,5 +1,6 @@
 // Messages: an envelope with the text that every attempt sends.
 
+import { rememberEpoch, rememberedEpoch } from "./epochs.js";
 import { InvalidMessageError } from "./errors.js";
 import { newId } from "./ids.js";
 import type { Envelope, OriginatingSystem, Payloads, StoryContext } from "./som.js";
@@ -173,9 +174,8 @@ export class Received extends Message {
     this.tracestate = text(delivery.tracestate);
     const epoch = String(delivery.story_epoch);
     this.storyEpoch = /^[0-9]{1,15}$/.test(epoch) ? Number(epoch) : 0;
-    if (this.storyEpoch) {
-      resetDeliveries.set(this.messageId, new WeakRef(this));
-      dropped.register(this, this.messageId);
+    if (this.storyEpoch || "receipt_handle" in delivery) {
+      rememberEpoch(this.messageId, this.storyEpoch);
     }
   }
 
@@ -191,16 +191,10 @@ export class Received extends Message {
   }
 }
 
-/** The snapshots with an epoch that this process holds, by their ids. */
-const resetDeliveries = new Map<string, WeakRef<Received>>();
-const dropped = new FinalizationRegistry((id: string) => {
-  if (!resetDeliveries.get(id)?.deref()) resetDeliveries.delete(id);
-});
-
 /** A message that a handler has rebuilt from its body has the epoch of its delivery. */
 export function storyEpochOf(message: Message): number {
   const own = message instanceof Received ? message.storyEpoch : 0;
-  return own || (resetDeliveries.get(message.messageId)?.deref()?.storyEpoch ?? 0);
+  return own || rememberedEpoch(message.messageId);
 }
 
 export function asMessage(content: MessageLike): Message {

@@ -225,3 +225,25 @@ test("a message that is rebuilt from its body keeps its epoch, or says so", asyn
   assert.match(warnings[0], /made from a body/);
   assert.match(warnings[1], /restored/);
 });
+
+test("an epoch outlasts its message, within a bound", async () => {
+  const own = new Inbox("desk", { logger: { warn() {} } });
+  const db = new Database(":memory:");
+  own.createTable(db);
+  const handle = (body) => own.handle(db, new Received(body), () => {});
+  const numbered = (number) => story("a", { sequence_number: number }).body;
+  const receiveOthers = (name) => {
+    for (let n = 0; n < 99_999; n++)
+      new Received(`{"message_id":"${name}${n}"}`, { story_epoch: 7 });
+  };
+  const [forgotten, elsewhere, kept] = [2, 3, 1].map(numbered);
+  assert(await handle(numbered(200)));
+  new Received(forgotten, { story_epoch: 7 });
+  receiveOthers("a");
+  for (const body of [elsewhere, kept]) new Received(body, { story_epoch: 7 });
+  receiveOthers("b");
+  // A second bus delivers the same message without an epoch.
+  new Received(elsewhere, { receipt_handle: "h" });
+  const applied = [await handle(forgotten), await handle(elsewhere), await handle(kept)];
+  assert.deepEqual(applied, [false, false, true]);
+});

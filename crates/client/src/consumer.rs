@@ -188,8 +188,7 @@ impl Consumer {
         let max_receives = max_receives.and_then(|value| value.to_str().ok()?.parse().ok());
         let message = |json: Box<RawValue>| {
             let received: ReceivedMessage<Box<RawValue>> = read(json.get().as_bytes())?;
-            let held =
-                (received.story_epoch).and_then(|epoch| HeldEpoch::new(received.envelope.get(), epoch));
+            let held = HeldEpoch::new(received.envelope.get(), received.story_epoch);
             Ok(Message {
                 max_receives,
                 received,

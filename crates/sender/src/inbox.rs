@@ -145,7 +145,8 @@ impl Inbox {
     /// Begins a transaction, records the message, runs the handler in it, and commits. After an error, a
     /// panic or a cancellation nothing is kept, so the retry is no duplicate.
     ///
-    /// It follows the reset of a story while the program holds the received message of this envelope.
+    /// It follows the reset of a story if this process has received the envelope: while the program holds
+    /// the message, and for the next 100,000 snapshots of stories that were reset.
     pub async fn handle<C: InboxConnection, T, E: From<sqlx::Error>>(
         &self,
         conn: &mut C,

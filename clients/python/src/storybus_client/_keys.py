@@ -4,8 +4,9 @@ import hashlib
 from collections import deque
 from typing import NamedTuple
 
+from ._epochs import remembered_epoch
 from ._errors import InvalidMessage
-from ._message import UUID_PATTERN, Message, Received, reset_deliveries
+from ._message import UUID_PATTERN, Message, Received
 from ._retry import log
 
 # JavaScript's largest exact integer: all libraries share the tables.
@@ -53,8 +54,7 @@ def story_epoch(message: Message) -> int:
     """A message that a handler has rebuilt from its body has the epoch of its delivery."""
     if isinstance(message, Received) and message.story_epoch:
         return message.story_epoch
-    delivery = reset_deliveries.get(message.message_id)
-    return delivery.story_epoch if delivery else 0
+    return remembered_epoch(message.message_id)
 
 
 def report_skipped_replay(message: Message) -> None:

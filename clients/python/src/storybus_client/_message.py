@@ -3,13 +3,13 @@
 import json
 import re
 import time
-import weakref
 from collections.abc import Mapping
 from datetime import datetime, timedelta, timezone
 from typing import Any, TypeAlias, cast, get_args
 from uuid import UUID
 
 from . import som
+from ._epochs import remember_epoch
 from ._errors import InvalidMessage
 from ._ids import new_id
 from ._text import decode, parse_json
@@ -178,12 +178,8 @@ class Received(Message):
         epoch = str(delivery.get("story_epoch"))
         #: Grows with each reset of a snapshot's story, from 0. It orders before `sequence_number`.
         self.story_epoch: int = int(epoch) if _EPOCH.fullmatch(epoch) else 0
-        if self.story_epoch:
-            reset_deliveries[self.message_id] = self
-
-
-#: The snapshots with an epoch that this process holds, by their ids.
-reset_deliveries: weakref.WeakValueDictionary[str, Received] = weakref.WeakValueDictionary()
+        if self.story_epoch or "receipt_handle" in delivery:
+            remember_epoch(self.message_id, self.story_epoch)
 
 
 def as_message(content: MessageLike) -> Message:
