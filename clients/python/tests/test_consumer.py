@@ -112,6 +112,33 @@ Consumer().run(lambda _: (signal.raise_signal({int(number)}), print("finished"))
     assert bus.consumer.pull() == [it.envelope for it in messages[1:]]
 
 
+@pytest.mark.parametrize(
+    "start",
+    [
+        "Consumer().run(handle, max_messages=10)",
+        "asyncio.run(AsyncConsumer().run(handle_async, max_messages=10))",
+    ],
+    ids=["blocking", "asyncio"],
+)
+def test_an_exit_in_a_signal_handler_acknowledges_what_is_handled(bus, storybus_env, start):
+    storybus_env(bus.consumer)
+    publish(bus, messages := snapshots(8))
+    script = f"""
+import asyncio, signal, sys
+from storybus_client import AsyncConsumer, Consumer
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+def handle(message):
+    if message.payload["sequence_number"] == 6:
+        signal.raise_signal(signal.SIGTERM)
+async def handle_async(message):
+    handle(message)
+{start}
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, timeout=50)
+    assert done.returncode == 0, done.stderr
+    assert bus.consumer.pull() == [it.envelope for it in messages[5:]]
+
+
 def test_an_async_handler_is_not_acknowledged_unrun(bus):
     publish(bus, [message := story()])
 

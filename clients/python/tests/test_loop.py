@@ -1,6 +1,7 @@
 """The loop against a queue that counts receives, on a simulated clock."""
 
 import asyncio
+import contextlib
 import json
 import math
 import os
@@ -27,6 +28,7 @@ class Fifo(Scripted):
         self.entries = [SimpleNamespace(message=it, count=0, until=0, handle="") for it in messages]
         self.max_receives, self.dead, self.done, self.polls = max_receives, [], [], 0
         self.reasons, self.expired, self.round_trip, self.away = [], [], 0.01, (0, 0)
+        self._settled = asyncio.Event()
         self.consumer, self.broken = AsyncConsumer(**self.options("c1")), None
 
     async def _answer(self, request):
@@ -40,7 +42,9 @@ class Fifo(Scripted):
             end = now() + int(request.url.params["wait"])
             while not (listed := self._take(request.url.params)) and now() < end:
                 ends = [it.until - now() for it in self.entries if it.until > now()]
-                await asyncio.sleep(max(min([0.5, *ends]), 0.001))
+                with contextlib.suppress(asyncio.TimeoutError):
+                    seconds = max(min([end - now(), *ends]), 0.001)
+                    await asyncio.wait_for(self._settled.wait(), seconds)
             self.polls -= 1
             headers = {"storybus-max-receives": str(self.max_receives)}
             return httpx.Response(200, json={"messages": listed}, headers=headers)
@@ -56,6 +60,8 @@ class Fifo(Scripted):
             else:
                 self._remove(entry, self.dead if "reason" in body else self.done)
                 self.reasons += filter(None, [body.get("reason")])
+        self._settled.set()
+        self._settled = asyncio.Event()
         return httpx.Response(200, json={"ok": []})
 
     def _remove(self, entry, place):
@@ -321,12 +327,71 @@ def acks(queue):
 
 
 @pytest.mark.parametrize(("stories", "length"), [(201, 1), (1, 201)])
-def test_the_messages_of_a_receive_are_acknowledged_together(stories, length):
+@pytest.mark.parametrize("returned", [0, 9], ids=["new", "after a deployment"])
+def test_the_messages_of_a_receive_are_acknowledged_together(stories, length, returned):
     queue = Fifo(stories, length)
+    for entry in queue.entries[:returned]:
+        entry.count = 1
     queue.round_trip = 0.3
     seconds = queue.drain(lambda _: asyncio.sleep(0), max_messages=10)
     assert acks(queue) == [1] + [10] * 20
     assert seconds / 0.3 / 201 < 0.15
+
+
+def test_a_failure_turns_batches_off_only_until_the_next_success(caplog):
+    queue = Fifo(22)
+
+    async def handler(message):
+        if label(message) == "10-1" and message.receive_count == 1:
+            raise OSError
+
+    queue.drain(handler, max_messages=10)
+    assert acks(queue) == [1, 9, 1, 10, 1]
+
+
+def test_an_extension_also_covers_the_handled_messages_of_its_story():
+    """Otherwise a late acknowledgment could fail for those, and succeed for later ones."""
+    queue = Fifo(1, 11)
+    queue.drain(lambda _: asyncio.sleep(0.3), max_messages=10, visibility=4)
+    unacknowledged, extensions = [f"0-{number}/1" for number in range(1, 12)], 0
+    for request in (it for it in queue.requests if it.method == "POST"):
+        handles = json.loads(request.content)["receipt_handles"]
+        if request.url.path.endswith("/ack"):
+            del unacknowledged[: len(handles)]
+        else:
+            assert handles == unacknowledged
+            extensions += 1
+    assert extensions
+
+
+def test_a_message_that_has_failed_here_is_no_suspect_and_holds_up_no_other(caplog):
+    queue, times = Fifo(2, max_receives=2), []
+    queue.entries[1].until = 45
+
+    async def handler(message):
+        times.append(round(now()))
+        if label(message) == "0-1":
+            await asyncio.sleep(10)
+            raise OSError
+
+    queue.drain(handler, concurrency=2)
+    assert times == [0, 40, 45]
+
+
+@pytest.mark.parametrize(("has_failure", "receives"), [(False, [4, 4, 4]), (True, [3, 3, 3])])
+def test_a_worn_story_is_received_singly_unless_handlers_fail(has_failure, receives, caplog):
+    queue, seen = Fifo(3, 3), []
+    for entry in queue.entries[6:]:
+        entry.count, entry.until = 2, 5
+
+    async def handler(message):
+        if has_failure and label(message) == "0-1" and message.receive_count == 1:
+            raise OSError
+        if label(message).startswith("2-"):
+            seen.append(message.receive_count)
+
+    queue.drain(handler, max_messages=10)
+    assert seen == receives
 
 
 @pytest.mark.parametrize("event", ["hang", "failure", "reject", "stop"])

@@ -3,8 +3,9 @@
 import type { Connection } from "./connection.js";
 import { Reject } from "./errors.js";
 import { callHandler, type Handler } from "./handler.js";
+import type { Delivery, HeldStory } from "./held.js";
 import { Latest } from "./latest.js";
-import { type Delivery, MOST_HANDLES, Queue } from "./queue.js";
+import { MOST_HANDLES, Queue } from "./queue.js";
 import type { RunSettings } from "./run-options.js";
 import { byFailure, Schedule } from "./schedule.js";
 import { classOf, reasonOf } from "./text.js";
@@ -58,11 +59,13 @@ export class Loop {
   readonly #workers: Tasks = new Map();
   /** By story, for messages that are settled without a handler. */
   readonly #returns: Tasks = new Map();
+  /** By story, while a suspect gets its own visibility timeout. */
+  readonly #spreads: Tasks = new Map();
   readonly #calls = new Set<Promise<void>>();
   readonly #slow = new Map<Delivery, string>();
   #acknowledging = 0;
-  /** Handled messages whose acknowledgment waits, and until when. */
-  readonly #handled: Delivery[] = [];
+  /** The story of each handled message whose acknowledgment waits, and until when. */
+  readonly #handled: HeldStory[] = [];
   #ackAt = Infinity;
   #error: unknown;
   #wake = () => {};
@@ -117,22 +120,24 @@ export class Loop {
     const returned = this.#queue.returnAll(this.#close.signal);
     await waitAtMost(STOP_MS, returned);
     this.#close.abort(this.#stopped);
-    await Promise.all([settled, returned, ...this.#background.values()]);
+    await Promise.all([settled, returned, ...this.#background.values(), ...this.#spreads.values()]);
     if (this.#error) throw this.#error;
   }
 
   #dispatch(): void {
     const now = performance.now();
     if (now >= this.#ackAt) this.#ackInBackground();
-    const [ready, waiting]: [Delivery[], Delivery[]] = [[], []];
-    for (const [story, [first]] of this.#queue.held) {
-      if (this.#workers.has(story) || this.#returns.has(story)) continue;
-      const step = this.#schedule.nextStep(first, now);
-      if (step === "handle") ready.push(first);
-      else if (step === "wait") waiting.push(first);
-      else if (step === "forget") this.#queue.held.delete(story);
+    const ready: HeldStory[] = [];
+    const waiting: HeldStory[] = [];
+    for (const [id, story] of this.#queue.held) {
+      if (this.#workers.has(id) || this.#returns.has(id) || this.#spreads.has(id)) continue;
+      const step = this.#schedule.nextStep(story, now);
+      if (step === "handle") ready.push(story);
+      else if (step === "wait") waiting.push(story);
+      else if (step === "forget") this.#queue.forget(story);
+      else if (step === "spread") this.#spawn(this.#spreads, id, this.#spread(story));
       else if (this.#returns.size < MOST_RETURNS)
-        this.#spawn(this.#returns, story, this.#return(first));
+        this.#spawn(this.#returns, id, this.#return(story));
     }
     if (this.#queue.postponed.length > 0 && !this.#schedule.isFailing && !this.#returns.has(null)) {
       const delayMs = this.settings.delayMsAfter(Math.max(this.#queue.maxReceives - 1, 1));
@@ -142,11 +147,11 @@ export class Loop {
     // The next receive runs at the same time as an acknowledgement. The next handler does not.
     const free = this.settings.concurrency - this.#workers.size;
     const wanted = Math.min(
-      free + this.#acknowledging - ready.length,
+      free + this.#acknowledging - ready.length - this.#spreads.size,
       this.#schedule.mostReceives(now),
     );
     if (free > ready.length) ready.push(...this.#schedule.takeProbe(waiting, now));
-    for (const it of ready.slice(0, free)) this.#spawn(this.#workers, it.story, this.#handle(it));
+    for (const it of ready.slice(0, free)) this.#spawn(this.#workers, it.id, this.#handle(it));
     while (this.#receives.size < wanted)
       this.#spawn(this.#receives, { began: now }, this.#receive());
   }
@@ -168,44 +173,52 @@ export class Loop {
   async #receive(): Promise<void> {
     const [schedule, most] = [this.#schedule, this.#schedule.batchSize(performance.now())];
     // While everything fails here, the waiting receive of another process goes first.
-    const deliveries = await this.#queue.receive(most, !schedule.isFailing, this.#stop.signal);
-    const [[oldest], now] = [this.#receives.keys(), performance.now()];
-    schedule.received(deliveries, oldest?.began ?? now, now);
+    const stories = await this.#queue.receive(most, !schedule.isFailing, this.#stop.signal);
+    const now = performance.now();
+    const began = [...this.#receives.keys()].map((it) => it.began);
+    schedule.received(stories, began, now);
     // One at a time, so that the pause begins before more of them have used their last receive.
-    const due = deliveries.length + this.#workers.size === 0 && schedule.nextToRelease(now);
+    const due = stories.length + this.#workers.size === 0 && schedule.nextToRelease(now);
     if (due) await this.#return(due);
   }
 
-  async #handle(delivery: Delivery): Promise<void> {
-    const [{ message }, { dropOutdated }, { signal }] = [delivery, this.settings, this.#stop];
+  async #spread(story: HeldStory): Promise<void> {
+    story.offsetMs = this.#schedule.nextOffsetMs();
+    await this.#queue.extend([story], this.#close.signal);
+  }
+
+  async #handle(story: HeldStory): Promise<void> {
+    const { message } = story.first;
+    const { dropOutdated } = this.settings;
+    const { signal } = this.#stop;
     try {
       if (!(dropOutdated && (await this.#latest.isOutdated(message, signal)))) {
         signal.throwIfAborted();
-        await this.#call(delivery);
+        await this.#call(story.first);
         if (dropOutdated) this.#latest.noteHandled(message);
       }
     } catch (error) {
       if (error === this.#stopped) return;
-      if (!(error instanceof Reject)) return this.#retry(delivery, error);
+      if (!(error instanceof Reject)) return this.#retry(story, error);
       const reason = asReason(error.message) || "rejected by the consumer";
-      return this.#reject(delivery, reason);
+      return this.#reject(story, reason);
     }
-    return this.#noteHandled(delivery);
+    return this.#noteHandled(story);
   }
 
-  /** Acknowledges the message, unless that can wait for others of its receive. */
-  async #noteHandled(delivery: Delivery): Promise<void> {
-    const overlap = Number(this.#queue.storyOf(delivery).length <= 1);
-    this.#queue.forget([delivery]);
-    const hasRoom = this.#handled.push(delivery) < MOST_HANDLES;
-    if (hasRoom && !this.#stop.signal.aborted && this.#schedule.canAckLater(delivery)) {
-      // Its visibility timeout is not extended any more.
+  /** Acknowledges the story's first message, unless that can wait for others of its receive. */
+  async #noteHandled(story: HeldStory): Promise<void> {
+    story.handled.push(this.#queue.takeFirst(story));
+    const hasRoom = this.#handled.push(story) < MOST_HANDLES;
+    if (hasRoom && !this.#stop.signal.aborted && this.#schedule.canAckLater(story)) {
+      // After the story's last message, its visibility timeout is not extended any more.
       const now = performance.now();
-      this.#ackAt = Math.min(this.#ackAt, now + Math.min(ACK_MS, (delivery.hiddenUntil - now) / 3));
+      this.#ackAt = Math.min(this.#ackAt, now + Math.min(ACK_MS, (story.hiddenUntil - now) / 3));
       return;
     }
+    const overlap = Number(!this.#queue.isHeld(story));
     this.#acknowledging += overlap;
-    const settled = this.#ackHandled(delivery.story);
+    const settled = this.#ackHandled();
     this.#wake();
     await settled;
     this.#acknowledging -= overlap;
@@ -215,16 +228,9 @@ export class Loop {
     if (this.#handled.length > 0) this.#spawn(this.#returns, {}, this.#ackHandled());
   }
 
-  /** If that fails, the messages come again, so the rest of their stories returns too. */
-  async #ackHandled(ownStory?: string): Promise<void> {
-    const handled = this.#handled.splice(0);
+  #ackHandled(): Promise<void> {
     this.#ackAt = Infinity;
-    if (await this.#queue.settle("ack", handled, {}, this.#close.signal)) return;
-    for (const { story, batch } of handled) {
-      const [next] = this.#queue.held.get(story) ?? [];
-      const isFree = story === ownStory || !this.#workers.has(story);
-      if (next && isFree && batch.includes(next)) await this.#return(next);
-    }
+    return this.#queue.ack([...new Set(this.#handled.splice(0))], this.#close.signal);
   }
 
   async #call(delivery: Delivery): Promise<void> {
@@ -250,7 +256,8 @@ export class Loop {
     this.#schedule.succeeded(began, performance.now());
   }
 
-  async #retry(delivery: Delivery, error: unknown): Promise<void> {
+  async #retry(story: HeldStory, error: unknown): Promise<void> {
+    const delivery = story.first;
     const [{ logger }, wasPaused] = [this.connection, this.#schedule.isPaused];
     const text = this.settings.sendErrorText ? `: ${reasonOf(error)}` : "";
     const reason = asReason(`the handler failed: ${classOf(error)}${text}`);
@@ -260,29 +267,20 @@ export class Loop {
       step
     ];
     logger.warn(`storybus: ${delivery.message.messageId} failed, and ${outcome}`, error);
-    if (step === "return") await this.#return(delivery);
-    else if (step === "reject") await this.#reject(delivery, reason);
-    else if (step === "postpone")
-      await this.#queue.postpone(this.#queue.storyOf(delivery), this.#close.signal);
+    if (step === "return") await this.#return(story);
+    else if (step === "reject") await this.#reject(story, reason);
+    else if (step === "postpone") await this.#queue.postpone(story, this.#close.signal);
     if (this.#schedule.isPaused && !wasPaused) logger.warn(`storybus: ${PAUSED}`);
   }
 
-  async #return(delivery: Delivery): Promise<void> {
+  async #return(story: HeldStory): Promise<void> {
     if (this.#handled.length > 0) await this.#ackHandled();
-    const [story, delay] = [this.#queue.storyOf(delivery), delayOf(delivery)];
-    await this.#queue.settle("nack", story, { delay_seconds: delay }, this.#close.signal);
+    await this.#queue.nack([story], delayOf(story.first), this.#close.signal);
   }
 
-  async #reject(delivery: Delivery, reason: string): Promise<void> {
+  async #reject(story: HeldStory, reason: string): Promise<void> {
     if (this.#handled.length > 0) await this.#ackHandled();
-    const [, next] = this.#queue.storyOf(delivery);
-    const isSettled = await this.#queue.settle(
-      "reject",
-      [delivery],
-      { reason },
-      this.#close.signal,
-    );
-    if (!isSettled && next) await this.#return(next);
+    await this.#queue.reject(story, reason, this.#close.signal);
   }
 }
 

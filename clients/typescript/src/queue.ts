@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import type { Connection } from "./connection.js";
+import { type Delivery, HeldStory } from "./held.js";
 import { Received } from "./message.js";
 import { foreignAnswer, Retries, Temporary } from "./retry.js";
 import { type Members, reasonOf } from "./text.js";
@@ -9,7 +10,7 @@ import { type Signal, sleep, within } from "./waiting.js";
 
 export const PATH = "tenants/{workspace}/consumers/{client}/";
 
-const WAIT_SECONDS = 20;
+export const WAIT_SECONDS = 20;
 export const MOST_HANDLES = 10;
 // One after the other, the requests for 1,000 kept messages outlast their timeout on a slow bus.
 const MOST_EXTENSIONS = 8;
@@ -17,32 +18,11 @@ const MOST_EXTENSIONS = 8;
 const [POSTPONED_SECONDS, MOST_POSTPONED] = [3600, 50_000];
 // On AWS a receive goes on for this long after its client has left, and may take messages.
 const LONGEST_REQUEST_MS = 30_000;
+const LONGEST_VISIBILITY_MS = 43_200_000;
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
 
-/** A message from its receive until it is settled. */
-export interface Delivery {
-  readonly handle: string;
-  readonly message: Received;
-  /** What the bus says about it. */
-  readonly entry: Members;
-  /** Its `correlation_id`. */
-  readonly story: string;
-  readonly receives: number;
-  readonly receivedAt: number;
-  hiddenUntil: number;
-  /** If its handler has failed: the reason for a dead letter, when, and the end of its delay. */
-  failure?: string;
-  failedAt: number;
-  dueAt: number;
-  extension?: Promise<unknown>;
-  /** The messages of its receive. */
-  batch: readonly Delivery[];
-}
-
-export type HeldStory = [Delivery, ...Delivery[]];
-
 export class Queue {
-  /** The messages that are not settled, in order, by their `correlation_id`. */
+  /** The stories with messages that are not handled yet, by their `correlation_id`. */
   readonly held = new Map<string, HeldStory>();
   maxReceives = 5;
   /** Why the last receive has failed. */
@@ -59,18 +39,26 @@ export class Queue {
   ) {}
 
   /** Retries without a limit. A repeated receive gets the messages of the lost one. */
-  async receive(most: number, mayWait: boolean, signal: Signal): Promise<Delivery[]> {
+  async receive(most: number, mayWait: boolean, signal: Signal): Promise<HeldStory[]> {
     const retries = new Retries(this.connection.logger, signal);
-    const received = await retries.run(() => this.#receiveOnce(most, mayWait, signal));
-    // The visibility timeout may have begun with the lost answer.
-    const lost = retries.failures > 0 ? await this.#extend(received, signal) : [];
-    const deliveries = received.filter((it) => !lost.includes(it.story));
-    for (const it of deliveries) it.batch = deliveries;
-    // SQS hands out a story's first message again while later ones are still hidden here.
-    for (const { story } of deliveries) {
-      this.held.set(story, deliveries.filter((it) => it.story === story) as HeldStory);
+    const deliveries = await retries.run(() => this.#receiveOnce(most, mayWait, signal));
+    const now = performance.now();
+    const byId = new Map<string, HeldStory>();
+    for (const delivery of deliveries) {
+      const id = delivery.message.correlationId.toLowerCase();
+      const story = byId.get(id) ?? new HeldStory(id, [], now, now + this.visibilityMs);
+      story.waiting.push(delivery);
+      byId.set(id, story);
     }
-    return deliveries;
+    // The visibility timeout may have begun with the lost answer.
+    const lost = retries.failures > 0 ? await this.extend([...byId.values()], signal) : [];
+    const stories = [...byId.values()].filter((it) => !lost.includes(it));
+    for (const story of stories) {
+      story.batch = stories;
+      // SQS hands out a story's first message again while later ones are still hidden here.
+      this.held.set(story.id, story);
+    }
+    return stories;
   }
 
   async #receiveOnce(most: number, mayWait: boolean, signal: Signal): Promise<Delivery[]> {
@@ -86,7 +74,7 @@ export class Queue {
       const listed = answer.members.messages;
       if (!Array.isArray(listed)) throw foreignAnswer();
       this.maxReceives = Number(answer.headers.get("storybus-max-receives")) || this.maxReceives;
-      deliveries = envelopesIn(answer.text).map((text, n) => this.#delivery(text, listed[n]));
+      deliveries = envelopesIn(answer.text).map((text, n) => deliveryOf(text, listed[n]));
     } catch (error) {
       if (error instanceof Temporary) this.failure = error.message;
       this.#interrupted.push({ id: attempt.id, until: performance.now() + LONGEST_REQUEST_MS });
@@ -101,71 +89,121 @@ export class Queue {
     return deliveries;
   }
 
-  #delivery(text: string, { envelope: _, ...entry }: Members): Delivery {
-    const [message, now] = [new Received(text, entry), performance.now()];
-    return {
-      handle: String(entry.receipt_handle),
-      message,
-      entry,
-      story: message.correlationId.toLowerCase(),
-      receives: message.receiveCount ?? 1,
-      receivedAt: now,
-      hiddenUntil: now + this.visibilityMs,
-      failedAt: -1,
-      dueAt: 0,
-      batch: [],
-    };
-  }
-
-  isHeld(delivery: Delivery): boolean {
-    return this.storyOf(delivery).length > 0;
+  isHeld(story: HeldStory): boolean {
+    return this.held.get(story.id) === story;
   }
 
   isLastReceive(delivery: Delivery): boolean {
     return delivery.receives >= this.maxReceives;
   }
 
-  /** The held messages whose handler has failed. */
-  failed(): Delivery[] {
-    return [...this.held.values()].map(([first]) => first).filter((it) => it.failure);
+  /** The held stories whose first message has failed. */
+  failed(): HeldStory[] {
+    return [...this.held.values()].filter((it) => it.first.failure);
   }
 
-  /** The message and those that were received behind it. */
-  storyOf(delivery: Delivery): Delivery[] {
-    const story = this.held.get(delivery.story);
-    return story?.includes(delivery) ? [...story] : [];
+  forget(story: HeldStory): void {
+    if (this.isHeld(story)) this.held.delete(story.id);
   }
 
-  forget(deliveries: Delivery[]): void {
-    for (const delivery of deliveries.filter((it) => this.isHeld(it))) {
-      const rest = this.storyOf(delivery).filter((it) => it !== delivery);
-      if (rest.length > 0) this.held.set(delivery.story, rest as HeldStory);
-      else this.held.delete(delivery.story);
-    }
+  /** Takes the story's first message out of those that wait. */
+  takeFirst(story: HeldStory): Delivery {
+    if (story.waiting.length === 1) this.forget(story);
+    return story.waiting.shift() as Delivery;
   }
 
   /** Extends the visibility timeouts, and rejects when the signal aborts. */
   async keepHidden(signal: AbortSignal): Promise<never> {
+    const left = (it: HeldStory) => it.hiddenUntil - it.offsetMs - performance.now();
     for (const ms = this.visibilityMs; ; ) {
-      const ends = [...this.held.values()].map(([it]) => it.hiddenUntil - performance.now());
-      await sleep(Math.max(Math.min(ms, ...ends) - (ms * 2) / 3, ms / 20), signal);
-      const due = this.#requests(performance.now() + (ms * 5) / 6).values();
+      const least = Math.min(ms, ...[...this.held.values()].map(left));
+      await sleep(Math.max(least - (ms * 2) / 3, ms / 20), signal);
+      const due = portions([...this.held.values()].filter((it) => left(it) < (ms * 5) / 6));
       const extendEach = async () => {
-        for (const portion of due) {
+        for (let portion = due.shift(); portion; portion = due.shift()) {
           const open = portion.filter((it) => this.isHeld(it));
-          const extension = this.#extend(open, signal);
-          for (const delivery of open) delivery.extension = extension;
-          await extension;
+          await this.extend(open, signal);
         }
       };
-      await Promise.all(Array.from({ length: MOST_EXTENSIONS }, extendEach));
+      await Promise.all(Array.from({ length: Math.min(due.length, MOST_EXTENSIONS) }, extendEach));
     }
   }
 
-  async postpone(deliveries: Delivery[], signal: Signal): Promise<void> {
-    await this.settle("nack", deliveries, { delay_seconds: POSTPONED_SECONDS }, signal);
-    if (this.postponed.length < MOST_POSTPONED)
-      this.postponed.push(...deliveries.map((it) => it.handle));
+  /** One request, for stories with one offset. Forgets and returns those that it has lost. */
+  extend(stories: HeldStory[], signal: Signal): Promise<HeldStory[]> {
+    const extension = this.#extend(stories, signal);
+    for (const story of stories) story.extension = extension;
+    return extension;
+  }
+
+  async #extend(stories: HeldStory[], outer: Signal): Promise<HeldStory[]> {
+    const [one] = stories;
+    if (!one) return [];
+    const { logger } = this.connection;
+    const began = performance.now();
+    const ms = Math.min(this.visibilityMs + one.offsetMs, LONGEST_VISIBILITY_MS);
+    const handles = stories.map((it) => handlesOf(it.unsettled));
+    try {
+      const late = () => new Temporary("no answer in time");
+      const failed = await within(this.visibilityMs / 3, late, outer, (signal) =>
+        this.#post("nack", handles.flat(), { delay_seconds: ms / 1000 }, signal),
+      );
+      for (const story of stories) story.hiddenUntil = began + ms;
+      const lost = stories.filter((_, place) => handles[place]?.some((it) => failed.has(it)));
+      for (const story of lost.filter((it) => this.isHeld(it))) {
+        logger.warn(`storybus: ${story.first.message.messageId} is visible again`);
+        this.forget(story);
+      }
+      return lost;
+    } catch (error) {
+      if (outer?.aborted) return [];
+      logger.warn(`storybus: the visibility timeout is not extended: ${reasonOf(error)}`);
+      return [];
+    }
+  }
+
+  /**
+   * Acknowledges the handled messages of these stories, after their earlier ones. If a message
+   * comes again, the later ones of its story must too, or the story would end with that message.
+   */
+  ack(stories: HeldStory[], signal: Signal): Promise<void> {
+    const parts = stories.map((story) => ({ story, handles: handlesOf(story.handled.splice(0)) }));
+    const earlier = Promise.all(stories.flatMap((it) => [it.ack, it.extension]));
+    const ack = earlier.then(async () => {
+      const open = parts.filter(({ story }) => !story.mustReturn);
+      const all = open.flatMap((it) => it.handles);
+      const failed = await this.#settle("ack", all, {}, signal);
+      for (const { story, handles } of open) {
+        if (handles.some((it) => failed.includes(it))) story.mustReturn = true;
+      }
+    });
+    for (const story of stories) story.ack = ack;
+    return ack;
+  }
+
+  /** Makes the story's first message a dead letter, after the acknowledgments before it. */
+  async reject(story: HeldStory, reason: string | undefined, signal: Signal): Promise<void> {
+    await story.ack;
+    if (story.mustReturn) return;
+    const { handle } = this.takeFirst(story);
+    await story.extension;
+    const failed = await this.#settle("reject", [handle], { reason }, signal);
+    if (failed.length > 0) story.mustReturn = true;
+  }
+
+  /** Returns the waiting messages of these stories to the bus. */
+  async nack(stories: HeldStory[], seconds: number, signal: Signal): Promise<void> {
+    const held = stories.filter((it) => this.isHeld(it));
+    for (const story of held) this.forget(story);
+    // An extension that arrived after the nack would replace its delay.
+    await Promise.all(held.map((it) => it.extension));
+    const handles = held.flatMap((it) => handlesOf(it.waiting));
+    await this.#settle("nack", handles, { delay_seconds: seconds }, signal);
+  }
+
+  async postpone(story: HeldStory, signal: Signal): Promise<void> {
+    await this.nack([story], POSTPONED_SECONDS, signal);
+    if (this.postponed.length < MOST_POSTPONED) this.postponed.push(...handlesOf(story.waiting));
   }
 
   /** If this fails, they only come later. */
@@ -179,90 +217,70 @@ export class Queue {
 
   /** A message that has failed at its last receive cannot come again, so it gets a reason. */
   async returnAll(signal: AbortSignal): Promise<void> {
-    const spent = this.failed().filter((it) => this.isLastReceive(it));
-    const stories = spent.map((it) => this.storyOf(it) as HeldStory);
-    for (const { story } of spent) this.held.delete(story);
-    const settle = (verb: string, deliveries: Delivery[], members: Members) =>
-      signal.aborted || this.settle(verb, deliveries, members, signal);
-    for (const it of this.#requests(Infinity)) await settle("nack", it, { delay_seconds: 0 });
+    const spent = new Set(this.failed().filter((it) => this.isLastReceive(it.first)));
+    const others = [...this.held.values()].filter((it) => !spent.has(it));
+    for (const portion of portions(others)) await this.nack(portion, 0, signal);
     await this.recallPostponed(0, signal);
-    for (const [first, ...rest] of stories) {
-      await settle("reject", [first], { reason: first.failure });
-      await settle("nack", rest, { delay_seconds: 0 });
+    for (const story of spent) {
+      if (signal.aborted) return;
+      await this.reject(story, story.first.failure, signal);
+      await this.nack([story], 0, signal);
     }
   }
 
-  /** The held messages in portions for one request, each with whole stories. */
-  #requests(hiddenBefore: number): Delivery[][] {
-    const portions: Delivery[][] = [];
-    for (const story of this.held.values()) {
-      if (story[0].hiddenUntil >= hiddenBefore) continue;
-      const last = portions.at(-1);
-      if (last && last.length + story.length <= MOST_HANDLES) last.push(...story);
-      else portions.push([...story]);
-    }
-    return portions;
-  }
-
-  /** Forgets the stories that another process may have, and returns their ids. */
-  async #extend(deliveries: Delivery[], outer: Signal): Promise<string[]> {
-    if (deliveries.length === 0) return [];
-    const [began, ms, { logger }] = [performance.now(), this.visibilityMs, this.connection];
-    try {
-      const late = () => new Temporary("no answer in time");
-      const handles = deliveries.map((it) => it.handle);
-      const failed = await within(ms / 3, late, outer, (signal) =>
-        this.#post("nack", handles, { delay_seconds: ms / 1000 }, signal),
-      );
-      for (const delivery of deliveries) delivery.hiddenUntil = began + ms;
-      const lost = deliveries.filter((it) =>
-        failed.some((one) => one.receipt_handle === it.handle),
-      );
-      for (const delivery of lost.filter((it) => this.isHeld(it))) {
-        logger.warn(`storybus: ${delivery.message.messageId} is visible again`);
-        this.held.delete(delivery.story);
-      }
-      return lost.map((it) => it.story);
-    } catch (error) {
-      if (outer?.aborted) return [];
-      logger.warn(`storybus: the visibility timeout is not extended: ${reasonOf(error)}`);
-      return [];
-    }
-  }
-
-  /** Whether the bus settled them all. Otherwise they come again. */
-  async settle(verb: string, deliveries: Delivery[], members: Members, signal: Signal) {
-    if (deliveries.length === 0) return true;
-    this.forget(deliveries);
-    const handles = deliveries.map((it) => it.handle);
-    // An extension that arrived after a nack would replace its delay.
-    await Promise.all(deliveries.map((it) => it.extension));
+  /** The handles that the bus has not settled. Their messages come again. */
+  async #settle(verb: string, handles: string[], members: Members, signal: Signal) {
+    if (handles.length === 0 || signal?.aborted) return handles;
+    let unsettled = handles;
     let reason = "the visibility timeout was over";
     try {
-      const isSettled = await this.connection.retries(signal).run(async () => {
+      unsettled = await this.connection.retries(signal).run(async () => {
         const failed = await this.#post(verb, handles, members, signal);
-        if (failed.some(({ rule }) => rule === "message.not_archived")) {
+        if ([...failed.values()].includes("message.not_archived")) {
           throw new Temporary("the message is too new to be rejected");
         }
-        return failed.length === 0;
+        return [...failed.keys()];
       });
-      if (isSettled) return true;
+      if (unsettled.length === 0) return [];
     } catch (error) {
       reason = reasonOf(error);
     }
     this.connection.logger.warn(`storybus: ${verb} failed, so the message comes again: ${reason}`);
-    return false;
+    return unsettled;
   }
 
-  /** The handles that failed. */
+  /** The rule for each handle that failed. */
   async #post(verb: string, handles: string[], members: Members, signal: Signal) {
     const body = JSON.stringify({ receipt_handles: handles, ...members });
     const began = performance.now();
     const answer = (await this.connection.request(PATH + verb, { body, signal })).members;
     this.roundTripMs = performance.now() - began;
     if (!answer.ok) throw foreignAnswer();
-    return (answer.failed ?? []) as { receipt_handle: string; rule: string }[];
+    const failed = (answer.failed ?? []) as { receipt_handle: string; rule: string }[];
+    return new Map(failed.map((it) => [it.receipt_handle, it.rule]));
   }
+}
+
+function deliveryOf(text: string, { envelope: _, ...entry }: Members): Delivery {
+  const message = new Received(text, entry);
+  const receives = message.receiveCount ?? 1;
+  return { handle: String(entry.receipt_handle), message, entry, receives, failedAt: -1, dueAt: 0 };
+}
+
+function handlesOf(deliveries: Delivery[]): string[] {
+  return deliveries.map((it) => it.handle);
+}
+
+/** Portions for one request each, with whole stories of one offset. */
+function portions(stories: HeldStory[]): HeldStory[][] {
+  const result: HeldStory[][] = [];
+  for (const story of stories.toSorted((a, b) => a.offsetMs - b.offsetMs)) {
+    const last = result.at(-1);
+    const count = [...(last ?? []), story].flatMap((it) => it.unsettled).length;
+    if (last?.[0]?.offsetMs === story.offsetMs && count <= MOST_HANDLES) last.push(story);
+    else result.push([story]);
+  }
+  return result;
 }
 
 /** The text of each envelope in `{"messages": [{"envelope": {…}}]}`, unchanged. */

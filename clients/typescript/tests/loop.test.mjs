@@ -33,11 +33,9 @@ class Fifo {
     this.entries = new Set(messages.map((message) => ({ message, count: 0, until: 0 })));
     this.maxReceives = maxReceives;
     const logger = { warn: (...parts) => this.log.push(parts.join()) };
-    this.consumer = new Consumer({
-      ...scripted((it) => this.#answer(it)).options,
-      clientId: "c1",
-      logger,
-    });
+    const { options, requests } = scripted((it) => this.#answer(it));
+    this.requests = requests;
+    this.consumer = new Consumer({ ...options, clientId: "c1", logger });
   }
 
   async #answer({ url, body, signal }) {
@@ -299,7 +297,11 @@ test("the health follows the bus, and says why the loop has ended", async () => 
 });
 
 test("the messages of a receive are acknowledged together", async () => {
-  for (const queue of [new Fifo(201), new Fifo(1, 201)]) {
+  const afterDeployment = [new Fifo(201), new Fifo(1, 201)];
+  for (const { entries } of afterDeployment) {
+    for (const entry of [...entries].slice(0, 9)) entry.count = 1;
+  }
+  for (const queue of [new Fifo(201), new Fifo(1, 201), ...afterDeployment]) {
     queue.roundTrip = 0.3;
     const seconds = await queue.drain(() => {}, { maxMessages: 10 });
     assert.deepEqual(queue.acks, [1, ...Array(20).fill(10)]);
@@ -307,16 +309,56 @@ test("the messages of a receive are acknowledged together", async () => {
   }
 });
 
-test("while a failed message may come again, messages are received one by one", async () => {
-  const queue = new Fifo(30);
-  let hasFailed = false;
-  const handler = () => {
-    if (hasFailed) return;
-    hasFailed = true;
+test("a failure turns batches off only until the next success", async () => {
+  const queue = new Fifo(22);
+  const handler = (it) => assert(label(it) !== "10-1" || it.receiveCount > 1);
+  await queue.drain(handler, { maxMessages: 10 });
+  assert.deepEqual(queue.acks, [1, 9, 1, 10, 1]);
+});
+
+// Otherwise a late acknowledgment could fail for those, and succeed for later ones.
+test("an extension also covers the handled messages of its story", async () => {
+  const queue = new Fifo(1, 11);
+  await queue.drain(() => wait(0.3), { maxMessages: 10, visibilitySeconds: 4 });
+  const unacknowledged = Array.from({ length: 11 }, (_, place) => `0-${place + 1}/1`);
+  let extensions = 0;
+  for (const { url, body } of queue.requests.filter((it) => it.body)) {
+    const handles = JSON.parse(body).receipt_handles;
+    if (url.pathname.endsWith("/ack")) unacknowledged.splice(0, handles.length);
+    else {
+      assert.deepEqual(handles, unacknowledged);
+      extensions += 1;
+    }
+  }
+  assert(extensions > 0);
+});
+
+test("a message that has failed here is no suspect, and holds up no other", async () => {
+  const queue = new Fifo(2, 1, 2);
+  const times = [];
+  [...queue.entries][1].until = 45;
+  const handler = async (it) => {
+    times.push(Math.round(now()));
+    if (label(it) !== "0-1") return;
+    await wait(10);
     throw new Error("no");
   };
-  await queue.drain(handler, { maxMessages: 10 });
-  assert.deepEqual(queue.acks, Array(30).fill(1));
+  await queue.drain(handler, { concurrency: 2 });
+  assert.deepEqual(times, [0, 40, 45]);
+});
+
+test("a worn story is received singly, unless handlers fail", async () => {
+  for (const hasFailure of [false, true]) {
+    const queue = new Fifo(3, 3);
+    const seen = [];
+    for (const entry of [...queue.entries].slice(6)) Object.assign(entry, { count: 2, until: 5 });
+    const handler = (it) => {
+      if (hasFailure && label(it) === "0-1" && it.receiveCount === 1) throw new Error("no");
+      if (label(it).startsWith("2-")) seen.push(it.receiveCount);
+    };
+    await queue.drain(handler, { maxMessages: 10 });
+    assert.deepEqual(seen, hasFailure ? [3, 3, 3] : [4, 4, 4]);
+  }
 });
 
 test("handled messages do not wait long for their acknowledgment", async () => {

@@ -1,5 +1,6 @@
 """The loop around a handler, for both consumers."""
 
+import asyncio
 import copy
 import math
 import traceback
@@ -11,9 +12,10 @@ from typing import Any, get_args
 from ._connection import Connection
 from ._errors import HandlerTimeout, Reject
 from ._health import ConsumerHealth, State
+from ._held import Ack, Delivery, HeldStory
 from ._latest import Latest
 from ._message import Message, Received
-from ._queue import MOST_HANDLES, Delivery, Queue
+from ._queue import MOST_HANDLES, Queue
 from ._retry import log
 from ._run_options import RunSettings
 from ._runtime import Future, resolve
@@ -52,9 +54,11 @@ class Loop:
         self._workers: dict[object, Future[None]] = {}
         #: By story, for messages that are settled without a handler.
         self._returns: dict[object, Future[None]] = {}
+        #: By story, while a suspect gets its own visibility timeout.
+        self._spreads: dict[object, Future[None]] = {}
         self._acknowledging = 0
-        #: Handled messages whose acknowledgment waits, and until when.
-        self._handled: list[Delivery] = []
+        #: The story of each handled message whose acknowledgment waits, and until when.
+        self._handled: list[HeldStory] = []
         self._ack_at = math.inf
         self._calls: set[Future[Any]] = set()
         self._slow: dict[Delivery, str] = {}
@@ -102,55 +106,60 @@ class Loop:
             raise self._error
 
     async def close(self) -> None:
-        """Ends every task, and returns the messages that are left."""
+        """Ends every task, acknowledges what is handled, and returns the messages that are left."""
         self.stop()
         try:
-            tasks = [*self._receives.values(), *self._workers.values(), *self._returns.values()]
-            await self._cancel(tasks, _STOP_SECONDS)
-            returning = self._spawn(self._background, "return", self._settle_rest)
-            await self._runtime.wait([returning], _STOP_SECONDS)
+            kinds = [self._receives, self._workers, self._returns, self._spreads]
+            await self._cancel([task for kind in kinds for task in kind.values()], _STOP_SECONDS)
+            if self._handled:
+                self._begin_ack()
+            # A cancelled acknowledgment may not have been sent, and the bus takes it twice.
+            last_calls = [partial(self._queue.send_ack, it) for it in self._queue.open_acks]
+            tasks = [self._spawn(self._background, object(), it) for it in last_calls]
+            tasks.append(self._spawn(self._background, "return", self._queue.return_all))
+            await self._runtime.wait_all(tasks, _STOP_SECONDS)
         finally:
             self.is_closed = True
             await self._cancel(list(self._background.values()), 1)
-
-    async def _settle_rest(self) -> None:
-        await self._ack(self._take_handled())
-        await self._queue.return_all()
 
     def _dispatch(self) -> None:
         now, concurrency = self._runtime.now(), self._settings.concurrency
         if now >= self._ack_at:
             self._ack_in_background()
         ready, waiting = [], []
-        for story, (first, *_) in list(self._queue.held.items()):
-            if story in self._workers or story in self._returns:
+        for story in list(self._queue.held.values()):
+            if story.id in self._workers or story.id in self._returns or story.id in self._spreads:
                 continue
-            match self._schedule.next_step(first, now):
+            match self._schedule.next_step(story, now):
                 case "handle":
-                    ready.append(first)
+                    ready.append(story)
                 case "wait":
-                    waiting.append(first)
+                    waiting.append(story)
                 case "forget":
-                    del self._queue.held[story]
+                    self._queue.forget(story)
+                case "spread":
+                    story.offset = self._schedule.next_offset()
+                    self._spawn(self._spreads, story.id, partial(self._queue.extend, [story]))
                 case "return" if len(self._returns) < _MOST_RETURNS:
-                    self._spawn(self._returns, story, partial(self._return, first))
+                    self._spawn(self._returns, story.id, partial(self._return, story))
         if self._queue.postponed and not self._schedule.is_failing and None not in self._returns:
             delay = self._settings.delay_after(max(self._queue.max_receives - 1, 1))
             self._spawn(self._returns, None, partial(self._queue.recall_postponed, delay))
         # New messages first, which must not lose their receive behind retries.
-        ready.sort(key=lambda it: it.failed_at)
+        ready.sort(key=lambda it: it.first.failed_at)
         # The next receive runs at the same time as an acknowledgement. The next handler does not.
         free = concurrency - len(self._workers)
-        wanted = min(free + self._acknowledging - len(ready), self._schedule.most_receives(now))
+        room = free + self._acknowledging - len(ready) - len(self._spreads)
+        wanted = min(room, self._schedule.most_receives(now))
         if free > len(ready):
             ready += self._schedule.take_probe(waiting, now)
-        for delivery in ready[:free]:
-            self._spawn(self._workers, delivery.story, partial(self._handle, delivery))
+        for story in ready[:free]:
+            self._spawn(self._workers, story.id, partial(self._handle, story))
         for _number in range(wanted - len(self._receives)):
             self._spawn(self._receives, object(), self._receive)
 
     def _spawn(
-        self, tasks: dict[object, Future[None]], key: object, work: Callable[[], Awaitable[None]]
+        self, tasks: dict[object, Future[None]], key: object, work: Callable[[], Awaitable[Any]]
     ) -> Future[None]:
         async def run() -> None:
             try:
@@ -181,71 +190,69 @@ class Loop:
         try:
             # While everything fails here, the waiting receive of another process goes first.
             most, may_wait = schedule.batch_size(began), not schedule.is_failing
-            deliveries = await self._queue.receive(most, may_wait=may_wait)
-            schedule.received(deliveries, self._receives_began[0], now())
+            stories = await self._queue.receive(most, may_wait=may_wait)
+            schedule.received(stories, self._receives_began, now())
         finally:
             self._receives_began.remove(began)
         # One at a time, so that the pause begins before more of them have used their last receive.
-        if not (deliveries or self._workers) and (due := schedule.next_to_release(now())):
+        if not (stories or self._workers) and (due := schedule.next_to_release(now())):
             await self._return(due)
 
-    async def _handle(self, delivery: Delivery) -> None:
-        message, drops = delivery.message, self._settings.drop_outdated
+    async def _handle(self, story: HeldStory) -> None:
+        message, drops = story.first.message, self._settings.drop_outdated
         try:
             if not (drops and await self._latest.is_outdated(message)):
                 if self._stopping.done():
                     return
-                await self._call(delivery)
+                await self._call(story)
                 if drops and message.story:
                     self._latest.note_handled(message)
         except Reject as reject:
             reason = _as_reason(str(reject)) or "rejected by the consumer"
-            await self._reject(delivery, reason)
+            await self._reject(story, reason)
         except Exception as error:
-            await self._retry(delivery, error)
+            await self._retry(story, error)
         else:
-            await self._note_handled(delivery)
+            self._note_handled(story)
+            await self._ack_soon(story)
 
-    async def _note_handled(self, delivery: Delivery) -> None:
-        """Acknowledges the message, unless that can wait for others of its receive."""
-        is_last = len(self._queue.story_of(delivery)) <= 1
-        self._queue.forget([delivery])
-        self._handled.append(delivery)
+    def _note_handled(self, story: HeldStory) -> None:
+        story.handled.append(self._queue.take_first(story))
+        self._handled.append(story)
+
+    async def _ack_soon(self, story: HeldStory) -> None:
+        """Acknowledges what is handled, unless that can wait for others of the story's receive."""
         has_room = len(self._handled) < MOST_HANDLES
-        if has_room and not self._stopping.done() and self._schedule.can_ack_later(delivery):
-            # Its visibility timeout is not extended any more.
+        if has_room and not self._stopping.done() and self._schedule.can_ack_later(story):
+            # After the story's last message, its visibility timeout is not extended any more.
             now = self._runtime.now()
-            wait = min(_ACK_SECONDS, (delivery.hidden_until - now) / 3)
+            wait = min(_ACK_SECONDS, (story.hidden_until - now) / 3)
             self._ack_at = min(self._ack_at, now + wait)
             return
+        is_last = not self._queue.is_held(story)
         self._acknowledging += is_last
         resolve(self._changed)
         try:
-            await self._ack(self._take_handled(), own_story=delivery.story)
+            await self._ack()
         finally:
             self._acknowledging -= is_last
 
-    def _take_handled(self) -> list[Delivery]:
-        handled = self._handled
+    def _begin_ack(self) -> Ack:
+        ack = self._queue.begin_ack(self._handled)
         self._handled = []
         self._ack_at = math.inf
-        return handled
+        return ack
 
     def _ack_in_background(self) -> None:
         if self._handled:
-            self._spawn(self._returns, object(), partial(self._ack, self._take_handled()))
+            self._spawn(self._returns, object(), partial(self._queue.send_ack, self._begin_ack()))
 
-    async def _ack(self, handled: list[Delivery], own_story: str | None = None) -> None:
-        """If that fails, the messages come again, so the rest of their stories returns too."""
-        if not handled or await self._queue.settle("ack", handled):
-            return
-        for it in handled:
-            rest = self._queue.held.get(it.story)
-            is_free = it.story == own_story or it.story not in self._workers
-            if rest and is_free and rest[0] in it.batch:
-                await self._return(rest[0])
+    async def _ack(self) -> None:
+        if self._handled:
+            await self._queue.send_ack(self._begin_ack())
 
-    async def _call(self, delivery: Delivery) -> None:
+    async def _call(self, story: HeldStory) -> None:
+        delivery = story.first
         warn_after, limit = self._settings.warn_after, self._settings.handler_timeout
         # A handler may change the envelope, and the next attempt must not see that.
         message = copy.copy(delivery.message)
@@ -261,6 +268,13 @@ class Loop:
                 await self._runtime.wait([call], began + limit - self._runtime.now())
             if not call.done():
                 raise HandlerTimeout(f"the handler has reached its handler_timeout of {limit:g} s")
+        except asyncio.CancelledError:
+            # The loop is aborted just after the handler has succeeded. `close` acknowledges that.
+            has_returned = call.done() and not call.cancelled() and call.exception() is None
+            if has_returned and call.result() is None:
+                self._note_handled(story)
+                self._begin_ack()
+            raise
         finally:
             self._slow.pop(delivery, None)
             self._calls.remove(ended)
@@ -274,7 +288,8 @@ class Loop:
             log.warning("storybus: a message has succeeded, so the consumer goes on")
         self._schedule.succeeded(began, self._runtime.now())
 
-    async def _retry(self, delivery: Delivery, error: Exception) -> None:
+    async def _retry(self, story: HeldStory, error: Exception) -> None:
+        delivery = story.first
         described = type(error).__name__
         if self._settings.send_error_text:
             described = "".join(traceback.format_exception_only(error))
@@ -288,27 +303,24 @@ class Loop:
         log.error("storybus: %s failed, and %s", name, text, exc_info=error)
         match step:
             case "return":
-                await self._return(delivery)
+                await self._return(story)
             case "reject":
-                await self._reject(delivery, reason)
+                await self._reject(story, reason)
             case "postpone":
-                await self._queue.postpone(self._queue.story_of(delivery))
+                await self._queue.postpone(story)
         if self._schedule.is_paused and not was_paused:
             log.warning("storybus: %s", _PAUSED)
 
     def _delay(self, delivery: Delivery) -> int:
-        return round(max(delivery.due_at - self._runtime.now(), 0)) if delivery.failure else 0
+        return round(max(delivery.due_at - self._runtime.now(), 0))
 
-    async def _return(self, delivery: Delivery) -> None:
-        await self._ack(self._take_handled())
-        story, delay = self._queue.story_of(delivery), self._delay(delivery)
-        await self._queue.settle("nack", story, delay_seconds=delay)
+    async def _return(self, story: HeldStory) -> None:
+        await self._ack()
+        await self._queue.nack([story], self._delay(story.first))
 
-    async def _reject(self, delivery: Delivery, reason: str) -> None:
-        await self._ack(self._take_handled())
-        behind = self._queue.story_of(delivery)[1:]
-        if not await self._queue.settle("reject", [delivery], reason=reason) and behind:
-            await self._return(behind[0])
+    async def _reject(self, story: HeldStory, reason: str) -> None:
+        await self._ack()
+        await self._queue.reject(story, reason)
 
 
 class Loops:

@@ -1,14 +1,38 @@
-"""Decides when a loop receives, and what becomes of a message whose handler has failed.
+"""Decides when a loop receives, and what becomes of the messages that it holds.
 
-The bus counts every receive against a message. So while everything fails, the loop keeps messages
-back from their last receive, which a restart or another process may need.
+The bus counts every receive against a message, whatever ends it. So the loop saves receives
+while everything fails, and separates messages that may have crashed a process together. Such a
+message is a *suspect*: it has used over half its receives, and has not failed in this process.
+
+| state   | begins with                       | ends with                                    |
+|---------|-----------------------------------|----------------------------------------------|
+| quick   | a success within a second         | a failure, or a slower success               |
+| failing | five failures in a row            | a success                                    |
+| paused  | four rejections without a success | a success                                    |
+| careful | a suspect's last receive; a split | 30 s, or more suspects than one crash leaves |
+
+| situation                         | rule                                                   |
+|-----------------------------------|--------------------------------------------------------|
+| a receive did not have to wait    | open one more; after any other, keep only one          |
+| quick                             | receive and acknowledge batches                        |
+| a message waits long in its batch | return it, unless it has used half its receives        |
+| a settlement fails                | return the rest of the story                           |
+| a handler fails                   | return the story with a delay; last receive: reject    |
+| failing                           | keep messages back from their last receive             |
+| failing                           | release one at a time, and do not wait at the queue    |
+| paused                            | release and reject none; retry one from time to time   |
+| no room to keep a message         | postpone it until a success                            |
+| a suspect has receives left       | spread: give it a visibility timeout of its own        |
+| a batch has a story's suspects    | split: return them, unless handlers have failed lately |
+| careful                           | one receive of one message; none while a suspect runs  |
 """
 
 import math
 from collections.abc import Sequence
 from typing import Literal
 
-from ._queue import Delivery, Queue
+from ._held import Delivery, HeldStory
+from ._queue import WAIT_SECONDS, Queue
 from ._run_options import RunSettings
 
 # Without a success, so many messages are rejected, and so many failures in a row mean nothing.
@@ -18,6 +42,13 @@ _MOST_REMEMBERED = 10_000
 _QUICK_SECONDS = 1
 # A receive that takes longer has waited, so there is no backlog.
 _WAITED_SECONDS = 0.5
+_CAREFUL_SECONDS = 30
+# Suspects are spread over so many times, a third of the visibility timeout apart.
+_OFFSETS = 16
+# So many suspects may still meet at their last receive, because a restart has taken long.
+_LEFT_TOGETHER = 4
+
+Step = Literal["handle", "spread", "wait", "return", "forget"]
 
 
 class Schedule:
@@ -26,12 +57,15 @@ class Schedule:
         self._settings = settings
         #: Both since the last success.
         self._failures = self._rejections = 0
+        self._failed_at = -math.inf
         self._failed_here: dict[tuple[str, str | None], None] = {}
+        self._probe_at = -math.inf
         self._open_receives = 1
         self._is_quick = False
-        self._singly_until = self._probe_at = -math.inf
-        self._one_receive_until = -math.inf
-        self._crash_suspects: list[Delivery] = []
+        self._last_offset = 0
+        self._careful_since = -math.inf
+        #: The suspects that came at their last receive without a long gap, less those of splits.
+        self._suspects = 0
 
     @property
     def is_failing(self) -> bool:
@@ -39,70 +73,83 @@ class Schedule:
 
     @property
     def is_paused(self) -> bool:
-        return self._rejections >= _TOLERATED and any(
-            it.failure for story in self._queue.held.copy().values() for it in story[:1]
-        )
+        return self._rejections >= _TOLERATED and bool(self._queue.failed())
 
-    def next_step(self, it: Delivery, now: float) -> Literal["handle", "wait", "return", "forget"]:
-        """For the first message of a story that no worker has."""
-        if now >= it.hidden_until:
+    def next_step(self, story: HeldStory, now: float) -> Step:
+        """For a story that no task has."""
+        first = story.first
+        if now >= story.hidden_until:
             return "forget"
-        if not it.failure:
-            is_late = now - it.received_at >= self._settings.visibility
-            return "return" if is_late and it.receives * 2 < self._queue.max_receives else "handle"
-        if self._queue.is_last_receive(it):
-            return "wait" if self._rejections >= _TOLERATED else "handle"
-        return "wait" if self.is_failing else "return"
+        if story.must_return:
+            return "return"
+        if first.failure:
+            if self._queue.is_last_receive(first):
+                return "wait" if self._rejections >= _TOLERATED else "handle"
+            return "wait" if self.is_failing else "return"
+        is_late = now - story.received_at >= self._settings.visibility
+        if is_late and first.receives * 2 < self._queue.max_receives:
+            return "return"
+        has_company = self._settings.concurrency > 1 or self._settings.max_messages > 1
+        if has_company and not story.offset and self._is_early_suspect(first):
+            return "spread"
+        return "handle"
 
-    def take_probe(self, kept: Sequence[Delivery], now: float) -> list[Delivery]:
-        """In a pause, from time to time, the kept message that failed longest ago."""
+    def next_offset(self) -> int:
+        """For a suspect: an addition to its visibility timeout that those before it did not get."""
+        self._last_offset = self._last_offset % _OFFSETS + 1
+        return self._last_offset * math.ceil(self._settings.visibility / 3)
+
+    def take_probe(self, kept: Sequence[HeldStory], now: float) -> list[HeldStory]:
+        """In a pause, from time to time, the kept story that failed longest ago."""
         if not kept or self._rejections < _TOLERATED or now < self._probe_at:
             return []
         self._probe_at = now + self._settings.probe_interval
-        return [min(kept, key=lambda it: it.failed_at)]
+        return [min(kept, key=lambda it: it.first.failed_at)]
 
-    def next_to_release(self, now: float) -> Delivery | None:
-        """Before a pause, a kept message whose last receive is due."""
+    def next_to_release(self, now: float) -> HeldStory | None:
+        """Before a pause, a kept story whose last receive is due."""
         if self._rejections >= _TOLERATED:
             return None
-        firsts = (story[0] for story in self._queue.held.values())
-        spare = (it for it in firsts if it.failure and not self._queue.is_last_receive(it))
-        return next((it for it in spare if it.due_at <= now), None)
+        spare = (it for it in self._queue.failed() if not self._queue.is_last_receive(it.first))
+        return next((it for it in spare if it.first.due_at <= now), None)
 
     def most_receives(self, now: float) -> int:
         """How many receives may be open now."""
-        # Messages that died with a process must not meet the one that killed it again.
+        # A suspect whose handler hangs must not stop the loop.
         since = now - self._settings.visibility / 3
-        self._crash_suspects = [
-            it
-            for it in self._crash_suspects
-            if self._queue.is_held(it) and not it.failure and it.received_at > since
-        ]
-        return 0 if self._crash_suspects else self._open_receives
+        recent = (it.first for it in self._queue.held.values() if it.received_at > since)
+        runs_alone = self._is_suspect if self._is_careful(now) else self._is_last_suspect
+        is_isolating = self._may_be_one_crash and any(map(runs_alone, recent))
+        return 0 if is_isolating else self._open_receives
 
     def batch_size(self, now: float) -> int:
-        return self._settings.max_messages if self._is_quick and now >= self._singly_until else 1
+        return self._settings.max_messages if self._is_quick and not self._is_careful(now) else 1
 
-    def can_ack_later(self, handled: Delivery) -> bool:
+    def can_ack_later(self, story: HeldStory) -> bool:
         """Whether another message of its receive will soon be handled too."""
-        others = (it for it in handled.batch if it is not handled and not it.failure)
-        is_quick = self._is_quick and self._settings.max_messages > 1
-        return is_quick and any(map(self._queue.is_held, others))
+        if not self._is_quick or self._settings.max_messages == 1:
+            return False
+        return any(self._queue.is_held(it) and not it.first.failure for it in story.batch)
 
-    def received(self, deliveries: Sequence[Delivery], oldest_began: float, now: float) -> None:
-        repeated = [it for it in deliveries if it.receives > 1]
-        for delivery in repeated:
-            self._avoid_batches(delivery, now)
-        # A failure in another process looks like a crash. So a message is suspected only at its
-        # last receive, where another crash would make dead letters.
-        foreign = [it for it in repeated if _key(it) not in self._failed_here]
-        if suspects := list(filter(self._queue.is_last_receive, foreign)):
-            self._crash_suspects += suspects
-            # The other messages of that crash come soon, and must not be received side by side.
-            self._one_receive_until = now + self._settings.visibility
+    def received(self, stories: Sequence[HeldStory], began: Sequence[float], now: float) -> None:
+        """`began` has the beginnings of the open receives, with this one, the oldest first."""
+        if now > self._careful_since + _CAREFUL_SECONDS + self._settings.visibility:
+            self._suspects = 0
+        for story in stories:
+            if self._must_split(story, now):
+                story.must_return = True
+                # Another receive of this loop may still wait for a batch.
+                if len(began) > 1:
+                    story.first.due_at = now + WAIT_SECONDS
+                # They are not spread, so each of them must be able to run alone.
+                self._suspects = min(self._suspects, 0) - len(story.waiting)
+                self._careful_since = now
+            elif self._is_last_suspect(story.first):
+                self._suspects += 1
+                self._careful_since = now
         # On AWS each waiting receive keeps a function running.
-        has_waited = now - oldest_began > _WAITED_SECONDS + self._queue.round_trip
-        is_backlog = deliveries and not (has_waited or foreign or now < self._one_receive_until)
+        has_waited = now - began[0] > _WAITED_SECONDS + self._queue.round_trip
+        is_backlog = stories and not has_waited and not self._is_careful(now)
         self._open_receives = self._open_receives + 1 if is_backlog else 1
 
     def succeeded(self, began: float, now: float) -> None:
@@ -116,12 +163,14 @@ class Schedule:
             self._probe_at = now + self._settings.probe_interval
         else:
             it.due_at = now + self._settings.delay_after(it.receives)
-        it.failure, it.failed_at = failure, now
+        it.failure = failure
+        it.failed_at = now
+        self._failed_at = now
         self._failures += 1
+        self._is_quick = False
         self._failed_here[_key(it)] = None
         if len(self._failed_here) > _MOST_REMEMBERED:
             del self._failed_here[next(iter(self._failed_here))]
-        self._avoid_batches(it, now)
         if self._queue.is_last_receive(it):
             if self._rejections >= _TOLERATED and self._has_room():
                 return "keep"
@@ -132,13 +181,35 @@ class Schedule:
         return "keep" if self._has_room() else "postpone"
 
     def _has_room(self) -> bool:
-        kept = [story for story in self._queue.held.values() if story[0].failure]
-        sizes = [len(it.message.body) for story in kept for it in story]
+        sizes = [len(it.message.body) for story in self._queue.failed() for it in story.waiting]
         return len(sizes) <= _MOST_KEPT and sum(sizes) <= _MOST_KEPT_BYTES
 
-    def _avoid_batches(self, delivery: Delivery, now: float) -> None:
-        comes_by = now + self._settings.delay_after(delivery.receives) + self._settings.visibility
-        self._is_quick, self._singly_until = False, max(self._singly_until, comes_by)
+    def _is_suspect(self, it: Delivery) -> bool:
+        is_worn = it.receives > 1 and it.receives * 2 > self._queue.max_receives
+        return is_worn and _key(it) not in self._failed_here
+
+    def _is_early_suspect(self, it: Delivery) -> bool:
+        return self._is_suspect(it) and not self._queue.is_last_receive(it)
+
+    def _is_last_suspect(self, it: Delivery) -> bool:
+        return self._is_suspect(it) and self._queue.is_last_receive(it)
+
+    def _must_split(self, story: HeldStory, now: float) -> bool:
+        """A split uses a receive without a delay. While handlers fail, a message may need both."""
+        longest_delay = self._settings.delay_after(self._queue.max_receives)
+        if now < self._failed_at + longest_delay + self._settings.visibility:
+            return False
+        return len(story.waiting) > 1 and all(map(self._is_early_suspect, story.waiting[:2]))
+
+    @property
+    def _may_be_one_crash(self) -> bool:
+        """More suspects than spreading leaves together come from an outage or a bad release."""
+        spreads = math.ceil(self._queue.max_receives / 2) - 1
+        together: float = self._settings.concurrency / _OFFSETS**spreads
+        return self._suspects <= _LEFT_TOGETHER + together
+
+    def _is_careful(self, now: float) -> bool:
+        return self._may_be_one_crash and now < self._careful_since + _CAREFUL_SECONDS
 
 
 def _key(delivery: Delivery) -> tuple[str, str | None]:

@@ -15,6 +15,7 @@ use crate::producer::message_id_of;
 const DEFAULT_MAX_RECEIVES: u32 = 5;
 /// A message for which the loop has no room stays away for the outage that it must survive.
 const POSTPONED: Duration = Duration::from_secs(3600);
+const LONGEST_VISIBILITY: Duration = Duration::from_secs(43_200);
 /// On AWS, a message can be rejected only when the archive has it.
 const ARCHIVE_WAITS: [u64; 4] = [1, 2, 4, 8];
 
@@ -55,29 +56,58 @@ pub(super) struct HeldMessage {
     pub(super) id: String,
     /// If its handler has failed, the end of its delay.
     pub(super) due_at: Option<Millis>,
+    /// The visibility timeout that it must get before its handler runs.
+    spread_to: Option<Duration>,
     /// A task of its own, so that a busy handler does not delay it.
     extending: JoinHandle<()>,
 }
 
+/// Tells a message from its replays and redrives.
+#[derive(PartialEq)]
+pub(super) struct DeliveryKey {
+    pub(super) message_id: String,
+    redelivery: Option<String>,
+}
+
+pub(super) fn key_of(message: &Message) -> DeliveryKey {
+    DeliveryKey {
+        message_id: message_id_of(message.envelope().as_bytes()).unwrap_or_default(),
+        redelivery: message.redelivery.clone(),
+    }
+}
+
+pub(super) fn max_receives_of(message: &Message) -> u32 {
+    message.max_receives().unwrap_or(DEFAULT_MAX_RECEIVES)
+}
+
 impl HeldMessage {
-    pub(super) fn new(message: Message, visibility: Duration) -> Self {
+    /// `offset` is added to its visibility timeout, so that it comes again alone after a crash.
+    pub(super) fn new(message: Message, visibility: Duration, offset: Duration) -> Self {
         let id = message_id_of(message.envelope().as_bytes()).unwrap_or_default();
-        let extending = tokio::spawn(extend(message.clone(), id.clone(), visibility));
+        let hidden_for = visibility.saturating_add(offset).min(LONGEST_VISIBILITY);
+        let extending = tokio::spawn(extend(message.clone(), id.clone(), visibility, hidden_for));
         Self {
             message,
             id,
             due_at: None,
+            spread_to: (!offset.is_zero()).then_some(hidden_for),
             extending,
         }
     }
 
-    pub(super) fn key(&self) -> (String, Option<String>) {
-        (self.id.clone(), self.message.redelivery.clone())
+    /// Gives a suspect its own visibility timeout, before its handler can crash the process.
+    pub(super) async fn spread(&mut self, visibility: Duration) {
+        let Some(hidden_for) = self.spread_to.take() else {
+            return;
+        };
+        let consumer = &self.message.consumer;
+        let request = consumer.nack(slice::from_ref(&self.message), hidden_for);
+        // If this fails, the next extension tries again.
+        within(consumer.clock(), visibility / 3, request).await;
     }
 
     pub(super) fn receives_left(&self) -> u32 {
-        let most = self.message.max_receives().unwrap_or(DEFAULT_MAX_RECEIVES);
-        most.saturating_sub(self.message.receive_count)
+        max_receives_of(&self.message).saturating_sub(self.message.receive_count)
     }
 
     /// Whether another worker may have it by now, or a later message of its story.
@@ -114,7 +144,7 @@ impl Drop for HeldMessage {
 }
 
 /// Returns when the message is settled, or its visibility timeout is over.
-async fn extend(message: Message, message_id: String, visibility: Duration) {
+async fn extend(message: Message, message_id: String, visibility: Duration, hidden_for: Duration) {
     let consumer = message.consumer.clone().patience(Duration::MAX);
     let clock = consumer.clock();
     let mut hidden_at = clock.elapsed();
@@ -130,7 +160,7 @@ async fn extend(message: Message, message_id: String, visibility: Duration) {
         // A message that is given up early can lose its last receive, so it retries to the end.
         let left = (hidden_at + visibility).saturating_sub(clock.elapsed());
         hidden_at = clock.elapsed();
-        let request = consumer.nack(slice::from_ref(&message), visibility);
+        let request = consumer.nack(slice::from_ref(&message), hidden_for);
         let Some(unsettled) = within(clock, left, request).await else {
             tracing::warn!(
                 message_id,

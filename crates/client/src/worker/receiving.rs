@@ -1,12 +1,4 @@
-//! How many receives the loop keeps open. Pure.
-//!
-//! | state | open receives | next state |
-//! |---|---|---|
-//! | `Open(n)` | `n` | `Open(n + 1)` after a sign of a backlog, else `Open(1)` |
-//! | `Isolating` | no new ones | `Careful` when the suspect's handler ends, or after a third of the visibility timeout |
-//! | `Careful` | 1 | `Open` one visibility timeout after the suspect came |
-//!
-//! A message that may have crashed a process leads from each state to `Isolating`.
+//! How many receives the loop keeps open. Pure. The module `schedule` has the rules.
 
 use std::time::Duration;
 
@@ -16,47 +8,39 @@ use storybus_protocol::time::Millis;
 const MOST_RECEIVES: usize = 8;
 /// A receive that takes longer, beyond the time of a settlement, has waited: there is no backlog.
 const WAITED: Duration = Duration::from_millis(500);
+const CAREFUL: Duration = Duration::from_secs(30);
 
-enum ReceiveState {
-    Open(usize),
-    /// A message that may crash the process runs without new company.
-    Isolating {
-        message_id: String,
-        until: Millis,
-        careful_until: Millis,
-    },
-    /// The other messages of that crash come soon, and must not be received side by side.
-    Careful {
-        until: Millis,
-    },
+/// A suspect that runs without new company.
+struct Isolation {
+    message_id: String,
+    /// A suspect whose handler hangs must not stop the loop.
+    until: Millis,
 }
 
+#[derive(Default)]
 pub(super) struct ReceivePace {
-    state: ReceiveState,
+    /// How many receives may be open in addition to the first.
+    further: usize,
     /// When each open receive began, the oldest first.
     began: Vec<Millis>,
     /// How long the last settlement took.
     round_trip: Duration,
-}
-
-impl Default for ReceivePace {
-    fn default() -> Self {
-        Self {
-            state: ReceiveState::Open(1),
-            began: Vec::new(),
-            round_trip: Duration::ZERO,
-        }
-    }
+    isolations: Vec<Isolation>,
+    careful_until: Millis,
+    /// The suspects that came at their last receive without a long gap, and when the last one came.
+    suspects: usize,
+    suspect_at: Millis,
 }
 
 impl ReceivePace {
-    /// How many receives may be open now. 0 while it isolates a message.
-    pub(super) fn limit(&self, now: Millis) -> usize {
-        match self.state {
-            ReceiveState::Open(limit) => limit,
-            ReceiveState::Isolating { until, .. } => usize::from(until <= now),
-            ReceiveState::Careful { .. } => 1,
-        }
+    /// How many receives may be open now.
+    pub(super) fn limit(&mut self, now: Millis) -> usize {
+        self.isolations.retain(|isolation| now < isolation.until);
+        if self.is_isolating() { 0 } else { 1 + self.further }
+    }
+
+    pub(super) fn is_isolating(&self) -> bool {
+        !self.isolations.is_empty()
     }
 
     pub(super) fn open_receives(&self) -> usize {
@@ -67,47 +51,48 @@ impl ReceivePace {
         self.began.push(now);
     }
 
-    /// `may_widen`: it brought a message that cannot have crashed another process.
-    pub(super) fn note_end(&mut self, began: Millis, may_widen: bool, now: Millis) {
+    pub(super) fn note_end(&mut self, began: Millis, has_message: bool, now: Millis) {
         let oldest = self.began.first().copied().unwrap_or(began);
         self.began
             .remove(self.began.partition_point(|other| *other < began));
         // On AWS each waiting receive keeps a function running.
-        let is_backlog = may_widen && oldest.until(now) <= WAITED + self.round_trip;
-        self.state = match self.state {
-            ReceiveState::Isolating {
-                careful_until: until, ..
-            }
-            | ReceiveState::Careful { until }
-                if now < until =>
-            {
-                return;
-            }
-            _ if is_backlog => ReceiveState::Open(MOST_RECEIVES.min(self.limit(now) + 1)),
-            _ => ReceiveState::Open(1),
+        let has_waited = oldest.until(now) > WAITED + self.round_trip;
+        let is_backlog = has_message && !has_waited && now >= self.careful_until;
+        self.further = if is_backlog {
+            (self.further + 1).min(MOST_RECEIVES - 1)
+        } else {
+            0
         };
     }
 
-    pub(super) fn isolate(&mut self, message_id: String, visibility: Duration, now: Millis) {
-        self.state = ReceiveState::Isolating {
-            message_id,
+    /// For a suspect at its last receive. More than `together` of them come from an outage or a bad
+    /// release, and not from one crash.
+    pub(super) fn note_suspect(
+        &mut self,
+        message_id: &str,
+        together: usize,
+        visibility: Duration,
+        now: Millis,
+    ) {
+        if now > self.suspect_at.plus(CAREFUL + visibility) {
+            self.suspects = 0;
+        }
+        self.suspects = self.suspects.saturating_add(1);
+        self.suspect_at = now;
+        if self.suspects > together {
+            self.isolations.clear();
+            self.careful_until = now;
+            return;
+        }
+        self.isolations.push(Isolation {
+            message_id: message_id.to_owned(),
             until: now.plus(visibility / 3),
-            careful_until: now.plus(visibility),
-        };
+        });
+        self.careful_until = now.plus(CAREFUL);
     }
 
     pub(super) fn note_handled(&mut self, id: &str) {
-        if let ReceiveState::Isolating {
-            message_id,
-            careful_until,
-            ..
-        } = &self.state
-            && message_id == id
-        {
-            self.state = ReceiveState::Careful {
-                until: *careful_until,
-            };
-        }
+        self.isolations.retain(|isolation| isolation.message_id != id);
     }
 
     pub(super) fn note_round_trip(&mut self, took: Duration) {

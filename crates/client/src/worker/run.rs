@@ -114,13 +114,12 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
             }
             Some((began, received)) = receiving.next() => match received {
                 Ok(message) => {
-                    let held = message.map(|message| HeldMessage::new(message, settings.visibility));
                     // One at a time, so that the pause begins before more have used their last receive.
-                    if held.is_none() && running.is_empty() {
+                    if message.is_none() && running.is_empty() {
                         let release = schedule.next_release(now(clock));
                         settling.extend(release.map(|release| settle(release, &consumer)));
                     }
-                    schedule.received(held, began, settings, now(clock));
+                    schedule.received(message, began, settings, now(clock));
                 }
                 Err(error) => {
                     tracing::error!("the consumer ends: {error}");
@@ -128,7 +127,7 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
                     end = Some(Err(error));
                 }
             },
-            () = clock.sleep(TICK) => {}
+            () = clock.sleep(TICK), if receiving.is_empty() || schedule.has_timers() => {}
         }
     };
     let last_calls = async {
@@ -191,11 +190,12 @@ async fn receive(
 
 async fn handle(
     work: impl Future<Output = Result<(), HandlerFailure>>,
-    held: HeldMessage,
+    mut held: HeldMessage,
     settings: WorkerSettings,
     vitals: &WorkerVitals,
     clock: &dyn Clock,
 ) -> Handled {
+    held.spread(settings.visibility).await;
     let limit = settings.handler_timeout;
     let warning = limit.map_or(settings.visibility, |limit| limit / 2);
     let mut is_slow = false;

@@ -1,16 +1,35 @@
 //! Decides when the loop receives and handles, and what becomes of messages whose handler has failed.
 //!
-//! The bus counts every receive against a message. So while everything fails, the loop keeps messages
-//! back from their last receive, which a restart or another process may need.
+//! The bus counts every receive against a message, whatever ends it. So the loop saves receives
+//! while everything fails, and separates messages that may have crashed a process together. Such a
+//! message is a *suspect*: it has used over half its receives, and has not failed in this process.
+//!
+//! | state   | begins with                       | ends with                                    |
+//! |---------|-----------------------------------|----------------------------------------------|
+//! | failing | five failures in a row            | a success                                    |
+//! | paused  | four rejections without a success | a success                                    |
+//! | careful | a suspect's last receive          | 30 s, or more suspects than one crash leaves |
+//!
+//! | situation                         | rule                                                   |
+//! |-----------------------------------|--------------------------------------------------------|
+//! | a receive did not have to wait    | open one more; after any other, keep only one          |
+//! | a handler fails                   | return the story with a delay; last receive: reject    |
+//! | failing                           | keep messages back from their last receive             |
+//! | failing                           | release one at a time, and do not wait at the queue    |
+//! | paused                            | release and reject none; retry one from time to time   |
+//! | no room to keep a message         | postpone it until a success                            |
+//! | a suspect has receives left       | spread: give it a visibility timeout of its own        |
+//! | careful                           | one receive; none while that suspect runs              |
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use storybus_protocol::time::Millis;
 
-use super::held::{HeldMessage, Settlement};
+use super::held::{DeliveryKey, HeldMessage, Settlement, key_of, max_receives_of};
 use super::receiving::ReceivePace;
 use super::settings::WorkerSettings;
+use crate::consumer::Message;
 
 /// Without a success, so many messages are rejected, and so many failures in a row mean nothing.
 const TOLERATED: usize = 4;
@@ -19,6 +38,10 @@ const MOST_KEPT_BYTES: usize = 32_000_000;
 const MOST_POSTPONED: usize = 50_000;
 const MOST_REMEMBERED: usize = 10_000;
 const MOST_HANDLES: usize = 10;
+/// Suspects are spread over so many times, a third of the visibility timeout apart.
+const OFFSETS: u8 = 16;
+/// So many suspects may still meet at their last receive, because a restart has taken long.
+const LEFT_TOGETHER: usize = 4;
 
 /// What the loop starts next.
 pub(super) enum WorkerStep {
@@ -40,8 +63,9 @@ pub(super) struct WorkerSchedule {
     kept: VecDeque<(HeldMessage, String)>,
     /// The handles of messages that were returned for a long time, and their usual delay.
     postponed: (Vec<String>, Duration),
-    failed_here: VecDeque<(String, Option<String>)>,
+    failed_here: VecDeque<DeliveryKey>,
     probe_at: Millis,
+    last_offset: u8,
 }
 
 impl WorkerSchedule {
@@ -53,6 +77,7 @@ impl WorkerSchedule {
         settings: WorkerSettings,
         now: Millis,
     ) -> WorkerStep {
+        self.ready.retain(|held| !held.is_lost());
         let limit = if self.is_stopping { 0 } else { self.pace.limit(now) };
         let open = self.pace.open_receives();
         if limit > 0 && open + self.ready.len() + running < settings.concurrency {
@@ -64,7 +89,6 @@ impl WorkerSchedule {
                 return WorkerStep::Receive { may_wait };
             }
         }
-        self.ready.retain(|held| !held.is_lost());
         // A crash of the next handler must not lose the acknowledgment of the last one.
         if (self.is_stopping || running + settling < settings.concurrency)
             && let Some(held) = self.ready.pop_front()
@@ -81,23 +105,47 @@ impl WorkerSchedule {
 
     pub(super) fn received(
         &mut self,
-        held: Option<HeldMessage>,
+        message: Option<Message>,
         began: Millis,
         settings: WorkerSettings,
         now: Millis,
     ) {
-        let is_foreign = held
-            .as_ref()
-            .is_some_and(|held| self.was_with_another_process(held));
-        self.pace.note_end(began, held.is_some() && !is_foreign, now);
-        if let Some(held) = held {
-            // A failure in another process looks like a crash. So a message is suspected only at its last
-            // receive, where another crash would make dead letters.
-            if is_foreign && held.receives_left() == 0 {
-                self.pace.isolate(held.id.clone(), settings.visibility, now);
-            }
+        let has_message = message.is_some();
+        if let Some(message) = message {
+            let held = self.hold(message, settings, now);
             self.ready.push_back(held);
         }
+        self.pace.note_end(began, has_message, now);
+    }
+
+    fn hold(&mut self, message: Message, settings: WorkerSettings, now: Millis) -> HeldMessage {
+        let key = key_of(&message);
+        let most = max_receives_of(&message);
+        let is_worn = message.receive_count > (most / 2).max(1);
+        let is_suspect = is_worn && !self.failed_here.contains(&key);
+        let mut offset = Duration::ZERO;
+        if is_suspect && message.receive_count >= most {
+            let spreads = most.div_ceil(2).saturating_sub(1);
+            let together =
+                LEFT_TOGETHER + settings.concurrency / usize::from(OFFSETS).saturating_pow(spreads);
+            self.pace
+                .note_suspect(&key.message_id, together, settings.visibility, now);
+        } else if is_suspect && settings.concurrency > 1 {
+            self.last_offset = self.last_offset % OFFSETS + 1;
+            offset = Duration::from_secs(
+                settings
+                    .visibility
+                    .as_secs()
+                    .div_ceil(3)
+                    .saturating_mul(self.last_offset.into()),
+            );
+        }
+        HeldMessage::new(message, settings.visibility, offset)
+    }
+
+    /// Whether a step can become due without an event.
+    pub(super) fn has_timers(&self) -> bool {
+        !self.kept.is_empty() || self.pace.is_isolating()
     }
 
     pub(super) fn handler_ended(&mut self, held: &HeldMessage) {
@@ -110,10 +158,6 @@ impl WorkerSchedule {
 
     pub(super) fn is_paused(&self) -> bool {
         self.rejections >= TOLERATED && !self.kept.is_empty()
-    }
-
-    fn was_with_another_process(&self, held: &HeldMessage) -> bool {
-        held.message.receive_count > 1 && !self.failed_here.contains(&held.key())
     }
 
     pub(super) fn succeeded(&mut self) {
@@ -133,7 +177,7 @@ impl WorkerSchedule {
             self.probe_at = now.plus(settings.probe_interval());
         } else {
             held.due_at = Some(now.plus(delay));
-            self.failed_here.push_front(held.key());
+            self.failed_here.push_front(key_of(&held.message));
             self.failed_here.truncate(MOST_REMEMBERED);
         }
         self.failures = self.failures.saturating_add(1);

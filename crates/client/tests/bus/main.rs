@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that meets the unexpected ends there")]
 
+mod loop_simulation;
 mod server;
 mod simulation;
 mod worker;
@@ -376,4 +377,21 @@ async fn a_publish_does_not_overtake_an_earlier_one_of_its_story() {
     producer.publish(&first).await.unwrap();
     let sent = Vec::from_iter(server.seen().into_iter().map(|(_, body)| body));
     assert_eq!(sent, [1, 1, 2, 1, 1].map(of_story));
+}
+
+#[tokio::test]
+async fn an_epoch_outlasts_its_message_until_the_message_comes_without_one() {
+    let id = "0199a1c4-7a2e-7b31-8c55-00000000e90c";
+    let delivery = |epoch: Option<u64>| {
+        let message = json!({"receipt_handle": "h", "message_type": "story.context", "correlation_id": "k",
+            "topic": "t", "producer_id": "p1", "receive_count": 1, "enqueued_at": "2026-09-11T10:00:00.000Z",
+            "story_epoch": epoch, "envelope": {"message_id": id}});
+        Turn::Messages(json!({"messages": [message]}).to_string(), 5)
+    };
+    let server = Server::new(vec![delivery(Some(7)), delivery(None)]).await;
+    let consumer = client!(Consumer, server);
+    for epoch in [Some(7), None] {
+        drop(consumer.receive().await.unwrap());
+        assert_eq!(storybus_client::held_story_epoch(id.parse().unwrap()), epoch);
+    }
 }

@@ -56,6 +56,11 @@ impl JumpingClock {
         self.elapsed().as_secs_f64()
     }
 
+    /// Keeps the time from moving for some more turns.
+    pub(crate) fn note_activity(&self) {
+        self.events.fetch_add(1, Relaxed);
+    }
+
     /// Runs the work, and moves the time whenever all tasks wait.
     pub(crate) async fn drive<T>(&self, work: impl Future<Output = T>) -> T {
         let (mut work, mut quiet) = (pin!(work.fuse()), 0);
@@ -121,7 +126,7 @@ impl SimulatedQueue {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let queue = served.clone();
-                queue.clock.events.fetch_add(1, Relaxed);
+                queue.clock.note_activity();
                 tokio::spawn(serve(stream, Arc::default(), move |request| {
                     queue.clone().answer(request)
                 }));
