@@ -1,4 +1,4 @@
-"""The Python programs of clients/checks/chaos.py: chaos_client.py make|produce|consume NUMBER…
+"""The programs of clients/checks/chaos.py: chaos_client.py make|produce|consume|batch NUMBER…
 
 Even starts use the blocking interface, odd ones asyncio.
 """
@@ -79,14 +79,33 @@ def consume(start):
         if random.random() < 0.01:
             raise RuntimeError("fails after its commit")
 
+    run(start, handle)
+
+
+def batch(start):
+    """Receives batches, without an inbox."""
+    db = sqlite3.connect("effects.db", timeout=60)
+    db.execute("PRAGMA synchronous = NORMAL")
+
+    def handle(message):
+        if random.random() < 0.01:
+            raise RuntimeError("fails")
+        with db:
+            db.execute("INSERT INTO calls VALUES (?)", [message.body.decode()])
+
+    run(start, handle, max_messages=10)
+
+
+def run(start, handle, **options):
     async def handle_async(message):
         handle(message)
 
     if start % 2:
-        asyncio.run(AsyncConsumer(**OPTIONS).run(handle_async, **RUN))
+        asyncio.run(AsyncConsumer(**OPTIONS).run(handle_async, **RUN, **options))
     else:
-        Consumer(**OPTIONS).run(handle, **RUN)
+        Consumer(**OPTIONS).run(handle, **RUN, **options)
 
 
 if __name__ == "__main__":
-    {"make": make, "produce": produce, "consume": consume}[sys.argv[1]](*map(int, sys.argv[2:]))
+    verbs = {"make": make, "produce": produce, "consume": consume, "batch": batch}
+    verbs[sys.argv[1]](*map(int, sys.argv[2:]))

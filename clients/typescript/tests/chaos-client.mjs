@@ -1,4 +1,4 @@
-// The Node.js programs of clients/checks/chaos.py: chaos-client.mjs make|produce|consume NUMBER…
+// The programs of clients/checks/chaos.py: chaos-client.mjs make|produce|consume|batch NUMBER…
 
 import { appendFileSync, readFileSync } from "node:fs";
 import Database from "better-sqlite3";
@@ -6,6 +6,7 @@ import { Consumer, Inbox, Message, Producer } from "storybus-client";
 import { story, system } from "./support.mjs";
 
 const options = { timeoutMs: 2000, patienceMs: 120_000 };
+const runOptions = { visibilitySeconds: 3, retryDelaySeconds: 0 };
 const lines = (file) => readFileSync(file, "utf8").split("\n").filter(Boolean);
 
 /** Half of the messages are no snapshots: the bus does not check their order. */
@@ -50,8 +51,18 @@ async function consume() {
     commit(message);
     if (Math.random() < 0.01) throw new Error("fails after its commit");
   };
-  await new Consumer(options).run(handle, { visibilitySeconds: 3, retryDelaySeconds: 0 });
+  await new Consumer(options).run(handle, runOptions);
+}
+
+/** Receives batches, without an inbox. */
+async function batch() {
+  const db = new Database("effects.db", { timeout: 60_000 });
+  const handle = (message) => {
+    if (Math.random() < 0.01) throw new Error("fails");
+    db.prepare("INSERT INTO calls VALUES (?)").run(message.body);
+  };
+  await new Consumer(options).run(handle, { ...runOptions, maxMessages: 10 });
 }
 
 const [verb, ...numbers] = process.argv.slice(2);
-await { make, produce, consume }[verb](...numbers.map(Number));
+await { make, produce, consume, batch }[verb](...numbers.map(Number));
