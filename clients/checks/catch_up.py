@@ -11,13 +11,16 @@ import threading
 import time
 import urllib.parse
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from .programs import Command, run, serving, started
+from .programs import PATIENCE, Command, run, serving, started
 
 ROUND_TRIP = 0.3
 BACKLOG = 200
-BAD_SECONDS = 120
+# After 210 seconds, the first messages have only their last receive left.
+BAD_SECONDS = [120, 300]
 NEW_STORIES = 15
 
 # The count, the seconds between messages, the number of stories, and whether they are new.
@@ -42,7 +45,8 @@ consumer, left = Consumer(), [int(sys.argv[3].replace("fail", "0"))]
 def handle(message):
     if sys.argv[3] == "fail":
         raise RuntimeError("a bad release")
-    print(json.dumps({"began": time.time(), **message.payload}), flush=True)
+    # One write, so that the lines of two threads do not mix.
+    sys.stdout.write(json.dumps({"began": time.time(), **message.payload}) + "\\n")
     time.sleep(float(sys.argv[2]))
     left[0] -= 1
     if left[0] == 0:
@@ -52,6 +56,7 @@ consumer.run(handle, **json.loads(sys.argv[1]))
 NODE = """
 const [options, seconds, end] = process.argv.slice(1);
 const stop = new AbortController();
+process.once("SIGTERM", () => stop.abort());
 let left = Number(end);
 new (require("./dist/cjs").Consumer)().run(async (message) => {
   if (end === "fail") throw new Error("a bad release");
@@ -108,37 +113,73 @@ def handler_starts(output: str) -> list[dict[str, float]]:
     return [json.loads(line) for line in output.splitlines() if line.startswith('{"began"')]
 
 
-def measure_catch_up(binary: Path, home: Path, library: str) -> str:
+@dataclass(frozen=True)
+class Trial:
+    """One library on a bus of its own."""
+
+    loop: Command
+    where: Path
+    scratch: Path
+    variables: dict[str, str]
+    logins: dict[str, Any]
+
+    def publish(self, count: int, every: float, stories: int, age: str = "old") -> None:
+        words = map(str, (count, every, stories, age))
+        run([sys.executable, "-c", PUBLISH, *words], self.where, self.variables)
+
+
+@contextlib.contextmanager
+def trial_of(binary: Path, home: Path, library: str) -> Iterator[Trial]:
     """`home` has the built libraries."""
     with (
         tempfile.TemporaryDirectory() as name,
         serving(binary, Path(name), "--demo") as (_, logins),
-        slow_link(logins["base_url"]) as far_url,
     ):
-        loop, where, log = LOOPS[library], home / "typescript", Path(name, "loop.log")
         variables = {
             "STORYBUS_CREDENTIALS": str(Path(name, "storybus-data/credentials.json")),
             "PYTHONPATH": str(home / "site"),
         }
+        yield Trial(LOOPS[library], home / "typescript", Path(name), variables, logins)
 
-        def publish(count: int, every: float, stories: int, age: str = "old") -> None:
-            words = map(str, (count, every, stories, age))
-            run([sys.executable, "-c", PUBLISH, *words], where, variables)
 
-        publish(BACKLOG, every=0, stories=20)
-        far = Path(name, "far.json")
-        far.write_text(json.dumps({**logins, "base_url": far_url}))
-        backlog = [*loop, '{"max_messages":10}', "0", str(BACKLOG)]
-        starts = handler_starts(run(backlog, where, variables | {"STORYBUS_CREDENTIALS": str(far)}))
-        round_trips = (starts[-1]["began"] - starts[0]["began"]) / ROUND_TRIP / BACKLOG
+def measure_backlog(binary: Path, home: Path, library: str) -> str:
+    with trial_of(binary, home, library) as trial, slow_link(trial.logins["base_url"]) as far_url:
+        far = trial.scratch / "far.json"
+        far.write_text(json.dumps({**trial.logins, "base_url": far_url}))
+        variables = trial.variables | {"STORYBUS_CREDENTIALS": str(far)}
 
-        with started([*loop, '{"concurrency":20}', "0", "fail"], where, log, variables):
-            publish(BAD_SECONDS, every=1, stories=BAD_SECONDS)
-        with started([*loop, '{"concurrency":20}', "4", "0"], where, log, variables):
+        def handle(count: int) -> list[dict[str, float]]:
+            command = [*trial.loop, '{"max_messages":10}', "0", str(count)]
+            return handler_starts(run(command, trial.where, variables))
+
+        def round_trips() -> float:
+            starts = handle(BACKLOG)
+            return (starts[-1]["began"] - starts[0]["began"]) / ROUND_TRIP / BACKLOG
+
+        trial.publish(BACKLOG, every=0, stories=20)
+        plain = round_trips()
+        # The old process stops in its first batch, and returns nine messages.
+        trial.publish(BACKLOG + 2, every=0, stories=20)
+        handle(2)
+        deployed = round_trips()
+    return (
+        f"{library:10} {home.name:8} {plain:.3f} round trips a message, "
+        f"and {deployed:.3f} after a deployment"
+    )
+
+
+def measure_bad_release(binary: Path, home: Path, library: str, seconds: int) -> str:
+    with trial_of(binary, home, library) as trial:
+        loop, log = [*trial.loop, '{"concurrency":20}'], trial.scratch / "loop.log"
+        with started([*loop, "0", "fail"], trial.where, log, trial.variables) as bad:
+            trial.publish(seconds, every=1, stories=seconds)
+            bad.terminate()
+            bad.wait(PATIENCE)
+        with started([*loop, "4", "0"], trial.where, log, trial.variables):
             time.sleep(5)
-            publish(NEW_STORIES, every=10, stories=NEW_STORIES, age="new")
+            trial.publish(NEW_STORIES, every=10, stories=NEW_STORIES, age="new")
         waits = [it["began"] - it["at"] for it in handler_starts(log.read_text()) if it["is_new"]]
     return (
-        f"{library:10} {home.name:8} {round_trips:.3f} round trips a message; after a bad release "
+        f"{library:10} {home.name:8} after a bad release of {seconds} s, "
         f"{len(waits)} of {NEW_STORIES} new stories, each within {max(waits, default=0):.1f} s"
     )
