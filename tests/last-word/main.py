@@ -1,8 +1,9 @@
 """Every consumer ends with the producer's last word, or the bus says who does not.
 
 Each seed runs two producers, an outbox with its relay, the bus, and consumers with inboxes by pull,
-push and SQS. It mixes edits and kills with what people do to a bus. Every fifth seed has no faults,
-and has to end green. The seed fixes the steps, but not how the processes interleave.
+push and SQS. One more consumer pulls batches, and has no inbox. The seed mixes edits and kills with
+what people do to a bus. Every fifth seed has no faults, and has to end green. The seed fixes the
+steps, but not how the processes interleave.
 """
 
 import argparse
@@ -22,7 +23,7 @@ from newsroom import Newsroom
 from verdict import judge
 
 # One without faults, one with restores that lose snapshots, and one that also erases stories.
-SHORT_FORM = [0, 1, 4]
+SHORT_FORM = [0, 1, 8]
 
 
 def try_seed(seed, deploy):

@@ -1,4 +1,4 @@
-"""Consumers as the manual tells a vendor to write them, each a process with an inbox of its own."""
+"""Consumers as the manual tells a vendor to write them, each a process with its own database."""
 
 import contextlib
 import http.server
@@ -38,6 +38,12 @@ def apply(tx, message):
 
 def pull(vendor, handle):
     Consumer(**vendor.login, timeout=5).run(handle, visibility=vendor.VISIBILITY)
+
+
+def batch(vendor, handle):
+    """The one without an inbox: only the loop keeps its stories in order."""
+    options = {"visibility": vendor.VISIBILITY, "max_messages": 10, "drop_outdated": True}
+    Consumer(**vendor.login, timeout=5).run(handle, **options)
 
 
 def push(vendor, handle):
@@ -90,7 +96,7 @@ def as_record(message):
     }
 
 
-WAYS = {"pull": pull, "push": push, "sqs": sqs}
+WAYS = {"pull": pull, "push": push, "sqs": sqs, "batch": batch}
 
 
 def consume(vendor):
@@ -99,7 +105,15 @@ def consume(vendor):
     db.execute("PRAGMA synchronous = OFF")
     inbox = Inbox()
     inbox.create_table(db)
-    WAYS[vendor.way](vendor, lambda message: inbox.handle(db, message, apply))
+
+    def handle(message):
+        if vendor.has_inbox:
+            inbox.handle(db, message, apply)
+        else:
+            with db:
+                apply(db, message)
+
+    WAYS[vendor.way](vendor, handle)
 
 
 class Vendor:
@@ -110,6 +124,7 @@ class Vendor:
     def __init__(self, name, way, topic_prefix, where):
         self.name = name
         self.way = way
+        self.has_inbox = way != "batch"
         self.topic_prefix = topic_prefix
         self.file = where / f"{name}.db"
         self.port = free_port()

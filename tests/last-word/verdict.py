@@ -33,7 +33,8 @@ def judge(newsroom):
     if newsroom.has_faults:
         mend(newsroom)
     for vendor in newsroom.vendors:
-        if doubled := vendor.query("SELECT message_id FROM effects GROUP BY 1 HAVING count(*) > 1"):
+        doubled = vendor.query("SELECT message_id FROM effects GROUP BY 1 HAVING count(*) > 1")
+        if doubled and vendor.has_inbox:
             raise Failed(f"these had two effects at {vendor.name}: {doubled}")
 
 
@@ -130,5 +131,7 @@ def require_events(newsroom, is_in_order):
             if story.topic.startswith(vendor.topic_prefix):
                 rows = vendor.query("SELECT message_id FROM effects ORDER BY rowid")
                 got = [message_id for (message_id,) in rows if message_id in sent]
+                if not vendor.has_inbox:
+                    got = list(dict.fromkeys(got))
                 if sorted(got) != sorted(sent) or (is_in_order and got != sent):
                     raise StoryFailed(story, f"{vendor.name} has the events {got}, not {sent}")
