@@ -111,10 +111,11 @@ guest RELEASED: (ci "program")
     rm -rf target/guest-package && packaging/build target/quick/storybus deb --out target/guest-package
     tests/machine/guest target/guest-package/*.deb {{ RELEASED }}
 
-# Each client library sends 2,000 messages through a faulty proxy while everything is killed
+# Each client library sends 2,000 messages through a faulty proxy, and each loop runs 2,000 seeds
 libraries: (ci "program")
     clients/check --long target/quick/storybus
     cargo test --no-default-features --test bus ten_times -- --ignored
+    LOOP_SEEDS=1-2000 cargo test --no-default-features --test bus loop_simulation
 
 # The Java of docs/java-dotnet.md, and its traps; needs Java 17, Maven and PostgreSQL
 test-java: (ci "program")
@@ -184,8 +185,8 @@ bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
-# How fast the libraries' loops catch up, next to those of a commit; takes six minutes
-bench-loops COMMIT="276bbc35": (ci "program")
+# How fast the libraries' loops catch up, next to those of a commit; takes eight minutes
+bench-loops COMMIT="dbac1573": (ci "program")
     clients/bench target/quick/storybus {{ COMMIT }} --catch-up
 
 # A save of a story next to an enqueue, in three languages and with up to 100,000 stories
