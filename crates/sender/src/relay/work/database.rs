@@ -1,0 +1,85 @@
+//! A step's connection to the database, and what follows when the database fails.
+
+use std::time::Duration;
+
+use super::Run;
+use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
+use crate::outbox::{OutboxError, Own, Trouble};
+use crate::relay::Relay;
+use crate::relay::attempt::Made;
+use crate::relay::goal::Goal;
+
+/// How long a step may take before its connection is given up.
+const STEP: Duration = Duration::from_secs(60);
+/// The pause after a step that failed; doubled each time, up to [`LONGEST_PAUSE`].
+const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// How long a failing database is waited for when there is an end to wait for.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+impl Relay {
+    pub(super) async fn step(
+        &self,
+        session: &mut Option<Own>,
+        step: &Step<'_>,
+        watches: &mut DatabaseWatch,
+    ) -> Result<Stepped, OutboxError> {
+        let work = async {
+            let mut own = match session.take() {
+                Some(own) => own,
+                None => {
+                    let mut own = self.outbox.connect().await?;
+                    watches
+                        .failover
+                        .connect(&mut own.conn(), self.outbox.file())
+                        .await?;
+                    own
+                }
+            };
+            let stepped = step::step(own.conn(), step, watches).await?;
+            if let Some(messages) = stepped.doubted {
+                self.observer.database_changed(messages);
+            }
+            if stepped.rewound > 0 {
+                self.observer.clock_set_back(stepped.rewound);
+            }
+            *session = Some(own);
+            Ok(stepped)
+        };
+        tokio::select! {
+            biased;
+            stepped = work => stepped,
+            () = self.clock.sleep(STEP) => Err(OutboxError::Unreachable(Trouble::new("the database did not answer within a minute"))),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// How long to wait after a step that failed, or the error that ends the work.
+    pub(super) fn after_failure(
+        &mut self,
+        error: OutboxError,
+        settling: Vec<Made>,
+    ) -> Result<Duration, OutboxError> {
+        let idle = self.running.is_empty();
+        // No waiting mends that.
+        if idle && matches!(error, OutboxError::Encoding { .. } | OutboxError::Newer { .. }) {
+            return Err(error);
+        }
+        let work = &mut self.work;
+        if let OutboxError::Database(trouble) = &error {
+            work.singly = work.singly || trouble.is_of_a_row();
+        }
+        self.relay.observer.troubled(&error);
+        work.back.splice(0..0, settling);
+        let now = self.relay.clock.elapsed();
+        let since = *work.failing_since.get_or_insert(now);
+        let waited_for = self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_));
+        if waited_for && idle && now.saturating_sub(since) >= PATIENCE {
+            return Err(error);
+        }
+        let pause = (PAUSE * 2_u32.saturating_pow(work.failures.min(10))).min(LONGEST_PAUSE);
+        work.failures += 1;
+        Ok(pause)
+    }
+}

@@ -1,0 +1,39 @@
+//! When the loop asks a target whether it is back.
+
+use futures::FutureExt as _;
+
+use super::Run;
+use super::state::FinishedRequest;
+
+impl Run<'_> {
+    pub(super) async fn resume_probes(&mut self) {
+        let probes = tokio::select! {
+            biased;
+            () = &mut self.stop => {
+                self.stopping = true;
+                return;
+            }
+            probes = self.relay.unfinished_probes() => probes,
+        };
+        let now = self.relay.clock.elapsed();
+        for (target, left) in probes {
+            if let Some(traffic) = self.work.traffic.get_mut(&target) {
+                traffic.pause.probe_until(now, now + left);
+            }
+        }
+    }
+
+    pub(super) fn begin_probes(&mut self) {
+        let relay = self.relay;
+        let now = relay.clock.elapsed();
+        for (target, transport) in &relay.transports {
+            if let Some(traffic) = self.work.traffic.get_mut(target)
+                && traffic.pause.begin_probe(now)
+            {
+                self.work.slow += 1;
+                let probe = relay.probe(target, &**transport);
+                self.running.push(probe.map(FinishedRequest::Probe).boxed());
+            }
+        }
+    }
+}
