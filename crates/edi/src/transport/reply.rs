@@ -5,6 +5,7 @@ use storybus_sender::answer::{About, Answer, Left};
 use storybus_sender::transport::connection::is_put_off;
 
 use crate::decision::{Disposition, Expected, Receipt, rejection};
+use crate::format::soap::package::SOAP_XML;
 use crate::http_entity::entity;
 use crate::partner::Partner;
 
@@ -27,25 +28,38 @@ pub(super) fn read(partner: &Partner, expected: &Expected, reply: Result<Reply, 
         partner.agreement.protocol().terms(),
     );
     let is_transient = matches!(status, 408 | 425 | 429 | 500..=599);
-    let is_not_taken = partner.trusts_retry_after && is_put_off(&reply);
+    // A receipt that we cannot read still names the message, and a copy would get the same.
+    let names_message = memchr::memmem::find(&reply.body, expected.wire_id.as_bytes()).is_some();
+    // An error page may quote the id, too.
+    let has_form_of_receipt =
+        entity.media_type().starts_with("multipart/") || entity.media_type() == SOAP_XML;
+    let is_rate_limited = status == 429;
+    let is_trusted = partner.trusts_retry_after && is_put_off(&reply);
     let fault = match partner
         .agreement
         .receipt(entity, &expected.wire_id, is_transient, partner.now())
     {
         // An AS4 gateway may add an error that says the same as its status.
-        Ok(receipt) if is_not_taken && receipt.disposition == Disposition::Unavailable => "",
+        Ok(receipt) if (is_rate_limited || is_trusted) && receipt.disposition == Disposition::Unavailable => {
+            None
+        }
         Ok(receipt) => return Heard::Receipt(status, receipt),
-        Err(_) if reply.body.is_empty() => "the answer is empty",
-        Err(malformed) => malformed.0,
+        Err(_) if reply.body.is_empty() => Some("the answer is empty"),
+        Err(malformed) => Some(malformed.0),
     };
+    let has_unreadable_receipt = fault.is_some() && names_message && has_form_of_receipt;
+    let is_not_taken = is_trusted || (is_rate_limited && !has_unreadable_receipt);
     let (about, left, advice) = match status {
         200..=299 => {
-            // A receipt that we cannot read still names the message, and a copy would get the same.
-            let is_receipt = memchr::memmem::find(&reply.body, expected.wire_id.as_bytes()).is_some();
+            let fault = fault.unwrap_or_default();
             let answer = rejection(
                 terms.invalid,
                 &format!("{target} sent no valid {}: {fault}", terms.answer),
-                if is_receipt { About::Message } else { About::Moment },
+                if names_message {
+                    About::Message
+                } else {
+                    About::Moment
+                },
                 Left::Maybe,
             );
             return Heard::NoReceipt(

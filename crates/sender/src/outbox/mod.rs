@@ -11,6 +11,7 @@
 
 mod address;
 mod arrival;
+mod availability;
 pub mod cause;
 mod conn;
 mod enqueue;
@@ -289,6 +290,12 @@ impl Outbox {
     /// How the outbox stands. It counts every row, so ask every few seconds rather than for every message.
     pub async fn stats(&self) -> Result<Stats, OutboxError> {
         at_desk!(self, conn => operator::stats(conn, self.offset()))
+    }
+
+    /// Whether any relay has delivered a message to the target within this time.
+    pub(crate) async fn has_delivered(&self, target: &str, within: Duration) -> Result<bool, OutboxError> {
+        let since = at_desk!(self, conn => availability::since_delivery(&mut { conn }, target, within, self.offset()))?;
+        Ok(since.is_some())
     }
 
     /// Deletes what has been delivered or refused for longer than `older`, and at least for [`MEMORY`]: until then a key that comes again is recognised.

@@ -24,7 +24,7 @@ use crate::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport
 use super::Relay;
 use super::observer::Attempted;
 use super::pause::{TargetFailure, TargetFailureKind};
-use super::policy::{self, Policy, SoFar, Verdict};
+use super::policy::{self, Policy, Rounds, SoFar, Verdict};
 
 /// How much longer than its time limit an attempt is waited for, before it is given up on.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
@@ -37,6 +37,9 @@ const DETAIL: usize = 1_000;
 const TIME_GAP: Duration = Duration::from_hours(48);
 /// How long a relay must have run before it parks such a message.
 const TIME_HAS_LASTED: Duration = Duration::from_mins(10);
+
+/// After so many attempts, a throttle is about the message itself. Each of them pauses its target, so they must end.
+const MOST_THROTTLED_ATTEMPTS: i64 = 100;
 
 /// A claim that is over.
 #[derive(Debug)]
@@ -171,14 +174,17 @@ impl Relay {
             return made(late(&claim, &self.owner), None, false);
         };
         let round_attempts = claim.round_attempts + more;
-        let so_far = SoFar {
+        let patience = schedule.and_then(|own| own.patience).unwrap_or(policy.span());
+        let mut so_far = SoFar {
             round_attempts: u32::try_from(round_attempts).unwrap_or(u32::MAX),
-            since: self.age(
-                &claim,
-                claimed,
-                schedule.and_then(|own| own.patience).unwrap_or(policy.span()),
-            ),
+            since: self.age(&claim, claimed, patience),
         };
+        if policy.rounds != Rounds::One
+            && so_far.since >= patience
+            && self.waits_its_turn(&claim, &answer, patience).await
+        {
+            so_far.since = Duration::ZERO;
+        }
         let own = schedule.map(|schedule| policy.scheduled(self.limits, schedule, so_far.since));
         let (policy, limits) = own
             .as_ref()
@@ -220,6 +226,17 @@ impl Relay {
         settling.image.turn.take_if(|_| releases_group);
         let sender = standing(&answer, began, policy, limits, transport);
         made(settling, sender, verdict == Verdict::Kept)
+    }
+
+    /// Whether the message is only rate limited: its target takes others. A large backlog may need longer than the patience.
+    async fn waits_its_turn(&self, claim: &Claim, answer: &Answer, patience: Duration) -> bool {
+        policy::is_later(answer)
+            && claim.attempts < MOST_THROTTLED_ATTEMPTS
+            && self
+                .outbox
+                .has_delivered(&claim.target, patience)
+                .await
+                .unwrap_or(false)
     }
 
     /// The time since the message's first round began, as far as it counts against its patience.
