@@ -99,6 +99,23 @@ impl Agreement {
         }
     }
 
+    /// Whether a stored request has its protocol and both its names.
+    pub(crate) fn has_names_of(&self, request: &[u8]) -> bool {
+        let Ok(request) = Entity::parse(request) else {
+            return false;
+        };
+        match self {
+            Self::As2(profile) => {
+                let name = |header| request.header(header).map(as2::names::unquote);
+                name("as2-from").as_ref() == Some(&profile.from)
+                    && name("as2-to").as_ref() == Some(&profile.to)
+            }
+            Self::As4(profile) => as4::incoming::Received::read(&request).is_ok_and(|it| {
+                it.header.from.contains(&profile.from.id) && it.header.to.contains(&profile.to.id)
+            }),
+        }
+    }
+
     /// An AS4 gateway may serve several parties, and compare ids without looking at the parties.
     pub(crate) fn shares_message_ids(&self, other: &Self) -> bool {
         let meet = match (self, other) {

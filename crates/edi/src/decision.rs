@@ -43,8 +43,9 @@ pub(crate) struct Rules {
 pub(crate) struct Progress {
     /// Attempts that may have arrived. Each is counted before it is made.
     pub(crate) arrivals: i64,
-    /// The partner rejected the message without proof: by an unverified receipt or an HTTP status.
-    pub(crate) is_doubtful: bool,
+    /// Attempts that the partner rejected without proof, by an HTTP status. Unverified receipts count as
+    /// one at most, since they can be posted again. The column is `is_doubtful`, which is true unless it is 0.
+    pub(crate) rejections: i64,
     /// The partner reported an error, so the next attempt needs a new wire id.
     pub(crate) is_spent: bool,
     /// The decision of the last receipt that counted.
@@ -214,6 +215,16 @@ pub(crate) fn rejection(rule: &str, detail: &str, about: About, left: Left) -> A
 }
 
 impl Progress {
+    /// Whether the partner may remember the id as that of a failed message.
+    pub(crate) fn is_doubtful(&self) -> bool {
+        self.rejections > 0
+    }
+
+    /// Whether an attempt may have arrived that the partner has not rejected.
+    pub(crate) fn may_be_processed(&self) -> bool {
+        self.arrivals > self.rejections
+    }
+
     /// Decides on a receipt, and remembers what later receipts depend on.
     pub(crate) fn decide(&mut self, expected: &Expected, receipt: &Receipt, requires_mic: bool) -> Decision {
         let is_error = matches!(
@@ -241,10 +252,10 @@ impl Progress {
             ),
         };
         if verdict.counts() {
-            self.is_spent = is_error || (verdict == Verdict::IdTaken && self.is_doubtful);
+            self.is_spent = is_error || (verdict == Verdict::IdTaken && self.is_doubtful());
             self.decision = Some(decision.clone());
         } else {
-            self.is_doubtful |= is_error;
+            self.rejections = self.rejections.max(is_error.into());
         }
         decision
     }
@@ -277,7 +288,7 @@ impl Progress {
             (_, None) if earlier == Some(Verdict::MicMismatch) => {
                 (Verdict::MicMismatch, "no MDN has had the right MIC")
             }
-            (Duplicate, _) if self.is_doubtful => (
+            (Duplicate, _) if self.is_doubtful() => (
                 Verdict::IdTaken,
                 "an earlier attempt got an error MDN or an HTTP rejection",
             ),

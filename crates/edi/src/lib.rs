@@ -50,6 +50,7 @@ pub mod receiver;
 pub mod rule;
 mod store;
 mod transport;
+mod wire_id;
 
 pub use as2::MAX_MDN;
 pub use checks::Checks;
@@ -69,6 +70,7 @@ pub use store::release::{ReleaseScope, ReleasedNumbers};
 pub use store::{SCHEMA, Store};
 pub use transport::EdiTransport;
 pub use transport::test::{Repetition, Test};
+pub use wire_id::{NewIdReason, ResendId};
 
 use std::time::Duration;
 

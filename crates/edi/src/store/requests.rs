@@ -85,7 +85,7 @@ impl Request {
             },
             progress: Progress {
                 arrivals: row.int(9)?,
-                is_doubtful: row.int(10)? != 0,
+                rejections: row.int(10)?,
                 is_spent: row.int(11)? != 0,
                 decision: decision.and_then(|(name, detail)| Decision::named(&name, detail)),
             },
@@ -222,7 +222,7 @@ impl Request {
             Arg::Int(self.message_id),
             Arg::Int(self.revision),
             Arg::Int(progress.arrivals),
-            Arg::Int(progress.is_doubtful.into()),
+            Arg::Int(progress.rejections),
             Arg::Int(progress.is_spent.into()),
             Arg::TextOrNull(decision.map(Decision::name)),
             Arg::TextOrNull(decision.map(|decision| decision.detail.as_str())),
@@ -274,7 +274,7 @@ impl Request {
     /// Whether a receipt has reported an error and none a success, verified or not. A "duplicate" is
     /// neither: some partners remember the ids of failed messages.
     pub(crate) async fn has_error_receipt(&self, conn: &mut Conn<'_>) -> Result<bool, Error> {
-        if !self.progress.is_doubtful {
+        if !self.progress.is_doubtful() {
             return Ok(false);
         }
         let errors = [Disposition::SenderRejected, Disposition::Failed];

@@ -49,8 +49,10 @@ impl EdiTransport {
             .ok_or(sqlx::Error::RowNotFound)?;
         let delivery = match heard {
             Heard::Failure(answer) => {
-                request.progress.arrivals -= i64::from(answer.left == Left::Nothing);
-                request.progress.is_doubtful |= may_be_remembered_as_failed(&answer);
+                // Even a trusted 503 may follow a request that was passed on. To keep the id costs nothing.
+                let is_unproven = answer.status == Some(503) && partner.dedupes();
+                request.progress.arrivals -= i64::from(answer.left == Left::Nothing && !is_unproven);
+                request.progress.rejections += i64::from(may_be_remembered_as_failed(&answer));
                 Delivery::Answered(answer)
             }
             Heard::NoReceipt(status, _) if request.expected.is_async => {

@@ -8,7 +8,7 @@ use storybus_sender::outbox::Conn;
 use storybus_sender::transport::{Claimed, Outgoing};
 
 use crate::crypto::offload;
-use crate::decision::{Disposition, Expected, rejection};
+use crate::decision::{Expected, rejection};
 use crate::error::Error;
 use crate::interchange::Interchange;
 use crate::partner::Partner;
@@ -17,7 +17,8 @@ use crate::store::doubts::proof_of_arrival;
 use crate::store::originals::CorrectedDocuments;
 use crate::store::references::{Reservation, keep_if_ok, savepoint};
 use crate::store::requests::{NewRequest, Request, is_claimed};
-use crate::{document_name, names, rule};
+use crate::wire_id::new_id_reason;
+use crate::{document_name, rule};
 
 pub(super) enum Prepared {
     /// Post this header and body.
@@ -97,38 +98,18 @@ pub(super) async fn prepare(
     }
 }
 
-/// The latest request. It must be repeated only while it may have arrived. Otherwise it is spent if its
-/// bytes would fail again: after an error that could not be verified, or with settings that have changed.
+/// The latest request. It is spent if the next attempt needs a new id.
 async fn latest(
     conn: &mut Conn<'_>,
     partner: &Partner,
     claimed: Claimed<'_>,
 ) -> Result<Option<Request>, Error> {
     let mut latest = Request::latest(conn, claimed.id).await?;
-    if let Some(request) = latest.as_mut().filter(|_| !claimed.is_in_doubt) {
-        request.progress.is_spent |=
-            request.has_error_receipt(conn).await? || has_outdated_settings(conn, partner, request).await?;
+    if let Some(request) = &mut latest {
+        let reason = new_id_reason(conn, request, Some(partner), claimed.is_in_doubt).await?;
+        request.progress.is_spent = reason.is_some();
     }
     Ok(latest)
-}
-
-async fn has_outdated_settings(
-    conn: &mut Conn<'_>,
-    partner: &Partner,
-    request: &Request,
-) -> Result<bool, Error> {
-    let have_changed = match request.settings_hash(conn).await? {
-        Some(hash) => hash != partner.settings_hash(),
-        // An id protects nothing at a partner that does not deduplicate. The default id has both names.
-        None => {
-            !partner.dedupes()
-                || request.expected.wire_id
-                    != names::message_id(&request.key, request.revision, partner.agreement.domain())?
-        }
-    };
-    // The partner could read a request that it has confirmed, and knows it by its id.
-    let confirmations = [Disposition::Processed, Disposition::Duplicate];
-    Ok(have_changed && !request.has_receipt(conn, &confirmations).await?)
 }
 
 async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> Result<Draft, Error> {
