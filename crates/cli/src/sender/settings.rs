@@ -3,6 +3,7 @@
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -13,6 +14,7 @@ pub(super) use storybus_relay::relay::BUS;
 use storybus_sender::call::Limits;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{EnqueueError, Migrated, OperatorError, Outbox, OutboxError};
+use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::BusTransport;
 
 use crate::exit::{self, Failure};
@@ -253,9 +255,10 @@ pub(super) fn bus(args: &BusArgs) -> Result<BusTransport, Failure> {
     let (mut config, authorities) = args.config(Who::Producer)?;
     // The outbox keeps the message, so a slow attempt is better made again.
     config.connect_timeout = CONNECT_TIMEOUT;
-    Producer::with_authorities(config, &authorities)
-        .map(BusTransport::from)
-        .map_err(|error| Failure::new(exit::UNUSABLE, error))
+    let url = config.url.clone();
+    let producer = Producer::with_authorities(config, &authorities)
+        .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
+    Ok(BusTransport::from(producer).with_probe(url, authorities, Arc::new(SystemClock)))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::conn::{Arg, Conn, Row, Sql};
 use super::write::rows;
+use crate::message::PayloadHash;
 
 /// A partner's HTTP answer.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -17,7 +18,8 @@ pub struct PartnerResponse {
     pub content_type: Option<String>,
     /// The header `Location`.
     pub location: Option<String>,
-    /// The first [`MAX_BODY`](Self::MAX_BODY) bytes, without our credentials.
+    /// The first [`MAX_BODY`](Self::MAX_BODY) bytes, without our credentials. Empty in a record whose
+    /// detail says that the error page is stored elsewhere, or not at all.
     pub body: Vec<u8>,
 }
 
@@ -94,6 +96,23 @@ impl NewEvidence {
             location: response.and_then(|it| it.location.clone()),
             body: response.map(hex),
         }
+    }
+
+    pub(crate) fn body_size(&self) -> usize {
+        self.body.as_ref().map_or(0, |digits| digits.len() / 2)
+    }
+
+    /// Equal for equal bodies.
+    pub(crate) fn body_hash(&self) -> PayloadHash {
+        PayloadHash::of(self.body.as_deref().unwrap_or_default().as_bytes())
+    }
+
+    pub(crate) fn omit_body(&mut self, why: &str) {
+        self.body = None;
+        self.detail = Some(match &self.detail {
+            Some(detail) => format!("{detail}; {why}"),
+            None => why.to_owned(),
+        });
     }
 
     pub(super) fn operator(id: i64, fence: i64, detail: &str) -> Self {

@@ -42,6 +42,8 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
 
 pub use arrival::{ArrivalEvidence, ArrivalStatus};
+pub use availability::GatewayOutage;
+pub(crate) use availability::{GATEWAY_FAILURES_TO_PROBE, GATEWAY_STATUSES};
 pub use conn::Conn;
 pub use enqueue::{Enqueued, enqueue};
 pub use entry::{
@@ -294,8 +296,12 @@ impl Outbox {
 
     /// Whether any relay has delivered a message to the target within this time.
     pub(crate) async fn has_delivered(&self, target: &str, within: Duration) -> Result<bool, OutboxError> {
-        let since = at_desk!(self, conn => availability::since_delivery(&mut { conn }, target, within, self.offset()))?;
-        Ok(since.is_some())
+        at_desk!(self, conn => availability::has_delivered(conn, target, within, self.offset()))
+    }
+
+    /// The targets whose latest attempts have failed at a gateway. Relays probe such a target, and its messages wait.
+    pub async fn gateway_outages(&self) -> Result<Vec<GatewayOutage>, OutboxError> {
+        at_desk!(self, conn => availability::gateway_outages(conn, self.offset()))
     }
 
     /// Deletes what has been delivered or refused for longer than `older`, and at least for [`MEMORY`]: until then a key that comes again is recognised.

@@ -313,6 +313,8 @@ fn standing(
 ) -> Option<Standing> {
     let schedule = transport.schedule();
     let mut requested = None;
+    // A partner that does not deduplicate has the rule `MAY_REPEAT` instead.
+    let has_failed_at_gateway = answer.left == Left::Maybe && is_gateway_failure(answer.status);
     let kind = match (answer.about, answer.outcome, answer.rule.as_deref()) {
         (_, Outcome::Accepted | Outcome::Duplicate, _) => return Some(Standing::Good),
         (.., Some(rule::MESSAGE_IN_FLIGHT | rule::BATCH_NOT_ATTEMPTED)) => return None,
@@ -340,7 +342,10 @@ fn standing(
         }
         _ if policy::is_later(answer) => {
             requested = policy::requested_wait(answer);
-            TargetFailureKind::Throttled
+            match has_failed_at_gateway {
+                true => TargetFailureKind::GatewayThrottled,
+                false => TargetFailureKind::Throttled,
+            }
         }
         // The partner has not seen the message, so that cannot be the cause.
         (_, Outcome::NetworkError | Outcome::TokenError, _) if answer.left == Left::Nothing => {
@@ -348,6 +353,7 @@ fn standing(
                 patience: policy.span(),
             }
         }
+        _ if has_failed_at_gateway => TargetFailureKind::GatewayFailed,
         _ => TargetFailureKind::MessageFailed,
     };
     Some(Standing::Bad(TargetFailure {

@@ -11,6 +11,8 @@ pub(crate) mod attempt;
 mod drain;
 mod goal;
 mod observer;
+mod outage;
+mod pages;
 mod pause;
 mod policy;
 mod probe;

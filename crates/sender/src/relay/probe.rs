@@ -1,4 +1,4 @@
-//! Asks a partner that does not deduplicate whether it is back, without risking a message.
+//! Asks a partner whether it is back, without risking a message.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -7,8 +7,9 @@ use futures::FutureExt as _;
 
 use super::Relay;
 use super::attempt::{doubt_pauses, millis};
+use super::pause::ProbeResult;
 use crate::answer::{About, Answer, Left, Outcome, Retry};
-use crate::outbox::{Filter, MAY_REPEAT, State};
+use crate::outbox::{Filter, GatewayOutage, MAY_REPEAT, State};
 use crate::transport::Transport;
 use crate::transport::connection::is_gateway_failure;
 
@@ -21,7 +22,7 @@ const RECENTLY_PARKED: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct FinishedProbe {
     pub(super) target: String,
-    pub(super) has_succeeded: bool,
+    pub(super) result: ProbeResult,
 }
 
 impl Relay {
@@ -44,11 +45,29 @@ impl Relay {
         self.observer.probed(target, result.as_ref().err());
         FinishedProbe {
             target: target.to_owned(),
-            has_succeeded: result.is_ok(),
+            result: match result {
+                Ok(()) => ProbeResult::Succeeded,
+                Err(answer) => ProbeResult::Failed {
+                    requested: answer.retry_after.unwrap_or_default(),
+                },
+            },
         }
     }
 
-    /// The targets that an earlier process would still be probing, each with the time that is left.
+    /// The outages of partners that deduplicate. Otherwise every relay that a timer starts would try a
+    /// whole window of further messages.
+    pub(super) async fn unfinished_outages(&self) -> Vec<GatewayOutage> {
+        // The first step reports a database that fails.
+        let mut outages = self.outbox.gateway_outages().await.unwrap_or_default();
+        outages.retain(|it| {
+            self.transports
+                .get(&it.target)
+                .is_some_and(|it| !it.memory().is_zero())
+        });
+        outages
+    }
+
+    /// The other targets that an earlier process would still be probing, each with the time that is left.
     /// Otherwise every `send`, and every relay that a timer starts, would leave one more message in doubt.
     pub(super) async fn unfinished_probes(&self) -> Vec<(String, Duration)> {
         if self.transports.values().all(|it| !it.memory().is_zero()) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::pages::StoredPages;
 use super::pause::{TargetFailure, TargetFailureKind, TargetPause};
 use super::window::SendWindow;
 
@@ -10,6 +11,7 @@ pub(super) struct Traffic {
     pub(super) under_way: usize,
     pub(super) bytes: u64,
     pub(super) pause: TargetPause,
+    pub(super) pages: StoredPages,
     window: SendWindow,
     dedupes: bool,
 }
@@ -20,6 +22,7 @@ impl Traffic {
             under_way: 0,
             bytes: 0,
             pause: TargetPause::default(),
+            pages: StoredPages::default(),
             window: SendWindow::new(most),
             dedupes,
         };
@@ -37,6 +40,7 @@ impl Traffic {
     /// Notes that it has taken a message, or said something final about it.
     pub(super) fn delivered(&mut self) {
         self.pause.delivered();
+        self.pages.delivered();
         self.window.widen();
     }
 
@@ -49,7 +53,11 @@ impl Traffic {
         fraction: f64,
     ) -> Option<Duration> {
         match failure.kind {
-            TargetFailureKind::Throttled if self.pause.is_news(failure) => self.window.halve(),
+            TargetFailureKind::Throttled | TargetFailureKind::GatewayThrottled
+                if self.pause.is_news(failure) =>
+            {
+                self.window.halve()
+            }
             TargetFailureKind::Doubt | TargetFailureKind::GatewayDoubt => self.window.restart(),
             _ => {}
         }

@@ -2,16 +2,22 @@
 //!
 //! The key of a message is the envelope's `message_id`, which the bus reads in the message itself.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use http::Method;
+use http::header::CACHE_CONTROL;
+use storybus_client::http::{Authorities, Http, NoReply, Options, Reply};
 use storybus_client::ports::SystemRandom;
 use storybus_client::{Producer, message_id_of, text};
+use url::Url;
 
 pub use storybus_client::{BusConfig, BusConfigError};
 
 use super::batches::Batches;
+use super::connection::probe_result;
 use super::{Attempt, Claimed, Delivery, Outgoing, Transport};
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::ports::Clock;
@@ -23,19 +29,64 @@ pub const KEY_MISMATCH: &str = "sender.key_mismatch";
 
 /// A bus. All attempts share one access token. They need a Tokio runtime.
 #[derive(Debug)]
-pub struct BusTransport(Producer, Batches);
+pub struct BusTransport {
+    producer: Producer,
+    batches: Batches,
+    probe: Option<BusProbe>,
+}
+
+/// Where probes go. They are rare, so each has a client of its own.
+struct BusProbe {
+    url: String,
+    authorities: Authorities,
+    clock: Arc<dyn Clock>,
+}
+
+impl fmt::Debug for BusProbe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BusProbe").finish_non_exhaustive()
+    }
+}
+
+impl BusProbe {
+    /// `None`: no request can be made, so the next attempt says why.
+    async fn send(&self) -> Option<Result<Reply, NoReply>> {
+        let url = Url::parse(self.url.trim()).ok()?;
+        let http = Http::for_bus(&url, &self.authorities, Options::default(), self.clock.clone()).ok()?;
+        let request = http.request(Method::HEAD, url).header(CACHE_CONTROL, "no-cache");
+        Some(http.exchange(request.build().ok()?, 0).await)
+    }
+}
 
 impl BusTransport {
     /// A transport to this bus. Nothing is sent before the first attempt.
     pub fn new(config: BusConfig, clock: Arc<dyn Clock>) -> Result<Self, BusConfigError> {
-        Producer::with_ports(config, clock, Arc::new(SystemRandom)).map(Self::from)
+        let url = config.url.clone();
+        let producer = Producer::with_ports(config, clock.clone(), Arc::new(SystemRandom))?;
+        Ok(Self::from(producer).with_probe(url, Authorities::default(), clock))
+    }
+
+    /// Lets a relay [probe](Transport::probe) the bus at this base URL. A transport from a [`Producer`] needs
+    /// that to pause while a gateway in front of the bus fails.
+    #[must_use]
+    pub fn with_probe(mut self, url: String, authorities: Authorities, clock: Arc<dyn Clock>) -> Self {
+        self.probe = Some(BusProbe {
+            url,
+            authorities,
+            clock,
+        });
+        self
     }
 }
 
 /// A transport with the settings of a producer, such as [`Producer::with_authorities`].
 impl From<Producer> for BusTransport {
     fn from(producer: Producer) -> Self {
-        Self(producer, Batches::default())
+        Self {
+            producer,
+            batches: Batches::default(),
+            probe: None,
+        }
     }
 }
 
@@ -48,7 +99,7 @@ impl Transport for BusTransport {
             // The outbox and the bus would know the message by different ids, and neither would notice a
             // duplicate.
             Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id),
-            id => self.0.attempt(id, message.body, how.timeout).await,
+            id => self.producer.attempt(id, message.body, how.timeout).await,
         }
     }
 
@@ -57,13 +108,21 @@ impl Transport for BusTransport {
     async fn deliver(&self, claimed: Claimed<'_>, how: Attempt) -> Delivery {
         let Outgoing { key, body, .. } = claimed.message;
         if claimed.is_first
-            && self.0.takes_batches()
+            && self.producer.takes_batches()
             && message_id_of(body).is_some_and(|id| id.eq_ignore_ascii_case(key))
-            && let Some(answer) = self.1.attempt(&self.0, key, body, how.timeout).await
+            && let Some(answer) = self.batches.attempt(&self.producer, key, body, how.timeout).await
         {
             return Delivery::Answered(answer);
         }
         Delivery::Answered(self.attempt(claimed.message, how).await)
+    }
+
+    /// A `HEAD` request to the base URL.
+    async fn probe(&self) -> Result<(), Answer> {
+        match &self.probe {
+            Some(probe) => probe.send().await.map_or(Ok(()), probe_result),
+            None => Ok(()),
+        }
     }
 
     /// 7 days.

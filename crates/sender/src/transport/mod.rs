@@ -51,9 +51,9 @@ pub trait Transport: Send + Sync {
         Delivery::Answered(self.attempt(claimed.message, how).await)
     }
 
-    /// Asks whether the partner is back, without sending a message. After 502, 503, 504 or no answer
-    /// has left a message in doubt, a relay sends the next one only when this succeeds, or after its
-    /// longest pause. The relay sets the time limit. By default it succeeds at once.
+    /// Asks whether the partner is back, without sending a message. A relay calls it after failures
+    /// such as 502 or no answer, and sends only an occasional message until it succeeds. The relay sets
+    /// the time limit. By default it succeeds at once.
     async fn probe(&self) -> Result<(), Answer> {
         Ok(())
     }

@@ -84,6 +84,23 @@ on_both! {
         assert_eq!((db.state("a").await, db.show("a").await.attempts), (State::Parked, 4));
     }
 
+    async fn while_others_get_through_only_many_attempts_end_the_wait(db) {
+        let (partner, recorder) = (Partner::new(), Recorder::new());
+        db.enqueue(&message("taken")).await;
+        for key in ["unlucky", "blocked"] {
+            partner.says(key, [later(1)]);
+            db.enqueue(&message(key)).await;
+        }
+        db.caller().await.run("UPDATE sender_log SET rounds_since = enqueued_at - 25 * 3600000").await;
+        db.caller().await.run("UPDATE sender_log SET attempts = 100 WHERE key = 'blocked'").await;
+        let relay = db.relay(&partner, &recorder).concurrency(1);
+        db.outbox.confirm(&target(), &key("taken"), None).await.expect("delivered");
+        let relay = Running::start(relay);
+        db.while_time_passes(recorder.ended(2)).await;
+        relay.stop().await;
+        assert_eq!((db.state("unlucky").await, db.state("blocked").await), (State::Delivered, State::Parked));
+    }
+
     async fn a_send_ends_when_a_partner_wants_it_to_wait_for_too_long(db) {
         let partner = Partner::waiting(SECOND * 86_400);
         partner.says("a0", [refused()]);

@@ -152,6 +152,29 @@ on_both! {
         assert!(db.clock.elapsed() >= began + Duration::from_mins(15));
     }
 
+    async fn the_next_relay_knows_of_an_outage_behind_a_gateway(db) {
+        let (partner, recorder) = (Partner::new(), Recorder::new());
+        partner.always(Some(bad_gateway()));
+        partner.fails_probes(Some(bad_gateway()));
+        enqueue(&db, "m", 40).await;
+        let relay = Running::start(db.relay(&partner, &recorder).concurrency(1));
+        partner.was_probed(1).await;
+        relay.stop().await;
+        db.caller().await.run("UPDATE sender_log SET unsure_since = unsure_since - 4 * 3600000").await;
+        let outages = db.outbox.gateway_outages().await.expect("the outbox is there");
+        assert!(matches!(&outages[..], [it] if it.target == "bus" && it.duration >= Duration::from_hours(4)), "{outages:?}");
+        let before = partner.got().len();
+        let relay = Running::start(db.relay(&partner, &recorder));
+        db.while_time_passes_by(Duration::from_millis(500), partner.was_probed(4)).await;
+        assert_eq!(partner.got().len(), before);
+        partner.always(None);
+        partner.fails_probes(None);
+        db.outbox.advance(Duration::from_secs(60));
+        db.while_time_passes_by(Duration::from_millis(50), recorder.ended(40)).await;
+        relay.stop().await;
+        assert_eq!((parked(&db).await, db.outbox.gateway_outages().await.expect("read")), (0, Vec::new()));
+    }
+
     async fn a_partner_that_does_not_deduplicate_gets_one_message_before_many(db) {
         let (partner, recorder) = (Partner::with(0, Duration::ZERO), Recorder::new());
         enqueue(&db, "m", 15).await;

@@ -32,6 +32,15 @@ pub(super) fn document(record: &EvidenceRecord) -> Value {
 pub(super) fn field(record: &EvidenceRecord) -> (&str, Cell) {
     let text = match &record.response {
         None => record.detail.clone().unwrap_or_default(),
+        Some(response)
+            if response.body.is_empty() && response.location.is_none() && response.status >= 400 =>
+        {
+            format!(
+                "{} ({})",
+                response.status,
+                record.detail.as_deref().unwrap_or("no body")
+            )
+        }
         Some(response) => {
             let body = String::from_utf8_lossy(&response.body);
             let words: Vec<_> = response

@@ -120,7 +120,7 @@ impl Run<'_> {
         let settling = std::mem::take(&mut self.work.back);
         for probe in self.work.probed.drain(..) {
             if let Some(traffic) = self.work.traffic.get_mut(&probe.target) {
-                traffic.pause.probed(probe.has_succeeded, began);
+                traffic.pause.probed(probe.result, began);
             }
         }
         let asked = if over {

@@ -57,6 +57,14 @@ impl Work {
                 Some(Standing::Bad(failure)) => {
                     let failure = failure_for_goal(failure, goal, id);
                     let now = relay.clock.elapsed();
+                    // An operator needs the whole answer that has left a message in doubt, and those are few.
+                    if !matches!(
+                        failure.kind,
+                        TargetFailureKind::Doubt | TargetFailureKind::GatewayDoubt
+                    ) && let Some(answer) = &mut made.settling.evidence
+                    {
+                        traffic.pages.omit_repeated(answer, &made.key, now);
+                    }
                     match (traffic.failed(id, &failure, now, fraction(&*relay.random)), goal) {
                         (Some(pause), _) => relay.observer.paused(&made.target, pause),
                         // Only this message pauses. A program that sends and ends leaves it due for its next run.
@@ -87,7 +95,10 @@ impl Work {
 fn failure_for_goal(failure: TargetFailure, goal: &Goal, id: i64) -> TargetFailure {
     let kind = match (goal, failure.kind) {
         // The rounds of the messages end an outage.
-        (Goal::These(_), TargetFailureKind::Outage { .. }) => TargetFailureKind::MessageFailed,
+        (Goal::These(_), TargetFailureKind::Outage { .. } | TargetFailureKind::GatewayFailed) => {
+            TargetFailureKind::MessageFailed
+        }
+        (Goal::These(_), TargetFailureKind::GatewayThrottled) => TargetFailureKind::Throttled,
         // Given messages wait behind this one, so it would be claimed again at once.
         (Goal::These(_), TargetFailureKind::AmbiguouslyRefused | TargetFailureKind::Doubt)
             if !goal.wants(id) && failure.requested.is_some() =>

@@ -14,6 +14,19 @@ use super::support::{
 };
 
 #[tokio::test]
+async fn a_probe_fails_only_for_a_gateway() {
+    for (status, is_up) in [(200, true), (404, true), (502, false), (521, false), (429, false)] {
+        let server = Server::start(move |_| answer(status, "")).await;
+        assert_eq!(transport(&server).probe().await.is_ok(), is_up, "{status}");
+        let seen = server.seen();
+        assert_eq!(
+            (seen.len(), seen[0].method.as_str(), seen[0].target.as_str()),
+            (1, "HEAD", "/v1/")
+        );
+    }
+}
+
+#[tokio::test]
 async fn the_exact_bytes_are_sent_with_a_token_and_the_key() {
     let server = bus(vec![accepted()]).await;
     let answer = attempt(&transport(&server)).await;

@@ -1,0 +1,56 @@
+//! Tells an outage behind a gateway from a few bad messages, for a partner that deduplicates. Pure.
+//!
+//! Both give the same answers, so a probe decides. But some healthy partners fail every probe. So a
+//! message is tried now and then, and more rarely the longer the outage lasts: each may be parked in the end.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::outbox::GATEWAY_FAILURES_TO_PROBE;
+
+/// The time between two messages is the outage's duration divided by this, within these limits.
+const TRIALS_IN_DURATION: u32 = 16;
+const SHORTEST_TRIAL_INTERVAL: Duration = Duration::from_secs(2);
+const LONGEST_TRIAL_INTERVAL: Duration = Duration::from_mins(15);
+
+/// The failures at a gateway since the partner itself last answered.
+#[derive(Debug)]
+pub(super) enum GatewayFailures {
+    /// Of these messages.
+    Few(BTreeSet<i64>),
+    /// It had lasted for `earlier` when this relay noticed it.
+    Outage { noticed_at: Duration, earlier: Duration },
+}
+
+impl Default for GatewayFailures {
+    fn default() -> Self {
+        Self::Few(BTreeSet::new())
+    }
+}
+
+impl GatewayFailures {
+    pub(super) fn note(&mut self, id: i64, now: Duration) {
+        if let Self::Few(messages) = self {
+            messages.insert(id);
+            if messages.len() >= GATEWAY_FAILURES_TO_PROBE {
+                *self = Self::Outage {
+                    noticed_at: now,
+                    earlier: Duration::ZERO,
+                };
+            }
+        }
+    }
+
+    pub(super) fn is_outage(&self) -> bool {
+        matches!(self, Self::Outage { .. })
+    }
+
+    /// How long only probes are sent, from a failure at this time on. `None`: there is no outage.
+    pub(super) fn trial_interval(&self, now: Duration) -> Option<Duration> {
+        let Self::Outage { noticed_at, earlier } = self else {
+            return None;
+        };
+        let duration = *earlier + now.saturating_sub(*noticed_at);
+        Some((duration / TRIALS_IN_DURATION).clamp(SHORTEST_TRIAL_INTERVAL, LONGEST_TRIAL_INTERVAL))
+    }
+}
