@@ -11,4 +11,5 @@ mod interchange;
 mod references;
 mod repetitions;
 mod rules;
+mod simulation;
 mod support;

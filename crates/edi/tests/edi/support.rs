@@ -139,6 +139,7 @@ pub(crate) fn partner(
 
 /// A request that waits for its answer.
 pub(crate) struct Request {
+    pub(crate) method: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
     stream: BufReader<TcpStream>,
@@ -150,15 +151,27 @@ impl Request {
             .await
             .unwrap()
             .unwrap();
+        let request = Self::read(stream).await;
+        assert_eq!(request.method, "POST");
+        request
+    }
+
+    pub(crate) async fn read(stream: TcpStream) -> Self {
         let (mut lines, mut headers) = (BufReader::new(stream).lines(), HeaderMap::new());
-        assert_eq!(lines.next_line().await.unwrap().unwrap(), "POST / HTTP/1.1");
+        let start = lines.next_line().await.unwrap().unwrap();
+        let method = start.strip_suffix(" / HTTP/1.1").unwrap().to_owned();
         while let Some((name, value)) = lines.next_line().await.unwrap().unwrap().split_once(": ") {
             headers.insert(HeaderName::try_from(name).unwrap(), value.parse().unwrap());
         }
-        let mut body = vec![0; headers["content-length"].to_str().unwrap().parse().unwrap()];
+        let length = match method.as_str() {
+            "HEAD" => 0,
+            _ => headers["content-length"].to_str().unwrap().parse().unwrap(),
+        };
+        let mut body = vec![0; length];
         let mut stream = lines.into_inner();
         stream.read_exact(&mut body).await.unwrap();
         Self {
+            method,
             headers,
             body: body.into(),
             stream,
