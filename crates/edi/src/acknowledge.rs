@@ -1,7 +1,7 @@
 //! Matches acknowledgments to the messages that they are about.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use storybus_sender::Target;
 use storybus_sender::message::PayloadHash;
@@ -10,6 +10,7 @@ use storybus_sender::outbox::{ArrivalStatus, Conn, State};
 
 use crate::crypto::offload;
 use crate::error::Error;
+use crate::interchange::document::without_zeros;
 use crate::interchange::element::is_document_number;
 use crate::interchange::{self, Acknowledgment, Interchange, Reference, Status};
 use crate::receipts::Applied;
@@ -90,13 +91,14 @@ impl Store {
         content: &[u8],
     ) -> Result<Vec<Result<Applied, Error>>, Error> {
         let (mut results, mut latest) = (Vec::new(), BTreeMap::new());
+        let mut sent = SentValues::default();
         // Short transactions, since relays wait for them. Repeating a part changes nothing.
         for part in reply.acknowledgments.chunks(100) {
             let mut turn = self.writer.turn().await?;
             let (now, conn) = (turn.now, &mut turn.conn());
             for acknowledgment in part {
                 let fingerprint = format!("{hash} {}", results.len());
-                let mut found = subject(conn, target, reply, acknowledgment, &fingerprint).await?;
+                let mut found = subject(conn, target, reply, acknowledgment, &fingerprint, &mut sent).await?;
                 if let Ok(AcknowledgedMessage {
                     id,
                     revision,
@@ -207,6 +209,36 @@ async fn candidates<'a>(
     Ok(all)
 }
 
+/// The values of the message that was read last. An 824 often has many results for one message.
+#[derive(Default)]
+struct SentValues {
+    id: Option<i64>,
+    values: BTreeSet<String>,
+}
+
+/// Whether an 824 has only the group number of a message, and names something that the message lacks.
+/// Another system with the same ids counts its groups by itself.
+async fn names_other_document(
+    conn: &mut Conn<'_>,
+    acknowledgment: &Acknowledgment,
+    found: &NumberedMessage<'_>,
+    sent: &mut SentValues,
+) -> Result<bool, Error> {
+    let Some(quoted) = acknowledgment
+        .quoted
+        .as_ref()
+        .filter(|_| found.reading.name == "GS06")
+    else {
+        return Ok(false);
+    };
+    if sent.id != Some(found.holder.id) {
+        let payload = documents::payload(conn, found.holder.id).await?;
+        sent.values = offload(move || interchange::x12_values(&payload)).await;
+        sent.id = Some(found.holder.id);
+    }
+    Ok(!sent.values.contains(without_zeros(&quoted.value)))
+}
+
 /// The message that an acknowledgment is about. The outer error is the database's.
 async fn subject(
     conn: &mut Conn<'_>,
@@ -214,6 +246,7 @@ async fn subject(
     reply: &Interchange,
     acknowledgment: &Acknowledgment,
     fingerprint: &str,
+    sent: &mut SentValues,
 ) -> Result<Result<AcknowledgedMessage, Error>, Error> {
     let mut faults = Vec::new();
     // One number may be meant as a control number or as a document number. Only one message may have it.
@@ -262,8 +295,10 @@ async fn subject(
             ));
             continue;
         }
+        let is_about_other = names_other_document(conn, acknowledgment, best, sent).await?;
         // The "duplicate" of a single copy means that another interchange has used the number.
-        let is_proof = best.arrivals > i64::from(acknowledgment.status == Status::Duplicate)
+        let is_proof = !is_about_other
+            && best.arrivals > i64::from(acknowledgment.status == Status::Duplicate)
             && !acknowledgment.guesses.contains(&best.reading.value)
             && others.all(|other| other.arrivals == 0);
         let revision = best.stored_as.unwrap_or(if is_proof { PROOF } else { NO_PROOF });
@@ -278,7 +313,12 @@ async fn subject(
         }));
     }
     if faults.is_empty() {
-        faults.push("it has no reference to a document or an interchange".to_owned());
+        faults.push(match &acknowledgment.quoted {
+            Some(Reference { name, value, .. }) => {
+                format!("it names only {name} {value}, and no invoice number or group number")
+            }
+            None => "it has no reference to a document or an interchange".to_owned(),
+        });
     }
     let detail = format!(
         "cannot match the {} from {} to {}: {}",

@@ -69,6 +69,8 @@ pub struct Acknowledgment {
     pub(super) accepted_count: Option<usize>,
     /// Numbers among the subjects that an APERAK or an 824 may only be quoting.
     pub(crate) guesses: Vec<String>,
+    /// The `OTI03` of an 824, named by its qualifier. It need not be the number of a document.
+    pub(crate) quoted: Option<Reference>,
     /// The `RFF+ACE` of an APERAK or the `OTI08` of an 824, which tells an original from its correction.
     pub(crate) interchange: Option<Reference>,
     /// Whether its rejection may be none, or that of a copy, of a part, or of a neighbouring document.
@@ -94,6 +96,7 @@ impl Acknowledgment {
             items: Vec::new(),
             accepted_count: None,
             guesses: Vec::new(),
+            quoted: None,
             interchange: None,
             is_unclear: false,
         }

@@ -2,6 +2,7 @@
 
 use super::Reference;
 use super::acknowledgment::{AcknowledgedItem, Acknowledgment, Status, mentions_duplicate};
+use super::document::without_zeros;
 use super::element::number_names;
 use super::segment::Segment;
 
@@ -34,6 +35,9 @@ const GROUP_KINDS: [(&str, &str); 24] = [
     ("880", "GP"),
     ("882", "IG"),
 ];
+
+/// `OTI03` is mandatory, so partners fill it with these where they have no number.
+const PLACEHOLDERS: [&str; 6] = ["", "0", "NA", "N/A", "NONE", "UNKNOWN"];
 
 /// What the first letter of `OTI01` says that the result is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +86,15 @@ impl AdviceLoop {
             kind: segment.element(10),
             acknowledgment: Acknowledgment::new(APPLICATION_ADVICE, status),
         };
-        this.note_number(segment.element(2), segment.element(3));
+        let number = segment.element(3);
+        if !PLACEHOLDERS.contains(&without_zeros(&number).to_uppercase().as_str()) {
+            this.acknowledgment.quoted = Some(Reference {
+                name: segment.element(2),
+                value: number.clone(),
+                series: String::new(),
+            });
+        }
+        this.note_number(segment.element(2), number);
         this
     }
 
@@ -97,6 +109,24 @@ impl AdviceLoop {
             self.qualifier = qualifier;
             self.number = number;
         }
+    }
+
+    /// Notes that a result for a transaction set follows this one for a group.
+    fn detail_with(&mut self, set: &mut Self) {
+        if set.group.is_empty() && !set.set.is_empty() {
+            set.group.clone_from(&self.group);
+        }
+        if set.kind.is_empty()
+            && !set.group.is_empty()
+            && without_zeros(&set.group) == without_zeros(&self.group)
+        {
+            set.kind.clone_from(&self.kind);
+        }
+        // An accepted group may still have rejected sets.
+        self.acknowledgment.is_unclear |= matches!(
+            self.acknowledgment.status,
+            Status::Accepted | Status::AcceptedWithErrors
+        ) && set.acknowledgment.status == Status::Rejected;
     }
 
     /// Whether a loop that follows this one adds details about the same document.
@@ -141,8 +171,9 @@ impl AdviceLoop {
             series: group_kind.map_or("", |(_, group)| group).to_owned(),
         };
         if !has_number || group.value != self.number {
-            // The group is tried only if no message has the number, and then the two disagree.
-            if (has_number && self.qualifier != "TN") || (group_kind.is_none() && !self.kind.is_empty()) {
+            // The group is tried only if no message has the number, and then the two disagree. Without a
+            // known type, it may be another system's group of shipments or orders.
+            if (has_number && self.qualifier != "TN") || group_kind.is_none() {
                 acknowledgment.guesses.push(group.value.clone());
             }
             acknowledgment.subjects.push(group.clone());
@@ -193,6 +224,14 @@ impl ApplicationAdvice {
                     last.acknowledgment.is_unclear |= next.acknowledgment.is_unclear;
                 }
                 None => merged.push(next),
+            }
+        }
+        let mut group: Option<&mut AdviceLoop> = None;
+        for next in &mut merged {
+            match (next.level, &mut group) {
+                (AdviceLevel::Group, _) => group = Some(next),
+                (AdviceLevel::TransactionSet, Some(group)) => group.detail_with(next),
+                _ => {}
             }
         }
         merged.into_iter().map(AdviceLoop::into_acknowledgment).collect()

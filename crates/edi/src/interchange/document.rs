@@ -33,6 +33,8 @@ pub(crate) enum DocumentStatus {
     Rejected,
     /// It rejects a copy, or documents that it does not identify.
     Unclear,
+    /// An 824 accepts only a part of its group. A result for the document itself decides.
+    InPartialGroup,
 }
 
 impl From<Status> for DocumentStatus {
@@ -172,6 +174,12 @@ impl<'a> DocumentIndex<'a> {
         subject: &Reference,
         mut scope: Vec<usize>,
     ) -> BTreeMap<usize, DocumentStatus> {
+        if advice.items.is_empty() && advice.status == Status::MessagesRejected {
+            return scope
+                .into_iter()
+                .map(|position| (position, DocumentStatus::InPartialGroup))
+                .collect();
+        }
         let mut is_identified = true;
         if let Some(item) = advice.items.first() {
             if let Some(control) = &item.message

@@ -95,6 +95,21 @@ pub(crate) fn content(interchange: &[u8]) -> Vec<u8> {
     content
 }
 
+/// Every value in an X12 interchange. Numbers are without their leading zeros.
+pub(crate) fn x12_values(interchange: &[u8]) -> BTreeSet<String> {
+    let mut values = BTreeSet::new();
+    if let Ok(mut segments) = segment::Segments::new(Standard::X12, start(interchange)) {
+        while let Some(segment) = segments.next() {
+            values.extend(
+                segment
+                    .elements()
+                    .map(|value| document::without_zeros(&value).to_owned()),
+            );
+        }
+    }
+    values
+}
+
 /// The references of envelopes, and the numbers of an EDIFACT document and an 810. In addition there are `RFF.` and
 /// `REF.` with a qualifier, such as `RFF.ON`, and elements by their position, such as `B302`.
 pub const NAMES: [&str; 12] = [

@@ -62,6 +62,13 @@ impl Segment<'_> {
         self.text(separators.nth(self.whole(element), separators.component, component))
     }
 
+    /// All elements of an X12 segment, with its tag.
+    pub(super) fn elements(&self) -> impl Iterator<Item = String> {
+        self.bytes
+            .split(|byte| *byte == self.separators.element)
+            .map(|bytes| self.text(bytes))
+    }
+
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }

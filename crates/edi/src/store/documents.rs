@@ -47,6 +47,7 @@ impl SentDocument {
         let known = self.statuses.entry(kind.to_owned()).or_insert(status);
         *known = match (*known, status) {
             (DocumentStatus::Received, other) | (other, DocumentStatus::Received) => other,
+            (DocumentStatus::InPartialGroup, other) | (other, DocumentStatus::InPartialGroup) => other,
             (one, other) if one == other => one,
             // One of the two may be about a copy.
             _ => DocumentStatus::Unclear,
@@ -57,7 +58,9 @@ impl SentDocument {
         let own = self.statuses.values().filter_map(|status| match status {
             DocumentStatus::Received | DocumentStatus::Accepted => None,
             DocumentStatus::Rejected => Some(ArrivalEvidence::RejectedContent),
-            DocumentStatus::Unclear => Some(ArrivalEvidence::UnclearRejection),
+            DocumentStatus::Unclear | DocumentStatus::InPartialGroup => {
+                Some(ArrivalEvidence::UnclearRejection)
+            }
         });
         // A release is the operator's word that the partner has not booked it.
         let is_withdrawn = self.is_released && of_message.contains(&ArrivalEvidence::ProofOfArrival);
@@ -113,7 +116,7 @@ fn stored_acknowledgment(
     }))
 }
 
-pub(super) async fn payload(conn: &mut Conn<'_>, id: i64) -> Result<Vec<u8>, Error> {
+pub(crate) async fn payload(conn: &mut Conn<'_>, id: i64) -> Result<Vec<u8>, Error> {
     let row = conn
         .row(
             sql!("SELECT payload FROM sender_log WHERE id = $1"),
@@ -176,7 +179,7 @@ pub(super) async fn report(
             is_acknowledged |= revision == PROOF;
             let (acknowledgment, subject) = stored_acknowledgment(&row, &mut parsed)?;
             for (position, status) in index.statuses(&acknowledgment, &subject) {
-                if revision == PROOF {
+                if revision == PROOF || status == DocumentStatus::InPartialGroup {
                     documents[position].note(&kind, status);
                 } else if acknowledgment.status == Status::Duplicate
                     || matches!(status, DocumentStatus::Rejected | DocumentStatus::Unclear)

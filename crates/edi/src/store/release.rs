@@ -74,7 +74,9 @@ fn choose(documents: &[SentDocument], scope: ReleaseScope<'_>) -> Result<BTreeSe
             let rejected = &with(DocumentStatus::Rejected) | &positions(documents, |it| it.is_released);
             if !rejected.is_empty() {
                 Ok(rejected)
-            } else if !with(DocumentStatus::Unclear).is_empty() {
+            } else if !with(DocumentStatus::Unclear).is_empty()
+                || !with(DocumentStatus::InPartialGroup).is_empty()
+            {
                 Err(
                     "has an acknowledgment that leaves open which documents are rejected; ask the partner"
                         .to_owned(),
@@ -323,8 +325,12 @@ impl Store {
         let doubtful = positions(&report.documents, |it| {
             it.arrival == ArrivalStatus::MayHaveArrived
         });
-        if !entry.state.is_final() || (doubtful.is_empty() && report.arrival != ArrivalStatus::MayHaveArrived)
-        {
+        // An 824 may accept a group in part, and then each of its documents.
+        let is_rejected_in_name = report.arrival == ArrivalStatus::Accepted
+            && self.rejections().await?.iter().any(|it| it.id == entry.id);
+        let is_open =
+            !doubtful.is_empty() || report.arrival == ArrivalStatus::MayHaveArrived || is_rejected_in_name;
+        if !entry.state.is_final() || !is_open {
             return Ok(false);
         }
         let mut detail = numbers(doubtful.iter().map(|position| &report.documents[*position]));

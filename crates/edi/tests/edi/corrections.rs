@@ -46,7 +46,7 @@ async fn an_824_decides_for_the_invoice_that_it_names() {
             "OTI*TR*IV*@A~OTI*IR*BP*4711~TED*007~OTI*TE*IV*@B",
             [Rejected, Accepted],
         ),
-        ("OTI*GR*TN*NA*****@G", [Rejected, Rejected]),
+        ("OTI*GR*TN*NA*****@G**810", [Rejected, Rejected]),
         ("OTI*TE*IV*@A~TED*024*WARNING", [Accepted, Accepted]),
         ("OTI*TA*IV*@A~OTI*IR*BP*4711", [Accepted, Accepted]),
         ("OTI*TH*IV*@A", [Accepted, Accepted]),
@@ -63,9 +63,49 @@ async fn an_824_decides_for_the_invoice_that_it_names() {
         ("OTI*TR*IV*OTHER*****@G*0001*810", [MayHaveArrived, Accepted]),
         ("OTI*TR*TN*NA*****@G**810", [MayHaveArrived, MayHaveArrived]),
         ("OTI*TR*IV*@A~OTI*TA*IV*@A", [MayHaveArrived, Accepted]),
+        // Another system's document, with an equal group number.
+        ("OTI*TR*SI*SHIP-9*****@G*0001", [MayHaveArrived, Accepted]),
+        ("OTI*TR*TN*SHIP-9*****@G*0001", [MayHaveArrived, Accepted]),
+        ("OTI*TR*TN*OTHER*****@G*0001*810", [MayHaveArrived, Accepted]),
+        ("OTI*TR*PO*OTHER*****@G*0001*810", [MayHaveArrived, Accepted]),
+        ("OTI*TR*TN*NA*****@G*0001", [MayHaveArrived, Accepted]),
+        ("OTI*GR*TN*NA*****@G", [MayHaveArrived, MayHaveArrived]),
+        // Ours, by its order or by its control number.
+        ("OTI*TR*PO*ORDER-7*****@G*0001*810", [Rejected, Accepted]),
+        ("OTI*TR*TN*0002*****@G*0002*810", [Accepted, Rejected]),
+        // The results that follow one for the group.
+        (
+            "OTI*GP*TN*NA*****@G**810~OTI*TR*IV*@A~OTI*TA*IV*@B",
+            [Rejected, Accepted],
+        ),
+        (
+            "OTI*GP*TN*NA*****@G~OTI*TE*IV*@A~OTI*TR*IV*@B",
+            [Accepted, Rejected],
+        ),
+        (
+            "OTI*TA*IV*@A~OTI*TR*IV*@B~OTI*GP*TN*NA*****@G**810",
+            [Accepted, Rejected],
+        ),
+        (
+            "OTI*GP*TN*NA*****@G**810~OTI*TR*TN*NA******0001~OTI*TA*TN*NA******0002",
+            [Rejected, Accepted],
+        ),
+        (
+            "OTI*GP*TN*NA*****@G**810~OTI*TR*IV*@A",
+            [Rejected, MayHaveArrived],
+        ),
+        ("OTI*GP*TN*NA*****@G**810", [MayHaveArrived, MayHaveArrived]),
+        ("OTI*GE*TN*NA*****@G**810~OTI*TR*IV*@B", [Accepted, Rejected]),
+        (
+            "OTI*GR*TN*NA*****@G**810~OTI*TA*IV*@B",
+            [Rejected, MayHaveArrived],
+        ),
     ]) {
         let key = control.to_string();
-        let sets = [format!("BIG*20261005*A{key}"), format!("BIG*20261005*B{key}")];
+        let sets = [
+            format!("BIG*20261005*A{key}**ORDER-7"),
+            format!("BIG*20261005*B{key}"),
+        ];
         deliver(
             &fixture,
             &key,
@@ -82,12 +122,38 @@ async fn an_824_decides_for_the_invoice_that_it_names() {
         assert_eq!(arrivals(&fixture, &key).await, expected, "{advice}");
     }
     let again = |control, number| x12(OUT, control, INVOICES, &[&format!("BIG*20261007*{number}")]);
-    for (control, number, is_free) in [(101, "B1", false), (102, "A12", false), (103, "A1", true)] {
+    for (control, number, is_free) in [
+        (101, "B1", false),
+        (102, "A12", false),
+        (103, "A1", true),
+        (104, "A20", false),
+        (105, "A28", true),
+        (106, "B28", false),
+    ] {
         assert_eq!(
             is_enqueued(&fixture.database, &again(control, number)).await,
             is_free,
             "{number}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_partly_accepted_group_without_a_rejected_invoice_can_be_confirmed() {
+    let fixture = Fixture::new(Database::new(None).await, "").await;
+    deliver(
+        &fixture,
+        "1",
+        &x12(OUT, 1, INVOICES, &["BIG*20261005*A", "BIG*20261005*B"]),
+    )
+    .await;
+    let advice = "BGN*11*1*20261006~OTI*GP*TN*NA*****1**810~OTI*TE*IV*A~OTI*TA*IV*B";
+    booked(&fixture, &x12(BACK, 1, ("AG", "824"), &[advice])).await;
+    let store = &fixture.database.store;
+    for was_open in [true, false] {
+        assert_eq!(store.rejections().await.unwrap().len(), usize::from(was_open));
+        let key = Key::new("1").unwrap();
+        assert_eq!(store.confirm_documents(&acme(), &key, None).await, Ok(was_open));
     }
 }
 
