@@ -39,6 +39,13 @@ groups:
           summary: "{{ $labels.target }} has rejected {{ $value }} delivered messages"
           runbook: docs/edi.md#match-acknowledgments
 
+      - alert: StorybusRejectionUnmatched
+        expr: storybus_sender_unmatched_rejections > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} rejections match no message, so an invoice that looks accepted may stay unpaid"
+          runbook: docs/edi.md#match-acknowledgments
+
       - alert: StorybusFileHeld
         expr: storybus_receiver_held_files > 0
         labels: {severity: warning}

@@ -17,6 +17,7 @@ use crate::receipts::Applied;
 use crate::rule;
 use crate::store::references::{Holder, holders};
 use crate::store::requests::{self, NO_PROOF, PROOF, Record};
+use crate::store::unmatched::ReceivedRejection;
 use crate::store::{Store, documents, doubts, release, sql};
 
 /// An interchange is stored with each message that it names, up to this many bytes for a file.
@@ -28,7 +29,8 @@ impl Store {
     /// Stores each acknowledgment in a file of interchanges with the message that it names. The result
     /// has an entry for each, which is an error if it matches no message or several. An invalid
     /// interchange next to valid ones has such an entry, too. A pending or parked message whose
-    /// arrival an acknowledgment proves is delivered.
+    /// arrival an acknowledgment proves is delivered. A rejection without a message is
+    /// [kept](Self::unmatched_rejections).
     ///
     /// `target` limits the search to the partner that the file came from.
     pub async fn acknowledge(
@@ -99,6 +101,20 @@ impl Store {
             for acknowledgment in part {
                 let fingerprint = format!("{hash} {}", results.len());
                 let mut found = subject(conn, target, reply, acknowledgment, &fingerprint, &mut sent).await?;
+                if matches!(acknowledgment.status, Status::Rejected | Status::MessagesRejected) {
+                    let rejection = ReceivedRejection {
+                        target,
+                        reply,
+                        kind: &acknowledgment.kind,
+                        fingerprint: &fingerprint,
+                    };
+                    match &found {
+                        Err(Error::Refused { detail, .. }) => {
+                            rejection.note_unmatched(conn, detail, now).await?
+                        }
+                        _ => rejection.note_matched(conn).await?,
+                    }
+                }
                 if let Ok(AcknowledgedMessage {
                     id,
                     revision,

@@ -67,6 +67,7 @@ pub use store::numbers::next_number;
 pub use store::references::enqueue;
 pub use store::rejections::Rejection;
 pub use store::release::{ReleaseScope, ReleasedNumbers};
+pub use store::unmatched::UnmatchedRejection;
 pub use store::{SCHEMA, Store};
 pub use transport::EdiTransport;
 pub use transport::test::{Repetition, Test};

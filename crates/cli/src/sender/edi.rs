@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::anyhow;
-use storybus_edi::{Error, Rejection, Store};
+use storybus_edi::{Error, Rejection, Store, UnmatchedRejection};
 use storybus_sender::outbox::{EnqueueError, Entry, Outbox};
 use tokio::net::TcpListener;
 
@@ -25,6 +25,14 @@ pub(super) async fn prepare(outbox: &Outbox, store: &Store) -> Result<(), Failur
 /// The messages that an acknowledgment has rejected. An outbox without the EDI tables has none.
 pub(super) async fn rejections(outbox: &Outbox) -> Result<Vec<Rejection>, Failure> {
     match Store::new(outbox.clone()).rejections().await {
+        Err(Error::NoTables) => Ok(Vec::new()),
+        found => found.map_err(|error| failed(&outbox.address(), &error)),
+    }
+}
+
+/// The rejections that match no message.
+pub(super) async fn unmatched_rejections(outbox: &Outbox) -> Result<Vec<UnmatchedRejection>, Failure> {
+    match Store::new(outbox.clone()).unmatched_rejections().await {
         Err(Error::NoTables) => Ok(Vec::new()),
         found => found.map_err(|error| failed(&outbox.address(), &error)),
     }

@@ -1,11 +1,11 @@
 //! Which message an acknowledgment is booked on, and how an operator finds a rejection.
 
 use sqlx::Connection as _;
-use storybus_sender::Key;
 use storybus_sender::outbox::State;
+use storybus_sender::{Key, Target};
 
 use crate::fixture::Fixture;
-use crate::support::{X12_997, X12_INVOICE, acme, edifact, on_both};
+use crate::support::{X12_997, X12_INVOICE, acme, edifact, on_both, x12};
 
 pub(crate) async fn deliver(fixture: &Fixture, key: &str, text: &str) {
     let mut request = fixture.send(key, text).await;
@@ -109,6 +109,63 @@ on_both!(a_rejection_is_listed_until_its_message_is_released, |database| {
     booked(&fixture, X12_997).await;
     assert_eq!(rejected().await, ["in-part"]);
 });
+
+on_both!(
+    a_rejection_without_a_message_is_listed_until_it_is_released_or_matched,
+    |database| {
+        let fixture = Fixture::new(database, "").await;
+        let store = &fixture.database.store;
+        let back = ("acme", "hub");
+        let advice = |control, result: &str| {
+            x12(
+                back,
+                control,
+                ("AG", "824"),
+                &[&format!("BGN*11*1*20261006~{result}")],
+            )
+        };
+        let early = edifact(back, 5, "CONTRL", "UCI+1+hub+acme+4");
+        let file = [
+            advice(1, "OTI*TR*PO*ORDER-2*******810"),
+            // An acceptance needs no person.
+            advice(2, "OTI*TA*IV*INV-9"),
+            x12(back, 3, ("FA", "997"), &["AK1*IN*77~AK9*R*1*1*0"]),
+            edifact(back, 4, "APERAK", "BGM+313+A+27'RFF+IV:9"),
+            early.clone(),
+        ]
+        .concat();
+        let kinds = async || {
+            let all = store.unmatched_rejections().await.unwrap();
+            let mut kinds: Vec<_> = all.into_iter().map(|it| it.kind).collect();
+            kinds.sort();
+            kinds
+        };
+        store.acknowledge(Some(&acme()), file.as_bytes()).await.unwrap();
+        booked(&fixture, &file).await;
+        assert_eq!(kinds().await, ["824", "997", "APERAK", "CONTRL"]);
+        let all = store.unmatched_rejections().await.unwrap();
+        assert!(
+            all.iter()
+                .any(|it| it.target == "acme" && it.detail.contains("names only PO ORDER-2")),
+            "{all:?}"
+        );
+        deliver(
+            &fixture,
+            "late",
+            &edifact(("hub", "acme"), 1, "INVOIC", "BGM+380+1"),
+        )
+        .await;
+        assert_eq!(booked(&fixture, &early).await, ["late rejected"]);
+        assert_eq!(kinds().await, ["824", "997", "APERAK"]);
+        assert_eq!(
+            store.release_unmatched(&Target::new("other").unwrap()).await,
+            Ok(0)
+        );
+        assert_eq!(store.release_unmatched(&acme()).await, Ok(3));
+        booked(&fixture, &file).await;
+        assert!(kinds().await.is_empty());
+    }
+);
 
 on_both!(
     tables_without_the_latest_index_work_and_get_it,

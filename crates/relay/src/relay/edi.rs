@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use storybus_edi::{Overdue, Partner, Rejection, Store, Wait, rule};
+use storybus_edi::{Overdue, Partner, Rejection, Store, UnmatchedRejection, Wait, rule};
 use storybus_sender::ports::{Clock as _, SystemClock};
 
 use crate::partner_endpoint::{CertificateMetrics, warn_of_certificates};
@@ -31,6 +31,7 @@ pub(super) struct EdiMetrics {
     overdue_receipts: ByTarget,
     overdue_acknowledgments: ByTarget,
     rejected: ByTarget,
+    unmatched: ByTarget,
     certificates: CertificateMetrics,
     receipts: Family<[(&'static str, &'static str); 1], Counter>,
 }
@@ -62,6 +63,11 @@ impl EdiMetrics {
                 "Messages that an acknowledgment has rejected within 7 days, and that are not released",
                 &all.rejected,
             ),
+            (
+                "unmatched_rejections",
+                "Rejections that have matched no message within 7 days, and that are not released",
+                &all.unmatched,
+            ),
         ] {
             registry.register(name, help, family.clone());
         }
@@ -71,6 +77,22 @@ impl EdiMetrics {
 
     pub(super) fn receipt(&self, result: &'static str) {
         self.receipts.get_or_create(&[("result", result)]).inc();
+    }
+
+    /// The empty target has the rejections of files that were given without a partner.
+    fn set_unmatched(&self, partners: &[Arc<Partner>], rejections: &[UnmatchedRejection]) {
+        let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
+        for rejection in rejections {
+            *counts.entry(&rejection.target).or_default() += 1;
+        }
+        for target in partners
+            .iter()
+            .map(|partner| partner.target().as_str())
+            .chain([""])
+        {
+            let gauge = self.unmatched.get_or_create(&[("target", target.to_owned())]);
+            gauge.set(counts.get(target).copied().unwrap_or(0));
+        }
     }
 
     fn set(&self, partners: &[Arc<Partner>], counts: &[Overdue], rejections: &[Rejection]) {
@@ -117,6 +139,7 @@ pub(super) async fn watch(
         &metrics.overdue_receipts,
         &metrics.overdue_acknowledgments,
         &metrics.rejected,
+        &metrics.unmatched,
     ] {
         family.clear();
     }
@@ -162,6 +185,10 @@ pub(super) async fn watch(
                 }
                 logged.insert(subject, count.overdue);
             }
+        }
+        if let Ok(mut unmatched) = store.unmatched_rejections().await {
+            unmatched.retain(|rejection| rejection.received_at.plus(REJECTION_REPORTED) > now);
+            metrics.set_unmatched(&partners, &unmatched);
         }
         let took = clock.elapsed().saturating_sub(began);
         clock.sleep(COUNT_EVERY.max(took * SHARE)).await;

@@ -7,6 +7,7 @@ use storybus_edi::Rejection;
 use storybus_sender::Key;
 use storybus_sender::outbox::{ArrivalStatus, Entry, Filter, MAY_REPEAT, Outbox, State};
 
+use super::unmatched::{self, UnmatchedFilter};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell, Table, Tone};
@@ -30,6 +31,9 @@ pub(crate) struct ListArgs {
     /// List the parked messages with this cause, such as http.503
     #[arg(long, value_name = "RULE", conflicts_with = "state")]
     cause: Option<String>,
+    /// List the EDI rejections that match no message, instead of messages
+    #[arg(long, conflicts_with_all = ["state", "group", "cause"])]
+    unmatched: bool,
     /// List the latest first
     #[arg(long)]
     newest: bool,
@@ -143,6 +147,14 @@ async fn select_rejected(
 }
 
 pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
+    if args.unmatched {
+        let filter = UnmatchedFilter {
+            target: args.target.as_deref(),
+            is_newest_first: args.newest,
+            limit: usize::try_from(args.limit).unwrap_or(usize::MAX),
+        };
+        return unmatched::list(filter, outbox, carried, json).await;
+    }
     // First, since its errors say best what is wrong with an outbox.
     let mut selected = select(args, args.group.clone(), outbox).await?;
     // The bus's groups are kept in lower case, and a partner's as they were given.
@@ -194,6 +206,11 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
     table.print(&nothing(args))?;
     if more {
         output::note("there are more: --limit");
+    }
+    if args.state == Some(StateName::Rejected)
+        && let Some(line) = unmatched::summary(outbox, args.target.as_deref(), carried).await?
+    {
+        output::note(&line);
     }
     if let Some(parked) = entries.iter().find(|entry| entry.state == State::Parked) {
         let target = flag(&parked.target);

@@ -9,6 +9,7 @@ mod receipt;
 mod references;
 mod republish;
 mod show;
+mod unmatched;
 mod upkeep;
 
 pub(super) use list::time;
@@ -194,7 +195,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         OutboxVerb::Drop(args) => change::drop(args, &outbox, json).await,
         OutboxVerb::Confirm(args) => change::confirm(args, &outbox, json).await,
         OutboxVerb::Restored(yes) => change::restored(yes, &outbox, json).await,
-        OutboxVerb::Stats => upkeep::stats(&outbox, json).await,
+        OutboxVerb::Stats => upkeep::stats(&outbox, &carried, json).await,
         OutboxVerb::Purge { older_than } => upkeep::purge(*older_than, &outbox, json).await,
         OutboxVerb::Migrate { edi } => upkeep::migrate(&noun.outbox, &outbox, *edi, json).await,
         OutboxVerb::Number(args) => references::number(args, &outbox, json).await,

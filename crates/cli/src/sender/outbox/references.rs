@@ -40,7 +40,11 @@ Example:
   storybus outbox release 4711 --target acme")]
 pub(crate) struct ReleaseArgs {
     /// Release the references of the message with this key
-    key: String,
+    #[arg(required_unless_present = "unmatched")]
+    key: Option<String>,
+    /// End the alert about the partner's rejections that match no message; this frees no number
+    #[arg(long, conflicts_with_all = ["key", "document", "all"])]
+    unmatched: bool,
     /// Name the message's partner
     #[arg(long, value_name = "NAME")]
     target: String,
@@ -80,15 +84,16 @@ pub(super) async fn number(args: &NumberArgs, outbox: &Outbox, json: bool) -> Re
 }
 
 pub(super) async fn release(args: &ReleaseArgs, outbox: &Outbox, json: bool) -> Result<u8, Failure> {
-    let (target, key) = (
-        settings::target(&args.target)?,
-        Key::new(args.key.as_str()).map_err(Failure::unusable)?,
-    );
+    let target = settings::target(&args.target)?;
+    let Some(key) = &args.key else {
+        return super::unmatched::release(&target, args.yes.yes, outbox, json).await;
+    };
+    let key = Key::new(key.as_str()).map_err(Failure::unusable)?;
     let entry = outbox.show(&target, &key).await;
     let rejections = edi::rejections(outbox).await?;
     let is_rejected = rejections
         .iter()
-        .any(|it| it.target == args.target && it.key == args.key);
+        .any(|it| it.target == args.target && it.key == key.as_str());
     let which = match (&args.document[..], args.all) {
         ([], false) => key.to_string(),
         ([], true) => format!("all documents of {key}"),

@@ -113,7 +113,7 @@ pub(super) async fn purge(older_than: Span, outbox: &Outbox, json: bool) -> Resu
     Ok(exit::DONE)
 }
 
-pub(super) async fn stats(outbox: &Outbox, json: bool) -> Result<u8, Failure> {
+pub(super) async fn stats(outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
     let stats = outbox.stats().await.map_err(|error| failed(outbox, &error))?;
     let waits = match Store::new(outbox.clone())
         .overdue(storybus_edi::now(&SystemClock))
@@ -134,6 +134,10 @@ pub(super) async fn stats(outbox: &Outbox, json: bool) -> Result<u8, Failure> {
                 .iter()
                 .map(|(target, (count, _))| json!({"target": target, "count": count}));
             document["rejected"] = counts.collect();
+        }
+        let unmatched = edi::unmatched_rejections(outbox).await?.len();
+        if unmatched > 0 {
+            document["unmatched_rejections"] = unmatched.into();
         }
         if !waits.is_empty() {
             let wait = |it: &Overdue| json!({"target": it.target, "for": awaited(it), "count": it.waiting, "overdue": it.overdue});
@@ -186,6 +190,9 @@ pub(super) async fn stats(outbox: &Outbox, json: bool) -> Result<u8, Failure> {
         output::text(&format!(
             "{target}: {count} rejected by an acknowledgment, such as {key}\n"
         ))?;
+    }
+    if let Some(line) = super::unmatched::summary(outbox, None, carried).await? {
+        output::text(&format!("{line}\n"))?;
     }
     if stats.held_groups > 0 {
         output::text(&format!(
