@@ -46,7 +46,7 @@ rules! {
 
     UNMATCHED = "edi.unmatched",
     "A receipt or acknowledgment names no message of this outbox, or several.",
-    "check that it is the right outbox and partner file, and that the message is not purged.";
+    "check that it is the right outbox and partner file, and that the message is not purged. storybus outbox list --unmatched lists such rejections.";
 
     CERTIFICATE = "as2.certificate",
     "The request cannot be signed or encrypted with the configured certificates.",

@@ -89,13 +89,12 @@ async fn have_settings_changed(
 }
 
 impl Store {
-    /// The id that each of these messages has after a resend, if the relay has the settings of `partner`.
-    /// `is_confirmed`: an operator states that they have not arrived. `None`: the message has no stored request.
+    /// The id that each of these messages has after a resend with an operator's confirmation, if the relay
+    /// has the settings of `partner`. `None`: the message has no stored request.
     pub async fn resend_ids(
         &self,
         entries: &[Entry],
         partner: Option<&Partner>,
-        is_confirmed: bool,
     ) -> Result<Vec<Option<ResendId>>, Error> {
         let mut session = Session::open(&self.outbox).await?;
         let mut ids = Vec::with_capacity(entries.len());
@@ -105,11 +104,10 @@ impl Store {
                 ids.push(None);
                 continue;
             };
-            let is_in_doubt = entry.unsure_since.is_some() && !is_confirmed;
             ids.push(Some(
-                match new_id_reason(conn, &request, partner, is_in_doubt).await? {
+                match new_id_reason(conn, &request, partner, false).await? {
                     Some(reason) => ResendId::New(reason),
-                    None if partner.is_some() || is_in_doubt => ResendId::Same,
+                    None if partner.is_some() => ResendId::Same,
                     None => ResendId::DependsOnSettings,
                 },
             ));

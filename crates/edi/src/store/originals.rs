@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use storybus_sender::outbox::extension::{Arg, Session};
 use storybus_sender::outbox::{Conn, Entry, State};
+use storybus_sender::{Key, Target};
 
 use super::Store;
-use super::documents::payload;
 use crate::crypto::offload;
 use crate::error::Error;
 use crate::interchange::{Interchange, Reference};
@@ -177,10 +177,10 @@ impl Store {
         if entry.state != State::Pending {
             return Ok(None);
         }
-        let mut session = Session::open(&self.outbox).await?;
-        let own = payload(&mut session.conn(), entry.id).await;
-        session.close().await;
-        let own = Interchange::parse(&own?).ok();
+        let (Ok(target), Ok(key)) = (Target::new(entry.target.as_str()), Key::new(entry.key.as_str())) else {
+            return Ok(None);
+        };
+        let own = Interchange::parse(&self.outbox.payload(&target, &key).await?).ok();
         match own.as_ref().and_then(CorrectedDocuments::from_interchange) {
             Some(corrected) => {
                 self.unfinished_original(&corrected, &entry.target, entry.id)

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use storybus_edi::interchange::{Interchange, Reference};
-use storybus_edi::{ArrivalReport, Error, History, Store};
+use storybus_edi::{ArrivalReport, Error, History, ResendId, Store};
 use storybus_protocol::time::Millis;
 use storybus_sender::message::Key;
 use storybus_sender::outbox::{ArrivalStatus, Entry, Outbox};
@@ -20,6 +20,8 @@ pub(super) struct Exchange {
     pub(super) history: History,
     pub(super) report: ArrivalReport,
     pub(super) payload: Vec<u8>,
+    /// Only of a parked message.
+    pub(super) resend_id: Option<ResendId>,
     references: Vec<Reference>,
 }
 
@@ -53,6 +55,7 @@ impl Exchange {
                 .map_err(|error| edi::failed(&outbox.address(), &error))?,
             history,
             payload,
+            resend_id: None,
             references,
         }))
     }
@@ -71,7 +74,7 @@ impl Exchange {
         json!({
             "documents": documents.collect::<Value>(),
             "wire_id": format!("<{}>", history.wire_id),
-            "needs_new_id": history.needs_new_id,
+            "needs_new_id": history.needs_new_id || matches!(self.resend_id, Some(ResendId::New(_))),
             "receipt_due_at": history.receipt_due_at.map(Millis::to_rfc3339),
             "ack_due_at": history.ack_due_at.map(Millis::to_rfc3339),
             "references": references.collect::<Value>(),
@@ -116,10 +119,14 @@ impl Exchange {
 
     pub(super) fn fields(&self) -> Vec<(&str, Cell)> {
         let history = &self.history;
-        let spent = if history.needs_new_id {
-            "; a resend gets a new one"
-        } else {
-            ""
+        let spent = match self.resend_id {
+            Some(ResendId::New(reason)) => format!("; a resend gets a new one, because {reason}"),
+            Some(ResendId::Same) => "; a resend keeps it".to_owned(),
+            Some(ResendId::DependsOnSettings) => {
+                "; --partners FILE tells whether a resend keeps it".to_owned()
+            }
+            _ if history.needs_new_id => "; a resend gets a new one".to_owned(),
+            _ => String::new(),
         };
         let mut fields = vec![("wire id", Cell::new(format!("<{}>{spent}", history.wire_id)))];
         fields.retain(|_| !history.wire_id.is_empty());

@@ -5,9 +5,11 @@ mod change;
 mod evidence;
 mod exchange;
 mod list;
+mod outlook;
 mod receipt;
 mod references;
 mod republish;
+mod resend;
 mod show;
 mod unmatched;
 mod upkeep;
@@ -50,7 +52,7 @@ pub(crate) enum OutboxVerb {
     Show(show::ShowArgs),
     /// Resend parked messages with the same bytes and keys, or delivered ones to a restored bus
     #[command(after_help = RESEND_HELP)]
-    Resend(Box<change::ResendArgs>),
+    Resend(Box<resend::ResendArgs>),
     /// Mark messages as delivered, because the partner says that it has them
     #[command(after_help = CONFIRM_HELP)]
     Confirm(change::ConfirmArgs),
@@ -109,8 +111,8 @@ Examples:
 const RESEND_HELP: &str = "\
 A resent message is pending again and goes before the later ones of its order group. A running relay
 sends it, or the next `storybus send`. When the partner may have received it, and may have forgotten
-its key since (a bus: after 7 days), the command asks first, or needs --yes. An AS2 or AS4
-message gets a new id only after the partner has reported an error, or your settings have changed.
+its key since (a bus: after 7 days), the command asks first, or needs --yes. The command says
+when an AS2 or AS4 message gets a new id, which the partner cannot recognise as a repetition.
 
 With --delivered-since, the command itself publishes, with the producer's credentials. It counts the
 messages that were new to the bus, known, or overtaken by a later snapshot. It can be repeated.
@@ -191,7 +193,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
     let code = match &noun.verb {
         OutboxVerb::List(args) => list::run(args, &outbox, &carried, json).await,
         OutboxVerb::Show(args) => show::run(args, &outbox, &carried, json).await,
-        OutboxVerb::Resend(args) => change::resend(args, &outbox, &carried, json).await,
+        OutboxVerb::Resend(args) => resend::run(args, &outbox, &carried, json).await,
         OutboxVerb::Drop(args) => change::drop(args, &outbox, json).await,
         OutboxVerb::Confirm(args) => change::confirm(args, &outbox, json).await,
         OutboxVerb::Restored(yes) => change::restored(yes, &outbox, json).await,

@@ -36,8 +36,9 @@ A clear rejection frees a document's number by itself, and this command ends the
 If no document is rejected, it takes your word and frees a message that has one document or no
 acknowledgment. Then resend a message that is parked as edi.reference_reused.
 
-Example:
-  storybus outbox release 4711 --target acme")]
+Examples:
+  storybus outbox release 4711 --target acme
+  storybus outbox release --unmatched --target acme")]
 pub(crate) struct ReleaseArgs {
     /// Release the references of the message with this key
     #[arg(required_unless_present = "unmatched")]

@@ -8,16 +8,18 @@ use clap::Args;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, PayloadHash, Target};
 use storybus_sender::outbox::{
-    AWAITING_ORIGINAL, ArrivalStatus, Entry, Filter, OperatorError, Outbox, OutboxError, State,
+    AWAITING_ORIGINAL, ArrivalStatus, Entry, OperatorError, Outbox, OutboxError, State,
 };
+use storybus_sender::ports::SystemClock;
 
 use super::exchange::Exchange;
 use super::list::{advice, document, flag, last_answer, state, time};
+use super::outlook::{self, RelaySettingsArgs};
 use super::{TargetArgs, answers};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell};
-use crate::sender::settings::{self, failed, not_done};
+use crate::sender::settings::{self, not_done};
 use crate::sender::{edi, rules};
 
 #[derive(Debug, Args)]
@@ -29,6 +31,8 @@ pub(crate) struct ShowArgs {
     payload: bool,
     #[command(flatten)]
     target: TargetArgs,
+    #[command(flatten)]
+    settings: RelaySettingsArgs,
 }
 
 /// A key as it is kept: a bus's keys are UUIDs, in lower case.
@@ -86,7 +90,17 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
             Err(error) => Err(wrong(error).await),
         };
     }
-    let exchange = Exchange::of(outbox, &entry).await?;
+    let mut exchange = Exchange::of(outbox, &entry).await?;
+    if let Some(exchange) = exchange.as_mut().filter(|_| entry.state == State::Parked) {
+        let partner = args.settings.edi_partner(&entry.target)?;
+        let ids = outlook::resend_ids(outbox, std::slice::from_ref(&entry), partner.as_deref()).await?;
+        exchange.resend_id = ids.into_iter().flatten().next();
+    }
+    let now = storybus_edi::now(&SystemClock);
+    let outage = match entry.due_at.is_some_and(|due_at| due_at <= now.0) && !entry.waiting {
+        true => outlook::probed_outage(outbox, &entry.target).await?,
+        false => None,
+    };
     let records = answers::read(outbox, &entry).await?;
     let arrival = exchange.as_ref().map_or(entry.arrival(), |it| it.report.arrival);
     let original = edi::awaited_original(outbox, &entry).await?;
@@ -94,6 +108,9 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         let mut document = document(&entry);
         if let Some(original) = &original {
             document["waits_for"] = original.as_str().into();
+        }
+        if outage.is_some() {
+            document["waits_for_probe"] = true.into();
         }
         document["arrival"] = serde_json::json!(arrival);
         document["evidence"] = records.iter().map(answers::document).collect();
@@ -103,10 +120,18 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
         output::value(&document)?;
         return Ok(exit::DONE);
     }
-    let before = before(outbox, &entry).await?;
+    let before = outlook::first_of_group(outbox, &entry).await?;
     let mut fields = fields(&entry, before.is_some() || original.is_some());
     if let Some(original) = &original {
         fields.push(("waits for", Cell::new(format!("{original}, which it corrects"))));
+    }
+    if let Some(outage) = &outage {
+        let text = format!(
+            "a probe to show that {} is back; requests to it have failed for {}",
+            entry.target,
+            output::span(outage.duration.as_secs())
+        );
+        fields.push(("waits for", Cell::new(text)));
     }
     let is_partial = arrival != ArrivalStatus::Accepted
         && exchange
@@ -200,26 +225,6 @@ pub(super) fn elsewhere(others: &[Entry], verb: &str) -> Option<String> {
     Some(format!(
         ", but the target {name} has it: storybus outbox {verb} {key} --target {name}{more}"
     ))
-}
-
-/// The first of the line in which a pending message waits, when that is another.
-async fn before(outbox: &Outbox, entry: &Entry) -> Result<Option<String>, Failure> {
-    let (State::Pending, Some(_)) = (entry.state, &entry.order_group) else {
-        return Ok(None);
-    };
-    let filter = Filter {
-        target: Some(entry.target.clone()),
-        group: entry.order_group.clone(),
-        ..Filter::default()
-    };
-    let line = outbox
-        .list(&filter, 1)
-        .await
-        .map_err(|error| failed(outbox, &error))?;
-    Ok(line
-        .into_iter()
-        .map(|first| first.key)
-        .find(|first| *first != entry.key))
 }
 
 fn fields(entry: &Entry, waits: bool) -> Vec<(&'static str, Cell)> {
