@@ -19,6 +19,7 @@ http {
     fastcgi_temp_path fastcgi;
     uwsgi_temp_path uwsgi;
     scgi_temp_path scgi;
+    %s
     server {
         listen 127.0.0.1:%d;
         error_page 502 504 = @maintenance;
@@ -26,6 +27,11 @@ http {
         location @maintenance { add_header Retry-After 5 always; return 503; }
     }
 }
+"""
+RATE_LIMIT = """
+    limit_req_zone $binary_remote_addr zone=partners:1m rate=5r/s;
+    limit_req zone=partners burst=5 nodelay;
+    limit_req_status 429;
 """
 
 
@@ -35,10 +41,14 @@ def program(name):
     return found
 
 
-def nginx(folder, port, backend):
+def nginx(folder, port, backend, limits=""):
     """With a maintenance page."""
-    (folder / "nginx.conf").write_text(NGINX % (port, backend))
+    (folder / "nginx.conf").write_text(NGINX % (limits, port, backend))
     return [program("nginx"), "-e", "stderr", "-p", folder, "-c", "nginx.conf"]
+
+
+def rate_limited_nginx(folder, port, backend):
+    return nginx(folder, port, backend, RATE_LIMIT)
 
 
 def varnish(folder, port, backend):

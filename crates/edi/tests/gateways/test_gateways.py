@@ -8,7 +8,7 @@ import time
 import pytest
 from hub import Hub, invoice, until
 from peers import OpenAs2, Phase4
-from proxies import Proxy, nginx, varnish
+from proxies import Proxy, nginx, rate_limited_nginx, varnish
 from wire import Wire
 
 INVOICES = int(os.environ.get("STORYBUS_INVOICES", "300"))
@@ -180,6 +180,24 @@ def test_openas2_behind_a_proxy_is_slow_and_then_down(hub, kind):
     print(f"\n{kind.__name__}: {slow} parked when slow, {down} when down; {len(booked)} booked")
     assert len(booked) == len(set(booked)) and max(slow, down) <= 2
     assert {invoice(number) for number in keys(hub, "delivered")} <= set(booked)
+
+
+@pytest.mark.parametrize("hub", [invoice], indirect=True)
+def test_openas2_behind_a_rate_limit(hub):
+    add_partner(hub, "--from PartnerA_OID --to MyCompany_OID")
+    start(hub, peer := OpenAs2(hub.folder, None, hub.wire_in.url, False), "as2", "")
+    hub.peers.append(proxy := Proxy(rate_limited_nginx, hub.folder / "proxy", peer.port))
+    hub.wire_out.to = proxy.port
+    hub.run("outbox migrate --edi")
+    documents = {number: invoice(number) for number in range(1, 61)}
+    hub.insert(documents)
+    hub.relay()
+    until(lambda: not keys(hub, "pending"), 400)
+    (limited,) = hub.sql("SELECT count(*) FROM sender_evidence WHERE status = 429")
+    parked, booked = keys(hub, "parked"), peer.booked()
+    print(f"\nrate limit: {limited} answers 429; {len(parked)} parked; {len(booked)} booked")
+    assert int(limited) > 0 and not parked
+    assert booked == sorted(documents.values())
 
 
 def test_phase4(hub):

@@ -137,11 +137,16 @@ def test_announced_maintenance_is_no_doubt_if_the_entry_says_so(sides):
         (3, True, 503, {}, "http.503"),
         (4, True, 502, {"Retry-After": "0"}, "http.502"),
         (5, None, 503, {"Retry-After": "0"}, "http.503"),
+        (6, None, 429, {"Retry-After": "0"}, None),
+        (7, None, 429, {}, None),
+        (8, None, 408, {"Retry-After": "0"}, "http.408"),
+        (9, None, 425, {"Retry-After": "0"}, "http.425"),
     ]:
         configure(dedupes=False, trust_retry_after=trusts)
         server.script = [lambda it, status=status, head=headers: it.answer(head, status=status)]
         hub.insert({key: document(key)})
-        hub.drain(4 if cause else 0)
+        hub.drain(None)
+        assert hub.show(key)["state"] == ("parked" if cause else "delivered")
         assert hub.show(key).get("cause") == cause
 
 
@@ -169,10 +174,33 @@ def test_behind_a_gateway_that_is_down_one_message_is_left_in_doubt(sides, probe
     hub.relay(listens=False)
     until(lambda: server.probes > probes)
     assert len(server.requests) == 1
+    assert "a probe to show that acme is back" in hub.run("outbox show 2 --target acme")
     server.handler = serve
     server.probe_status = 411
     hub.reaches(2, "delivered")
     assert hub.show(1)["cause"] == "http.503" and len(server.requests) == 2
+
+
+def test_relays_that_a_timer_starts_try_few_messages_in_an_outage(hub, api):
+    rest(hub, api, concurrency=8)
+    api.handler = lambda it: it.answer(body=b"<p>Back soon.</p>" * 100, status=502)
+    api.probe_status = 502
+    hub.insert(dict.fromkeys(range(1, 201), b"{}"))
+    assert "waits_for_probe" not in hub.show(100)
+    relay = hub.relay(listens=False)
+    until(lambda: api.probes and hub.show(100).get("waits_for_probe"))
+    relay.child.terminate()
+    relay.child.wait()
+    assert hub.sql("SELECT count(body) FROM sender_evidence") == ["1"]
+    shown = "".join(hub.run(f"outbox show {key} --target acme") for key in [1, 2])
+    assert "the same page is stored with" in shown
+    # As after hours of this outage.
+    hub.sql("UPDATE sender_log SET unsure_since = unsure_since - 4 * 3600000")
+    requests, probes = len(api.requests), api.probes
+    hub.drain(4)
+    assert len(api.requests) == requests and api.probes > probes
+    api.handler, api.probe_status = Call.serve, 405
+    hub.drain()
 
 
 def test_commands_select_by_cause_and_name_other_targets(hub, api):

@@ -1,7 +1,7 @@
 """What the partner has of each document, and what an operator may do about it."""
 
 import pytest
-from hub import request
+from hub import request, until
 from interchanges import acknowledgment, edifact, invoic, x12, x810
 from peer import Request
 
@@ -153,6 +153,32 @@ def test_an_acknowledgment_may_be_addressed_with_the_ids_of_the_group(hub):
     assert hub.receipt(by_group + by_provider).count("accepted GS06 1") == 2
     for names in [("OTHER", "BILLING"), ("PAYABLES", "OTHER"), ("BILLING", "PAYABLES")]:
         assert "edi.unmatched" in hub.receipt(x12(9, "FA", 997, body, names), 3)
+
+
+def test_a_rejection_without_a_message_is_counted_until_it_is_released(careful):
+    careful.send(x810(1, "A"))
+    advice = x12(9, "AG", 824, ["BGN*11*1*20261006~OTI*TR*PO*ORDER-2*******810"], ("ACME", "HUB"))
+    assert "names only PO ORDER-2" in careful.receipt(advice, 3)
+    for command in ["stats", "list --state rejected"]:
+        assert "1 rejection matches no message" in careful.run(f"outbox {command}")
+    assert "PO ORDER-2" in careful.run("outbox list --unmatched --target acme")
+    careful.relay()
+    until(lambda: 'storybus_sender_unmatched_rejections{target=""} 1' in careful.metrics())
+    assert "1 unmatched" in careful.run("outbox release --unmatched --target acme --yes")
+    assert "no message" not in careful.run("outbox stats")
+    careful.send(x810(2, "A"), 2)
+
+
+def test_a_resend_names_what_a_message_waits_for(careful, peer):
+    peer.script = [lambda it: it.answer(status=500)]
+    careful.insert({1: invoic(1, "A")}, group="'g'")
+    careful.insert({2: edifact(2, "INVOIC", ["BGM+380+A+5"])})
+    careful.insert({3: invoic(3, "B")}, group="'g'")
+    careful.drain(4)
+    for key in [2, 3]:
+        output = careful.run(f"outbox resend {key} --target acme")
+        assert f"{key} waits until 1 is delivered" in output and "sends it" not in output
+    assert "sends them" in careful.run("outbox resend 1 2 3 --target acme --yes")
 
 
 def test_each_correction_of_a_freight_invoice_is_sent_once(hub):

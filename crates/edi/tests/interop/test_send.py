@@ -372,3 +372,20 @@ def test_evidence_links_the_payload_to_the_partners_signature(hub, peer, compres
     assert base64.b64encode(hashlib.sha256(files["1-signed.mime"]).digest()) in report
     assert b"c2VjcmV0" in peer.requests[0].raw and b"c2VjcmV0" not in b"".join(files.values())
     assert "not empty" in hub.run("outbox evidence 1", 2)
+
+
+def test_a_429_that_has_an_mdn_is_judged_by_it(hub, peer):
+    hub.configure(dedupes=False)
+
+    def unreadable(request):
+        headers, body = request.process()
+        request.answer(headers, body[:-200], 429)
+
+    peer.script = [
+        lambda request: request.answer(*request.process(), 429),
+        unreadable,
+        lambda request: request.answer(body=f"Too many: {request.id}".encode(), status=429),
+    ]
+    for number, code in [(1, 0), (2, 4), (3, 0)]:
+        hub.send(invoice(number), code)
+    assert peer.ids() == ["1", "2", "3", "3"] and hub.show(2)["arrival"] == "may_have_arrived"
