@@ -24,6 +24,7 @@ http {
         listen 127.0.0.1:%d;
         error_page 502 504 = @maintenance;
         location / { proxy_pass http://127.0.0.1:%d; }
+        location = /other { }
         location @maintenance { add_header Retry-After 5 always; return 503; }
     }
 }

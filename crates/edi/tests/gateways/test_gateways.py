@@ -6,7 +6,7 @@ import signal
 import time
 
 import pytest
-from hub import Hub, invoice, until
+from hub import Hub, invoice, request, until
 from peers import OpenAs2, Phase4
 from proxies import Proxy, nginx, rate_limited_nginx, varnish
 from wire import Wire
@@ -192,8 +192,12 @@ def test_openas2_behind_a_rate_limit(hub):
     documents = {number: invoice(number) for number in range(1, 61)}
     hub.insert(documents)
     hub.relay()
+    count = "SELECT count(*) FROM sender_evidence WHERE status = 429"
+    # On a busy machine the relay alone is too slow to reach the limit.
+    other = f"http://127.0.0.1:{proxy.port}/other"
+    until(lambda: [request(other, method="HEAD") for _ in range(10)] and hub.sql(count) != ["0"])
     until(lambda: not keys(hub, "pending"), 400)
-    (limited,) = hub.sql("SELECT count(*) FROM sender_evidence WHERE status = 429")
+    (limited,) = hub.sql(count)
     parked, booked = keys(hub, "parked"), peer.booked()
     print(f"\nrate limit: {limited} answers 429; {len(parked)} parked; {len(booked)} booked")
     assert int(limited) > 0 and not parked
