@@ -134,13 +134,17 @@ example: local-aws
 edi-interop INVOICES="1000": (ci "program")
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus
 
+# A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
+sender-simulation SEEDS="500":
+    STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi simulation
+
 # AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
 as4-interop INVOICES="300":
     cargo build --no-default-features
     cargo build --manifest-path crates/edi/tests/interop/asx/Cargo.toml --target-dir target/asx
     STORYBUS_INVOICES={{ INVOICES }} STORYBUS_ASX_PEER=$PWD/target/asx/debug/asx-peer .ci/edi-interop target/debug/storybus -k as4_
 
-# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, proxies, and a control that must show copies; needs Java 17, Maven, nginx and Varnish. OPENAS2 adds an installed one
+# EDIFACT and XML invoices to and from OpenAS2 and phase4, with cuts, kills, proxies, a rate limit, and a control that must show copies; needs Java 17, Maven, nginx and Varnish. OPENAS2 adds an installed one
 edi-gateways OPENAS2="" INVOICES="300":
     cargo build --no-default-features
     STORYBUS_OPENAS2={{ quote(OPENAS2) }} STORYBUS_INVOICES={{ INVOICES }} .ci/edi-gateways target/debug/storybus

@@ -171,6 +171,12 @@ pub(crate) fn page(rule: &str) -> Option<String> {
         .parse()
         .ok()
         .filter(|s| (100..1000).contains(s))?;
+    if status == 429 {
+        return Some(format!(
+            "# {rule}\n\nThe target, or a gateway in front of it, asks for fewer requests. The message has not arrived.\n
+What to do: nothing, if it passes. The sender waits as long as Retry-After says, and then sends less.\n"
+        ));
+    }
     Some(format!(
         "# http.{status}\n\nThe answer {status} was not the bus's own: a gateway, a proxy, a login page or another service stands between, or the URL is wrong.
 A yes is believed, and a message refused for good, only by the bus's own word (but for 413: something on the way carries no message so large).

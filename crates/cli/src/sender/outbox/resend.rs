@@ -301,7 +301,11 @@ impl Resend<'_> {
             Ok(Some(_)) => format!(" once a probe shows that {target} is back"),
             _ => String::new(),
         };
-        let partners = if target == BUS { "" } else { " --partners FILE" };
+        let partners = if target == BUS {
+            ""
+        } else {
+            " --partners FILE --no-bus"
+        };
         output::note(&format!(
             "A relay that runs sends {which}{when}; else: storybus relay{partners}{carried}"
         ));

@@ -90,7 +90,9 @@ pub(super) async fn list(
 
 pub(super) async fn release(target: &Target, yes: bool, outbox: &Outbox, json: bool) -> Result<u8, Failure> {
     output::confirm(
-        &format!("end the alert about the unmatched rejections of {target}: they are not listed again"),
+        &format!(
+            "end the alert about the unmatched rejections of {target}, and those without a partner: they are not listed again"
+        ),
         yes,
     )?;
     let released = Store::new(outbox.clone()).release_unmatched(target).await;

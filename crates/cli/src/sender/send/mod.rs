@@ -84,9 +84,10 @@ converted. All files are checked before the first message is stored.
 
 Retries: each message is stored in the outbox before it is sent. After a crash, Ctrl-C or an outage,
 run the same command again: it sends what is left, and nothing twice. Time-outs, network errors,
-408, 429, 5xx and 409 commit.contention are retried with the same bytes, up to --max-attempts; then
-the message is parked, and the later messages of its order group wait. A target that answers 429, or
-503 with Retry-After, is sent less: that uses up no attempt.
+408, 5xx and 409 commit.contention are retried with the same bytes, up to --max-attempts; then the
+message is parked, and the later messages of its order group wait. A target that answers 429, or 503
+with Retry-After, is sent less. Those attempts do not count towards --max-attempts. If the target keeps
+asking to wait, or asks for a long wait, the command exits with 4, and the message stays pending.
 
 When the bus rejects the credentials, no message is refused or parked. They stay pending for the next
 send or relay.
