@@ -73,7 +73,7 @@ pub(super) fn edi_partner(
 ) -> Arc<Partner> {
     let file = |party, renewal| match settings.contains_key(renewal) {
         true => format!("{party}2"),
-        false => format!("{party}"),
+        false => party.to_string(),
     };
     let ours = file("hub", "own certificate");
     let theirs = file("acme", "partner's certificate");
