@@ -71,9 +71,9 @@ pub(super) fn edi_partner(
     directory: &Path,
     clock: Arc<dyn Clock>,
 ) -> Arc<Partner> {
-    let file = |party, renewal| match settings.contains_key(renewal) {
+    let file = |party: &str, renewal| match settings.contains_key(renewal) {
         true => format!("{party}2"),
-        false => party.to_string(),
+        false => party.to_owned(),
     };
     let ours = file("hub", "own certificate");
     let theirs = file("acme", "partner's certificate");
