@@ -33,7 +33,9 @@ fn call(words: &[String], verb: &clap::Command, empty: &Arg) -> Vec<String> {
     }
     // Several positional values may be required only together with certain flags.
     let is_list = |a: &Arg| a.is_positional() && a.get_num_args().is_some_and(|n| n.max_values() > 1);
-    let required = |a: &&Arg| (a.is_required_set() || is_list(a)) && !is_it(a);
+    // Only `--unmatched` does without it.
+    let is_released_key = |a: &Arg| verb.get_name() == "release" && a.is_positional();
+    let required = |a: &&Arg| (a.is_required_set() || is_list(a) || is_released_key(a)) && !is_it(a);
     for argument in verb.get_arguments().filter(required) {
         match argument.get_long() {
             Some("forward") => call.push("--forward=http://127.0.0.1:9/".to_owned()),
