@@ -74,7 +74,7 @@ impl Exchange {
         json!({
             "documents": documents.collect::<Value>(),
             "wire_id": format!("<{}>", history.wire_id),
-            "needs_new_id": history.needs_new_id || matches!(self.resend_id, Some(ResendId::New(_))),
+            "needs_new_id": history.needs_new_id,
             "receipt_due_at": history.receipt_due_at.map(Millis::to_rfc3339),
             "ack_due_at": history.ack_due_at.map(Millis::to_rfc3339),
             "references": references.collect::<Value>(),
