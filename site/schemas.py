@@ -16,6 +16,7 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     Producer Purged PushAttempt PushSecret PushStatus Queue Rate Received ReceivedMessage
     RedrivePreview Registration ReplayPreview RuleCounts RulePath Secret Story StoryMessage
     StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
+    NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory
     StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {

@@ -92,6 +92,14 @@ groups:
           summary: "The TLS certificate of the bus at {{ $labels.instance }} needs renewal; storybus status says when it expires"
           runbook: docs/operating.md#tls
 
+      - alert: StorybusBackupOverdue
+        expr: storybus_backup_overdue == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bus at {{ $labels.instance }} had backups, and no longer gets them"
+          runbook: docs/operating.md#backup-restore-check
+
       - alert: StorybusPublicationsFail
         expr: increase(storybus_publications_failed_total[10m]) > 0
         labels: {severity: critical}

@@ -35,12 +35,13 @@ tests:
         eval_time: 4m
         exp_samples:
           - {labels: '{alertname="StorybusPushEndpointDown",name="web"}', value: 1}
-  # Refusals that persist, a certificate that ends, and dead letters that have expired.
+  # Refusals that persist, a certificate that ends, backups that stop, and dead letters that have expired.
   - interval: 1m
     input_series:
       - {series: 'storybus_producer_refusals{producer="p1"}', values: 40+0x15}
       - {series: 'storybus_producer_info{producer="p1",name="wire"}', values: 1+0x15}
       - {series: 'storybus_certificate_expiring', values: 1+0x15}
+      - {series: 'storybus_backup_overdue', values: 1+0x15}
       - {series: 'storybus_queue_expired_dead_letters{consumer="c1"}', values: 10+0x15}
       - {series: 'storybus_consumer_info{consumer="c1",name="web"}', values: 1+0x15}
     promql_expr_test:
@@ -49,6 +50,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="StorybusProducerRefused",name="wire"}', value: 1}
           - {labels: '{alertname="StorybusCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="StorybusBackupOverdue"}', value: 1}
           - {labels: '{alertname="StorybusDeadLettersExpired",name="web"}', value: 1}
   # An ordinary day fires nothing: a typo that stays, typos that are corrected, a short backlog.
   - interval: 1m

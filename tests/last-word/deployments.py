@@ -34,6 +34,7 @@ class Deployment:
     def __init__(self, program, where):
         self.program = program
         self.where = where
+        self.was_restored = False
         self.workspace = f"last-word-{uuid.uuid4().hex[:8]}"
 
     def open_workspace(self, credentials):
@@ -104,13 +105,16 @@ class OneMachine(Deployment):
         shutil.rmtree(self.where / "backup", ignore_errors=True)
         self.command("backup", "storybus-data", "backup")
 
-    def restore(self):
-        """Returns what the command has said."""
+    def restore(self, during_outage, is_copied):
         self.stop()
+        during_outage()
         shutil.rmtree(self.where / "storybus-data")
-        said = self.command("restore", "backup", "storybus-data")
+        if is_copied:
+            shutil.copytree(self.where / "backup", self.where / "storybus-data")
+        else:
+            self.command("restore", "backup", "storybus-data")
         self.start()
-        return said
+        self.was_restored = True
 
 
 class LocalStack(Deployment):
@@ -153,13 +157,13 @@ class LocalStack(Deployment):
             )
             return backup["BackupDetails"]["BackupArn"]
 
-        self.before_backup = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 300))
         self.backup = self.once(create)
 
-    def restore(self):
+    def restore(self, during_outage, is_copied):
+        """A table cannot be copied into place."""
+        during_outage()
         words = "restore-stack", local.STACK, "--backup", self.backup, "--yes"
-        said = self.once(lambda: self.command(*words, variables=local.env(self.sqs_endpoint)))
+        self.once(lambda: self.command(*words, variables=local.env(self.sqs_endpoint)))
         # The stack's GrantsSeconds.
         time.sleep(2)
-        # With --backup, the command leaves the time to the operator.
-        return said.replace("TIME-OF-THE-BACKUP", self.before_backup)
+        self.was_restored = True

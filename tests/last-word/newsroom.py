@@ -3,12 +3,11 @@
 import collections
 import dataclasses
 import random
-import re
 import time
 
-from checks.programs import Failed
 from producers import Planning, Wire
-from vendors import WAYS, Vendor
+from restores import Restores
+from vendors import WAYS, Recorder, Vendor
 from verdict import settle
 
 STORIES = 8
@@ -45,9 +44,7 @@ class Newsroom:
         self.history = []
         self.counts = collections.Counter()
         self.vendors = []
-        #: The operator's own lists since the backup, as the guide asks for.
-        self.erased = set()
-        self.were_reset = set()
+        self.restores = Restores(self)
 
     def note(self, kind, story=None, detail=""):
         self.counts[kind] += 1
@@ -64,14 +61,18 @@ class Newsroom:
         ]
         for way in WAYS:
             self.add_vendor(way)
+        self.recorder = Recorder(self.bus)
         self.phase()
         restores = 1 if self.bus.is_shared else self.dice.choice([0, 1, 1, 2]) * self.has_faults
-        for _ in range(restores):
-            self.back_up()
+        for number in range(restores):
+            if number == 0 or self.dice.random() < 0.5:
+                self.restores.back_up()
+            else:
+                self.note("backups that are restored twice")
             self.phase()
             if self.seed % 2:
                 self.rush()
-            self.restore()
+            self.restores.restore()
         # Later edits can hide what a restore has lost, and a new consumer shows it.
         if restores and self.seed % 2:
             self.add_vendor("pull")
@@ -204,57 +205,20 @@ class Newsroom:
             # After a restore, the bus may not know the story.
             self.bus.command("stories", "reset", story.id, "--yes", codes=(0, 3))
             story.producer.forget(story.id)
+            if story.is_erased:
+                self.restores.erased_or_freed.add(story.id)
             story.is_erased = False
             self.save(story, story_type)
-            self.were_reset.add(story.id)
 
     def erase(self, story, _=None):
         if story.state:
             self.planning.drain()
+            # A restore can have lost the whole story, and its producer may not have been called.
+            if story.producer is self.wire and self.bus.was_restored and not self.bus.knows(story.id):
+                self.note("placeholders", story)
+                self.wire.send_again(story.state | {"headline": "To be erased"}, story.topic)
             self.note("erasures", story)
             self.bus.command("stories", "erase", story.id, "--yes", "--wait")
             story.is_erased = True
             story.events.clear()
-            self.erased.add(story.id)
-
-    def back_up(self):
-        # A reset counts until the first snapshot after it has reached the bus.
-        self.were_reset &= self.planning.pending_stories()
-        self.erased.clear()
-        self.in_backup = {vendor.name: vendor.topic_prefix for vendor in self.vendors}
-        self.note("backups")
-        self.bus.back_up()
-
-    def restore(self):
-        """The steps of "After a restore" in docs/operating.md."""
-        said = self.bus.restore()
-        self.note("restores")
-        for vendor in self.vendors:
-            if vendor.name not in self.in_backup:
-                self.register(vendor)
-                self.run_job("replay", vendor, "--latest")
-            elif vendor.topic_prefix != self.in_backup[vendor.name]:
-                self.set_filter(vendor)
-        if not (command := re.search(r"outbox resend --delivered-since (\S+)", said)):
-            raise Failed(f"the restore names no command for the producers: {said}")
-        report = self.planning.resend(command[1])
-        self.note("resends", detail=report)
-        # Without its reset, the bus can refuse a story's later snapshots.
-        if report["failed"] and not self.counts["resets"]:
-            raise Failed(f"the resend has failed: {report}")
-        for story in self.stories:
-            if story.state and story.id in self.erased | self.were_reset:
-                self.repeat_decisions(story)
-            elif story.state and story.producer is self.wire and not story.is_erased:
-                self.note("present states sent again", story)
-                self.wire.send_again(story.state, story.topic)
-
-    def repeat_decisions(self, story):
-        is_erased = story.is_erased
-        if story.id in self.erased:
-            if story.producer is self.wire and not self.bus.knows(story.id):
-                self.note("placeholders", story)
-                self.wire.send_again(story.state | {"headline": "To be erased"}, story.topic)
-            self.erase(story)
-        if not is_erased:
-            self.reset(story, story_type=story.state["story_type"])
+            self.restores.erased_or_freed.add(story.id)

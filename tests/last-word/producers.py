@@ -7,7 +7,7 @@ import sqlite3
 from checks.programs import started, wait_for
 from checks.proxy import Proxy
 from deployments import variables_of
-from storybus_client import Producer, StoryOutbox, snapshot_from_state
+from storybus_client import Producer, Refused, StoryOutbox, snapshot_from_state
 
 
 def system(bus, name):
@@ -36,6 +36,7 @@ class Planning:
         self.proxy = running.enter_context(Proxy(seed))
         running.callback(self.proxy.shutdown)
         self.proxy.bus_port = bus.port
+        self.restore_check_seconds = 1 + seed % 3
         self.relay = running.enter_context(contextlib.ExitStack())
         self.restart_relay()
 
@@ -43,7 +44,7 @@ class Planning:
         self.relay.close()
         url = self.bus.url.replace(f":{self.bus.port}/", f":{self.proxy.server_address[1]}/")
         command = [self.bus.program, "relay", "--no-listen", "--timeout-ms=2000"]
-        command.append("--base-delay-ms=50")
+        command += ["--base-delay-ms=50", f"--restore-check-seconds={self.restore_check_seconds}"]
         variables = self.variables | {"STORYBUS_URL": url}
         log = self.bus.where / "relay.log"
         self.relay.enter_context(started(command, self.bus.where, log, variables))
@@ -70,24 +71,21 @@ class Planning:
     def drain(self):
         wait_for("empty outbox", lambda: not self.pending_stories(), self.bus.where / "relay.log")
 
-    def resend(self, since):
-        words = "outbox", "resend", "--delivered-since", since
-        return self.bus.json(*words, variables=self.variables, codes=(0, 3))
-
 
 class Wire:
     """It knows only present states, so its numbers go back with a restored bus."""
 
     def __init__(self, bus, running):
-        self.producer = running.enter_context(Producer(**register(bus, "wire")))
+        self.login = register(bus, "wire")
+        self.producer = running.enter_context(Producer(**self.login))
+        self.bus = bus
         self.system = system(bus, "wire")
         self.last = {}
 
     def save(self, state, topic):
         last = self.last.get(state["story_id"])
         if snapshot := snapshot_from_state(last, state, system=self.system, topic=topic):
-            self.producer.publish(snapshot)
-            self.last[state["story_id"]] = snapshot
+            self.publish(snapshot)
 
     def forget(self, story_id):
         self.last.pop(story_id, None)
@@ -96,5 +94,13 @@ class Wire:
         """After a restore. On AWS the bus can show this state, and yet have forgotten the story."""
         last = self.producer.snapshot(state["story_id"])
         snapshot = snapshot_from_state(last, state, system=self.system, topic=topic)
-        self.last[state["story_id"]] = snapshot or last.next_snapshot({})
-        self.producer.publish(self.last[state["story_id"]])
+        self.publish(snapshot or last.next_snapshot({}))
+
+    def publish(self, snapshot):
+        self.last[snapshot.payload["story_id"]] = snapshot
+        try:
+            self.producer.publish(snapshot)
+        except Refused as refusal:
+            # A restore can lose a reset. The bus must then name the story.
+            if refusal.status != 409 or not self.bus.was_restored:
+                raise

@@ -9,7 +9,7 @@ import sqlite3
 
 import boto3
 import botocore.exceptions
-from deployments import AWS_LOGIN
+from deployments import AWS_LOGIN, HTTP, variables_of
 from devtools.servers import free_port
 from storybus_client import Consumer, Inbox, Reject, SignatureError, verify_webhook
 from storybus_client.aws import sqs_handler
@@ -164,3 +164,30 @@ class Vendor:
     def query(self, sql, *values):
         with contextlib.closing(sqlite3.connect(self.file, timeout=60)) as db, db:
             return db.execute(sql, values).fetchall()
+
+
+class Recorder:
+    """A consumer that nothing disturbs, and that reads only at the end: it shows the bus's order."""
+
+    NAME = "recorder"
+
+    def __init__(self, bus):
+        self.bus = bus
+        self.login = bus.json("consumers", "create", self.NAME) | {"url": bus.url}
+
+    def read_all(self):
+        """Returns the ids of its messages, and deletes the consumer."""
+        ids = []
+        token = self.bus.command("token", variables=variables_of(self.login)).strip()
+        headers = {"authorization": f"Bearer {token}"}
+        queue = f"{self.bus.url}tenants/{self.bus.tenant}/consumers/{self.login['client_id']}"
+        query = {"max": 10, "wait": int(self.bus.is_shared)}
+        while True:
+            answer = HTTP.get(f"{queue}/messages", params=query, headers=headers)
+            if not (messages := answer.raise_for_status().json()["messages"]):
+                break
+            ids += [message["envelope"]["message_id"] for message in messages]
+            handles = {"receipt_handles": [message["receipt_handle"] for message in messages]}
+            HTTP.post(f"{queue}/ack", json=handles, headers=headers).raise_for_status()
+        self.bus.command("consumers", "delete", self.NAME, "--yes")
+        return ids

@@ -3,6 +3,7 @@
 import time
 
 from checks.programs import Failed
+from vendors import Recorder
 
 PATIENCE = 300
 # What a story's page calls a consumer that it does not vouch for.
@@ -21,14 +22,15 @@ def judge(newsroom):
         if not vendor.process:
             vendor.restart()
     newsroom.note("first checks")
-    status = settle(newsroom)
+    settle(newsroom)
+    require_order_of_events(newsroom)
     if not newsroom.has_faults:
-        require_green(newsroom, status)
+        require_green(newsroom, settle(newsroom))
         require_events(newsroom, is_in_order=True)
     for story, vendor, fault in wrong_copies(newsroom):
-        said = said_about(newsroom, story, vendor)
-        if not (newsroom.has_faults and said.get("state") in WARNINGS and said["reason"]):
-            raise StoryFailed(story, f"{fault}, and the bus says: {said}")
+        said = warning_about(newsroom, story, vendor)
+        if not (newsroom.has_faults and said):
+            raise StoryFailed(story, f"{fault}, and no warning names the story or its producer")
         newsroom.note("wrong copies that the bus has named", story, f"{fault}: {said}")
     if newsroom.has_faults:
         mend(newsroom)
@@ -40,6 +42,12 @@ def judge(newsroom):
 
 def mend(newsroom):
     """The remedies of the manual have to leave no wrong copy, and no warning."""
+    newsroom.restores.finish()
+    settle(newsroom)
+    for story in newsroom.stories:
+        if story.state and story_page(newsroom, story).get("refused_snapshot"):
+            newsroom.reset(story, story_type=story.state["story_type"])
+    newsroom.planning.drain()
     for vendor in newsroom.vendors:
         newsroom.run_job("replay", vendor, "--latest")
     settle(newsroom)
@@ -72,7 +80,8 @@ def settle(newsroom):
     while quiet < wanted:
         time.sleep(1)
         status = newsroom.bus.json("status", "--workspace", newsroom.bus.tenant)
-        busy = [it for it in status["consumers"] if it["visible"] or it["in_flight"]]
+        vendors = [it for it in status["consumers"] if it["name"] != Recorder.NAME]
+        busy = [it for it in vendors if it["visible"] or it["in_flight"]]
         quiet = 0 if busy else quiet + 1
         if time.monotonic() > end:
             raise Failed(f"after {PATIENCE} s, these still have messages: {busy}")
@@ -94,9 +103,33 @@ def wrong_copies(newsroom):
                 yield story, vendor, f"{vendor.name} has {has} of {story.id}, not {right[0]}"
 
 
-def said_about(newsroom, story, vendor):
-    page = newsroom.bus.read("story-status", story_id=story.id)
-    return next((it for it in page["consumers"] if it["name"] == vendor.name), {})
+def story_page(newsroom, story):
+    return newsroom.bus.read("story-status", story_id=story.id) or {"consumers": []}
+
+
+def warning_about(newsroom, story, vendor):
+    """What the bus says of this consumer, or after a restore of the story or its producer."""
+    page = story_page(newsroom, story)
+    copy = next((it for it in page["consumers"] if it["name"] == vendor.name), {})
+    if copy.get("state") in WARNINGS and copy["reason"]:
+        return copy
+    if not newsroom.bus.was_restored:
+        return None
+    producers = newsroom.restores.producers_left()
+    return page.get("refused_snapshot") or producers.get(story.producer.login["client_id"])
+
+
+def require_order_of_events(newsroom):
+    """Whatever was restored, the bus has queued each event, and in its story's order."""
+    recorded = newsroom.recorder.read_all()
+    # A restore on AWS leaves the queues as they are, so they can get a message twice.
+    if newsroom.bus.is_shared:
+        recorded = list(dict.fromkeys(recorded))
+    for story in newsroom.stories:
+        sent = [event.message_id for event in story.events]
+        newsroom.counts["events in order"] += len(sent)
+        if (got := [it for it in recorded if it in sent]) != sent:
+            raise StoryFailed(story, f"the bus has queued the events {got}, not {sent}")
 
 
 def require_green(newsroom, status):

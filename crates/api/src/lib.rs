@@ -45,6 +45,7 @@ mod publish;
 mod pull;
 mod push;
 mod refusal;
+mod restore;
 mod snapshots;
 mod stories;
 mod story_status;
@@ -195,6 +196,7 @@ static TABLE: &[Route] = table! {
     POST "/jwt/messages:batch" => batch::publish;
     POST "/tenants/{tenant}/validate" => publish::validate;
     GET "/tenants/{tenant}/messages/{message_id}" => publish::state;
+    POST "/jwt/restore-check" => restore::check;
 
     [Pull]
     GET "/tenants/{tenant}/consumers/{consumer}/messages" => pull::receive;
@@ -223,6 +225,8 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}" => admin::tenant_get, ViewWorkspace;
     PATCH "/admin/tenants/{tenant}" => admin::tenant_update, ManageWorkspace;
     DELETE "/admin/tenants/{tenant}" => admin::tenant_delete, ManageBus;
+    GET "/admin/tenants/{tenant}/restore" => restore::status, ViewWorkspace;
+    POST "/admin/tenants/{tenant}/restore/close" => restore::close, ManageWorkspace;
 
     POST "/admin/tenants/{tenant}/producers" => admin::producer_create, ManageWorkspace;
     GET "/admin/tenants/{tenant}/producers" => admin::producer_list, ViewWorkspace;

@@ -11,6 +11,7 @@ use crate::answer::{Answer, json};
 use crate::extract::{
     Call, Outcome, authorized, check_encoding, idempotency_key, producer, producer_by_role, trace_context,
 };
+use crate::restore::{known_restore, story_epochs};
 
 /// Whether to publish the message, or only to say what a publish would answer.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +63,8 @@ pub(crate) fn request(call: &Call) -> Result<PublishRequest, Refusal> {
         body: call.body.clone(),
         idempotency_key: idempotency_key(&call.headers),
         trace: trace_context(&call.headers),
+        known_restore: known_restore(&call.headers)?,
+        story_epochs: story_epochs(&call.headers)?,
         deadline: call.context.deadline,
     })
 }
@@ -80,11 +83,11 @@ async fn send(bus: &Bus, call: &Call, outcome: &mut Outcome, caller: &Caller, ru
 fn answer(published: Published, outcome: &mut Outcome) -> Answer {
     match published {
         Published::Accepted(accepted) => {
-            outcome.message_id = Some(accepted.message_id.clone());
+            outcome.message_id = Some(accepted.answer.message_id.clone());
             json(StatusCode::ACCEPTED, &accepted)
         }
         Published::Duplicate(duplicate) => {
-            outcome.message_id = Some(duplicate.message_id.clone());
+            outcome.message_id = Some(duplicate.answer.message_id.clone());
             json(StatusCode::OK, &duplicate)
         }
     }

@@ -95,6 +95,7 @@ fn answer(granted: Result<TokenAnswer, TokenError>, outcome: &mut Outcome) -> An
             let headers = response.headers_mut();
             headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
             headers.insert(batch::OFFERED, HeaderValue::from(batch::MAX_LINES));
+            headers.insert(storybus_protocol::restore::CHECK_OFFERED, HeaderValue::from(1));
             Ok(response)
         }
         Err(error) => {

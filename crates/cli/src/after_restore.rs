@@ -1,36 +1,47 @@
-//! What an operator has to do after `restore` or `restore-stack`.
+//! What an operator has to do after `restore`, `restore-stack` or a `repair` with losses.
 
-use std::time::Duration;
-
+use storybus_protocol::restore::{RESEND_MARGIN, RESEND_REACH, STEPS_AFTER_RESTORE};
 use storybus_protocol::time::Millis;
-use storybus_sender::outbox::MEMORY;
 
 use crate::output::times;
 
-/// A producer's clock may be behind that of the bus. A message that is sent again needlessly does no harm.
-const CLOCK_MARGIN: Duration = Duration::from_mins(5);
-
-/// The steps in their order. `backed_up_at` is the time up to which the bus has every message.
+/// What the bus lacks, and the steps. `backed_up_at` is the time up to which it has every message.
 pub(crate) fn next_steps(backed_up_at: Option<Millis>) -> String {
     let backup = backed_up_at.map_or_else(
         || "the backup".to_owned(),
         |at| format!("the backup of {}", at.to_rfc3339()),
     );
-    let (since, limit) = match backed_up_at.map(|at| at.minus(CLOCK_MARGIN)) {
-        None => ("TIME-OF-THE-BACKUP".to_owned(), ""),
-        Some(since) if since.plus(MEMORY) > times::now() => (since.to_rfc3339(), ""),
-        Some(_) => (
-            "'167h ago'".to_owned(),
-            " That reaches back 7 days, and the backup is older.",
-        ),
-    };
     format!(
-        "The bus lacks everything that was accepted, acknowledged or changed since {backup}.\n\
-         1. Create newer clients and secrets again. Deleted secrets and former rights are back: remove them again.\n\
-         2. Let the producers send the later messages again.{limit} With an outbox:\n   \
-         storybus outbox resend --delivered-since {since}\n\
-         3. Stories that were erased since then are back: erase them again.\n\
-         4. Reset the stories again that were reset since then, and let their producers send a new snapshot.\n\
-         5. Take a new backup."
+        "The bus lacks everything that was accepted, acknowledged or changed since {backup}.\n{}\n\
+         storybus status shows what is left until you close the restore.",
+        steps(backed_up_at, "")
     )
+}
+
+/// The numbered steps, with their commands. `carried` are the flags that reach the same workspace.
+pub(crate) fn steps(backed_up_at: Option<Millis>, carried: &str) -> String {
+    let since = backed_up_at.map(|at| at.minus(RESEND_MARGIN));
+    let resend = match since.filter(|since| since.plus(RESEND_REACH) > times::now()) {
+        Some(since) => format!("storybus outbox resend --delivered-since {}", since.to_rfc3339()),
+        None => {
+            "storybus outbox resend --delivered-since '167h ago' (no resend reaches back more than 7 days)"
+                .to_owned()
+        }
+    };
+    let commands = [
+        None,
+        Some(format!(
+            "A producer with a relay of release 0.6 or earlier runs:\n   {resend}"
+        )),
+        Some(format!("storybus stories erase STORY{carried}")),
+        Some(format!("storybus stories reset STORY{carried}")),
+        None,
+        Some(format!("storybus restores close{carried}")),
+    ];
+    let mut lines = Vec::new();
+    for ((number, step), command) in (1..).zip(STEPS_AFTER_RESTORE).zip(commands) {
+        lines.push(format!("{number}. {step}"));
+        lines.extend(command.map(|command| format!("   {command}")));
+    }
+    lines.join("\n")
 }

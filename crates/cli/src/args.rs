@@ -111,6 +111,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "redrive",
             "replay",
             "jobs",
+            "restores",
         ],
     ),
     ("History", &["activity", "message", "stories", "explain", "audit"]),

@@ -2,6 +2,7 @@
 
 mod backup;
 mod check;
+mod mistakes;
 mod repair;
 mod restore;
 
@@ -14,6 +15,7 @@ use storybus_server::data::{BackupError, Copied};
 
 pub use backup::BackupArgs;
 pub use check::CheckArgs;
+pub(crate) use mistakes::refuse_former_data_directory;
 pub use repair::RepairArgs;
 pub use restore::RestoreArgs;
 

@@ -245,6 +245,10 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
             args.addr
         )));
     }
+    // A bus that has its data there may keep it.
+    if !args.data.join("bus.db").exists() {
+        crate::data::refuse_former_data_directory(&args.data)?;
+    }
     let definitions = args.definitions.as_deref().map(|file| {
         Definitions::read(file)
             .map_err(|faults| Failure::unusable(format!("cannot apply {}: {faults}", file.display())))

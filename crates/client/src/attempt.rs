@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::connection::Call;
 use crate::http::{Reply, Sending, seconds, within};
 use crate::producer::Producer;
+use crate::resend::{KnownRestore, PublishAttempt};
 use crate::retry::is_temporary;
 use crate::text::{clean, without};
 use crate::token::Token;
@@ -25,26 +27,64 @@ impl Producer {
     /// This is for programs that store their messages and retry by themselves, such as the relay of
     /// `storybus-sender`. Others call [`publish`](Self::publish).
     pub async fn attempt(&self, message_id: Option<&str>, envelope: &[u8], timeout: Duration) -> Answer {
+        self.attempt_after(None, message_id, envelope, timeout)
+            .await
+            .answer
+    }
+
+    /// The same for a program that [resends](crate::resend) what a restore of the bus has lost. `restore` is the
+    /// newest one after which it has done so.
+    pub async fn attempt_after(
+        &self,
+        restore: Option<&KnownRestore>,
+        message_id: Option<&str>,
+        envelope: &[u8],
+        timeout: Duration,
+    ) -> PublishAttempt {
         let sending = Sending::default();
         let attempt = async {
             let tokens = &self.0.tokens;
             let token = match tokens.current(timeout).await {
                 Ok(token) => token,
-                Err(no_token) => return no_token.answer(),
+                Err(no_token) => return no_token.answer().into(),
             };
             sending.begins();
-            let call = Call::publish(envelope, message_id);
+            let call = Call::publish(envelope, message_id).known_restore(restore);
             match self.0.send(&call, &token, MAX_ANSWER).await {
-                Ok(reply) => answer_of(self, &reply, message_id, &token),
-                Err(no_reply) => no_reply.answer(),
+                Ok(reply) => attempt_of(self, &reply, message_id, &token, restore),
+                Err(no_reply) => no_reply.answer().into(),
             }
         };
         match within(self.0.http.clock(), timeout, attempt).await {
-            Some(answer) => answer,
-            None if sending.has_begun() => too_slow(timeout),
-            None => no_token_in_time(timeout),
+            Some(attempt) => attempt,
+            None if sending.has_begun() => too_slow(timeout).into(),
+            None => no_token_in_time(timeout).into(),
         }
     }
+}
+
+/// [`answer_of`], with the receipt for a producer that has named a restore.
+pub(crate) fn attempt_of(
+    producer: &Producer,
+    reply: &Reply,
+    message_id: Option<&str>,
+    token: &Token,
+    restore: Option<&KnownRestore>,
+) -> PublishAttempt {
+    #[derive(Deserialize)]
+    struct Body {
+        story_epoch: Option<u64>,
+    }
+    let mut attempt = PublishAttempt::from(answer_of(producer, reply, message_id, token));
+    if let Some(known) = restore
+        && attempt.answer.outcome.is_yes()
+    {
+        let body = serde_json::from_slice::<Body>(&reply.body).ok();
+        let other_workspace = token.workspace().filter(|own| *own != known.workspace);
+        attempt.receipt.story_epoch = body.and_then(|body| body.story_epoch);
+        attempt.receipt.other_workspace = other_workspace.map(str::to_owned);
+    }
+    attempt
 }
 
 /// The result of an attempt that was answered.
@@ -129,7 +169,9 @@ fn about(status: u16, rule: &str) -> About {
 fn left(status: u16, rule: &str) -> Left {
     match (status, rule) {
         (_, rule::MESSAGE_ID_REUSED | rule::MESSAGE_SUPERSEDED) => Left::Maybe,
-        (503, rule::BUS_UNAVAILABLE | rule::BATCH_NOT_ATTEMPTED) | (429, _) => Left::Nothing,
+        (503, rule::BUS_UNAVAILABLE | rule::BUS_RESTORED | rule::BATCH_NOT_ATTEMPTED) | (429, _) => {
+            Left::Nothing
+        }
         (408 | 500..=599, _) => Left::Maybe,
         _ => Left::Nothing,
     }

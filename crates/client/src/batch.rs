@@ -8,11 +8,12 @@ use storybus_protocol::batch::{LineResult, MAX_BYTES, MAX_LINES, Results};
 use storybus_protocol::rule;
 
 use crate::answer::{About, Answer};
-use crate::attempt::{answer_of, too_slow};
+use crate::attempt::{answer_of, attempt_of, too_slow};
 use crate::connection::{Call, Failed, MAX_ANSWER};
 use crate::error::Error;
 use crate::http::{Reply, within};
 use crate::producer::{Producer, Published, message_id_of, published};
+use crate::resend::{KnownRestore, PublishAttempt, ResentMessage};
 use crate::retry_after::LONGEST;
 
 /// How much longer than a single publish the bus may take for a batch.
@@ -59,17 +60,26 @@ impl Producer {
     /// Returns a result for each envelope. A rejected one does not hold back the others. After any
     /// other error no more is sent, and the list may end early.
     pub async fn publish_all<E: AsRef<[u8]> + Sync>(&self, envelopes: &[E]) -> Vec<Result<Published, Error>> {
-        let envelopes: Vec<&[u8]> = envelopes.iter().map(AsRef::as_ref).collect();
+        let messages = Vec::from_iter(envelopes.iter().map(|it| ResentMessage::new(it.as_ref(), None)));
+        self.publish_in_order(&messages, None).await
+    }
+
+    pub(crate) async fn publish_in_order(
+        &self,
+        messages: &[ResentMessage<'_>],
+        restore: Option<&KnownRestore>,
+    ) -> Vec<Result<Published, Error>> {
+        let envelopes: Vec<&[u8]> = messages.iter().map(|message| message.envelope).collect();
         let turn = match self.1.turn(&envelopes).await {
             Ok(turn) => turn,
             Err(error) => return vec![Err(error)],
         };
         let mut results = Vec::with_capacity(envelopes.len());
         while results.len() < envelopes.len() {
-            let (rest, done) = (&envelopes[results.len()..], results.len());
-            match fitting(rest.iter().copied()) {
-                0 | 1 => results.push(self.submit(rest[0], false).await),
-                lines => results.extend(self.publish_lines(&rest[..lines]).await),
+            let (rest, done) = (&messages[results.len()..], results.len());
+            match fitting(envelopes[done..].iter().copied()) {
+                0 | 1 => results.push(self.submit(rest[0], restore).await),
+                lines => results.extend(self.publish_lines(&rest[..lines], restore).await),
             }
             if results[done..].iter().any(ends_all) {
                 break;
@@ -80,7 +90,11 @@ impl Producer {
     }
 
     /// Sends the lines of one batch, then again those without a final answer.
-    async fn publish_lines(&self, lines: &[&[u8]]) -> Vec<Result<Published, Error>> {
+    async fn publish_lines(
+        &self,
+        lines: &[ResentMessage<'_>],
+        restore: Option<&KnownRestore>,
+    ) -> Vec<Result<Published, Error>> {
         let mut results: Vec<Option<Result<Published, Error>>> = vec![None; lines.len()];
         let mut retries = self.0.retries(true);
         loop {
@@ -88,8 +102,8 @@ impl Producer {
             if open.is_empty() {
                 break;
             }
-            let sent: Vec<&[u8]> = open.iter().map(|n| lines[*n]).collect();
-            let failed = match self.send_lines(&sent).await {
+            let sent: Vec<_> = open.iter().map(|n| lines[*n]).collect();
+            let failed = match self.send_lines(&sent, restore).await {
                 Ok(Some(answers)) => {
                     let mut failures = Vec::new();
                     for (n, answer) in open.iter().zip(answers) {
@@ -107,7 +121,7 @@ impl Producer {
                 }
                 Ok(None) => {
                     for n in open {
-                        if ends_all(results[n].insert(self.submit(lines[n], false).await)) {
+                        if ends_all(results[n].insert(self.submit(lines[n], restore).await)) {
                             break;
                         }
                     }
@@ -140,22 +154,31 @@ impl Producer {
     }
 
     /// One request. `None` if the lines must be sent one by one.
-    async fn send_lines(&self, lines: &[&[u8]]) -> Result<Option<Vec<Result<Published, Failed>>>, Failed> {
+    async fn send_lines(
+        &self,
+        messages: &[ResentMessage<'_>],
+        restore: Option<&KnownRestore>,
+    ) -> Result<Option<Vec<Result<Published, Failed>>>, Failed> {
         let token = self.0.token().await?;
         if !token.takes_batches() {
             return Ok(None);
         }
+        let lines = Vec::from_iter(messages.iter().map(|message| message.envelope));
+        let epochs = Vec::from_iter(messages.iter().map(|message| message.story_epoch.unwrap_or(0)));
         let body = lines.join(&b'\n');
-        let answers = match self.0.call(&Call::publish_batch(&body).work(WORK)).await {
+        let call = Call::publish_batch(&body)
+            .known_restore(restore)
+            .story_epochs(&epochs);
+        let answers = match self.0.call(&call.work(WORK)).await {
             Ok(reply) => replies(&reply, lines.len()),
-            Err(failed) if failed.temporary => return Err(failed),
+            Err(failed) if failed.temporary || failed.has(rule::BUS_RESTORED) => return Err(failed),
             Err(_) => None,
         };
         let Some(answers) = answers else {
             token.stop_batches();
             return Ok(None);
         };
-        let answer = |(reply, line): (Reply, &&[u8])| match reply.status {
+        let answer = |(reply, line): (Reply, &[u8])| match reply.status {
             200..=299 => published(&reply, message_id_of(line).as_deref(), false),
             _ => Err(self.0.rejected(&reply, &token)),
         };
@@ -172,14 +195,25 @@ impl Producer {
     /// Sends envelopes with their message ids once, as [`attempt`](Self::attempt) sends one. They must
     /// be [`fitting`]. `None` if they must be sent one by one instead, as when a proxy blocks batches.
     pub async fn attempt_batch(&self, messages: &[(&str, &[u8])], timeout: Duration) -> Option<Vec<Answer>> {
+        let attempts = self.attempt_batch_after(None, messages, timeout).await?;
+        Some(attempts.into_iter().map(|attempt| attempt.answer).collect())
+    }
+
+    /// The same, as [`attempt_after`](Self::attempt_after) sends one.
+    pub async fn attempt_batch_after(
+        &self,
+        restore: Option<&KnownRestore>,
+        messages: &[(&str, &[u8])],
+        timeout: Duration,
+    ) -> Option<Vec<PublishAttempt>> {
         let token = self.0.tokens.held().filter(|token| token.takes_batches())?;
-        let for_all = |answer: Answer| Some(vec![answer; messages.len()]);
+        let for_all = |answer: Answer| Some(vec![answer.into(); messages.len()]);
         let body = messages
             .iter()
             .map(|(_, envelope)| *envelope)
             .collect::<Vec<_>>()
             .join(&b'\n');
-        let call = Call::publish_batch(&body);
+        let call = Call::publish_batch(&body).known_restore(restore);
         let reply = match within(
             self.0.http.clock(),
             timeout,
@@ -195,7 +229,7 @@ impl Producer {
             let answers = answers.iter().zip(messages);
             return Some(
                 answers
-                    .map(|(reply, (id, _))| answer_of(self, reply, Some(id), &token))
+                    .map(|(reply, (id, _))| attempt_of(self, reply, Some(id), &token, restore))
                     .collect(),
             );
         }
@@ -210,5 +244,9 @@ impl Producer {
 
 /// Whether nothing may be sent after this result, because it could overtake the message.
 fn ends_all(result: &Result<Published, Error>) -> bool {
-    !matches!(result, Ok(_) | Err(Error::Rejected(_)))
+    match result {
+        Ok(_) => false,
+        Err(Error::Rejected(rejection)) => rejection.has(rule::BUS_RESTORED),
+        Err(_) => true,
+    }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use http::Method;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::Url;
+use storybus_protocol::restore::{KNOWN_RESTORE, STORY_EPOCHS};
 use storybus_protocol::rule;
 
 use self::call::Below;
@@ -206,6 +207,13 @@ impl Connection {
         if let Some(id) = call.message_id {
             // For proxies: the bus takes the id from the envelope.
             request = request.header("idempotency-key", id);
+        }
+        if let Some(known) = call.known_restore {
+            request = request.header(KNOWN_RESTORE, known.restore_of(token.workspace()));
+        }
+        if call.story_epochs.iter().any(|epoch| *epoch > 0) {
+            let epochs = Vec::from_iter(call.story_epochs.iter().map(u64::to_string));
+            request = request.header(STORY_EPOCHS, epochs.join(","));
         }
         let reply = self.http.exchange(request.build()?, most).await?;
         if reply.status == 401 {

@@ -54,6 +54,7 @@ pub mod http;
 mod operator;
 #[cfg(feature = "http")]
 mod producer;
+pub mod resend;
 #[cfg(feature = "http")]
 mod retry_after;
 #[cfg(feature = "http")]

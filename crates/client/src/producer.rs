@@ -8,6 +8,7 @@ use storybus_protocol::id::MessageId;
 use crate::connection::{Call, Connection, Failed, settings};
 use crate::error::Error;
 use crate::http::Reply;
+use crate::resend::{KnownRestore, ResentMessage};
 use crate::story_order::StoryOrder;
 use crate::text::is_object;
 use crate::verdict::{self, Reason, Verdict};
@@ -67,14 +68,17 @@ impl Producer {
     pub async fn publish(&self, envelope: impl AsRef<[u8]> + Send) -> Result<Published, Error> {
         let envelope = envelope.as_ref();
         let turn = self.1.turn(&[envelope]).await?;
-        let result = self.submit(envelope, false).await;
+        let result = self.submit(ResentMessage::new(envelope, None), None).await;
         turn.end(std::slice::from_ref(&result));
         result
     }
 
     /// Checks an envelope as [`publish`](Self::publish) would now, and publishes nothing.
     pub async fn validate(&self, envelope: impl AsRef<[u8]> + Send) -> Result<Published, Error> {
-        self.submit(envelope.as_ref(), true).await
+        let envelope = envelope.as_ref();
+        let id = message_id_of(envelope);
+        self.until_answered(&Call::validate(envelope), id.as_deref(), true)
+            .await
     }
 
     /// Reads a story's last published snapshot, byte for byte, to build the next one on it. `None` if the
@@ -89,30 +93,32 @@ impl Producer {
         crate::OwnMessages::new(&self.0)
     }
 
-    pub(crate) async fn submit(&self, envelope: &[u8], dry_run: bool) -> Result<Published, Error> {
-        let id = message_id_of(envelope);
+    pub(crate) async fn submit(
+        &self,
+        message: ResentMessage<'_>,
+        restore: Option<&KnownRestore>,
+    ) -> Result<Published, Error> {
+        let id = message_id_of(message.envelope);
+        let call = Call::publish(message.envelope, id.as_deref())
+            .known_restore(restore)
+            .story_epochs(message.story_epoch.as_slice());
+        self.until_answered(&call, id.as_deref(), false).await
+    }
+
+    async fn until_answered(
+        &self,
+        call: &Call<'_>,
+        id: Option<&str>,
+        dry_run: bool,
+    ) -> Result<Published, Error> {
         let mut retries = self.0.retries(true);
         loop {
-            match self.submit_once(envelope, id.as_deref(), dry_run).await {
+            let reply = self.0.call(call).await;
+            match reply.and_then(|reply| published(&reply, id, dry_run)) {
                 Ok(published) => return Ok(published),
                 Err(failed) => retries.after(failed).await?,
             }
         }
-    }
-
-    async fn submit_once(
-        &self,
-        envelope: &[u8],
-        id: Option<&str>,
-        dry_run: bool,
-    ) -> Result<Published, Failed> {
-        let call = if dry_run {
-            Call::validate(envelope)
-        } else {
-            Call::publish(envelope, id)
-        };
-        let reply = self.0.call(&call).await?;
-        published(&reply, id, dry_run)
     }
 }
 

@@ -59,6 +59,9 @@ pub(crate) struct Token {
     ends_at: Duration,
     /// Whether the bus offered batches with it, and none was turned away since.
     batches: AtomicBool,
+    /// Whether the bus offered the check for restores with it.
+    pub(crate) offers_restore_check: bool,
+    workspace: std::sync::OnceLock<Option<String>>,
 }
 
 impl Token {
@@ -84,14 +87,17 @@ impl Token {
     }
 
     /// The workspace that the client belongs to; `None` for an operator.
-    pub(crate) fn workspace(&self) -> Option<String> {
+    pub(crate) fn workspace(&self) -> Option<&str> {
         #[derive(Deserialize)]
         struct Claims {
             tenant: Option<String>,
         }
         // The bus checks the token. Here it only completes a path.
-        let claims = URL_SAFE_NO_PAD.decode(self.text().split('.').nth(1)?).ok()?;
-        serde_json::from_slice::<Claims>(&claims).ok()?.tenant
+        let read = || {
+            let claims = URL_SAFE_NO_PAD.decode(self.text().split('.').nth(1)?).ok()?;
+            serde_json::from_slice::<Claims>(&claims).ok()?.tenant
+        };
+        self.workspace.get_or_init(read).as_deref()
     }
 }
 
@@ -471,6 +477,10 @@ impl Inner {
                         .headers
                         .contains_key(storybus_protocol::batch::OFFERED)
                         .into(),
+                    offers_restore_check: reply
+                        .headers
+                        .contains_key(storybus_protocol::restore::CHECK_OFFERED),
+                    workspace: std::sync::OnceLock::new(),
                 }))
             }
             None => Err(not_given(&reply, log_in)),

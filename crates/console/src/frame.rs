@@ -112,6 +112,7 @@ fn notice(v: &Visit) -> Option<String> {
     Some(match v.query.text("done") {
         "saved" => "Saved.".to_owned(),
         "settling" => "Saved. SNS can take up to 15 minutes to apply a new filter.".to_owned(),
+        "closed" => "The restore is closed.".to_owned(),
         "deleted" => "Deleted.".to_owned(),
         "paused" => "Paused. Messages wait in the queue.".to_owned(),
         "resumed" => "Resumed.".to_owned(),

@@ -10,8 +10,8 @@ use storybus_protocol::rule;
 use crate::link::Link;
 use crate::pages::{
     account, activity, audit, client_forms, clients, compare, consumer, dead_letters, jobs, message,
-    overview, push_secrets, pushes, replay, search, secrets, stories, story, story_actions, try_message,
-    workspaces,
+    overview, push_secrets, pushes, replay, restore, search, secrets, stories, story, story_actions,
+    try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -43,6 +43,7 @@ macro_rules! table {
 static TABLE: &[Route] = table! {
     "overview" {
         "overview" => overview::show, ViewAccount;
+        "restore-close" => restore::close, ManageWorkspace;
         "zone" => account::choose_zone;
         "sign-out" => account::sign_out;
     }

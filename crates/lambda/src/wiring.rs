@@ -86,6 +86,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("archive, for late retries", grants::ARCHIVE_ONE),
             ("snapshots, to explain a refusal", grants::SNAPSHOT_ONE),
             ("activity", grants::ACTIVITY_NOTE),
+            ("memos, for resends after a restore", grants::MEMOS),
             ("workspaces", grants::REGISTRY_LOOK),
             ("connections", grants::REGISTRY_LOOK),
             ("rates", grants::RATES),

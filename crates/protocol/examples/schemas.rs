@@ -8,6 +8,7 @@ use storybus_protocol::admin::*;
 use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
 use storybus_protocol::pull::Received;
 use storybus_protocol::push::{PushAttempt, PushSecret};
+use storybus_protocol::restore::{NewestRestore, RestoreStatus};
 
 type JsonObject = serde_json::Map<String, serde_json::Value>;
 
@@ -24,6 +25,7 @@ fn main() -> serde_json::Result<()> {
         Operator, OperatorMembers, Issued<Operator>,
         Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,
         Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,
+        NewestRestore, RestoreStatus,
         Story, StoryEvent, StoryReset, StoryOwner, HandoverMembers, Difference,
         BusHealth, ProducerHealth, StoryStatus,
     }

@@ -210,4 +210,11 @@ pub struct BusHealth {
     /// Whether that certificate has expired, or has less than a fifth of its lifetime and less than
     /// 30 days left.
     pub certificate_expiring: bool,
+    /// When `storybus backup` last copied its data directory. Absent if it never has, and on AWS.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+    pub last_backup_at: Option<Millis>,
+    /// Whether that backup is older than 36 hours, and than 1.5 times the longest pause between the last eight.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backup_overdue: bool,
 }

@@ -11,6 +11,7 @@ pub mod id;
 mod newer;
 pub mod pull;
 pub mod push;
+pub mod restore;
 pub mod rights;
 pub mod rule;
 #[cfg(feature = "schema")]

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use storybus_core::domain::time::Millis;
-pub use storybus_sqlite::{BackupError, Checked, Copied, Finding, OpenError};
+pub use storybus_sqlite::{BackupError, Checked, Copied, Finding, OpenError, is_younger_than_backup};
 
+use crate::backup_times::{BACKUP_TIMES, note_backup};
 use crate::owner::DirectoryOwner;
 use crate::ports::FileKeys;
 
@@ -23,7 +24,7 @@ const NEXT_TO_DATABASE: &[&str] = &[KEYS, CREDENTIALS, FIRST_START];
 /// Whether the bus creates an entry of this name in its data directory.
 pub(crate) fn is_of_bus(name: &str) -> bool {
     name.starts_with("bus.db")
-        || ["lock", "reserve", CLIENTS].contains(&name)
+        || ["lock", "reserve", CLIENTS, BACKUP_TIMES].contains(&name)
         || NEXT_TO_DATABASE.contains(&name)
 }
 
@@ -33,7 +34,13 @@ pub(crate) fn is_of_bus(name: &str) -> bool {
 ///
 /// The copy could not be made; then there is none.
 pub fn backup(data: &Path, destination: &Path, now: Millis) -> Result<Copied, BackupError> {
-    storybus_sqlite::backup(data, destination, NEXT_TO_DATABASE, now)
+    let copied = storybus_sqlite::backup(data, destination, NEXT_TO_DATABASE, now)?;
+    // Only a directory in which a bus has run. It may be read-only, as a disk's snapshot is.
+    if data.join("lock").exists() {
+        let _owner = DirectoryOwner::new(data, data, |name| name == BACKUP_TIMES);
+        note_backup(data, now).ok();
+    }
+    Ok(copied)
 }
 
 /// Copies a backup to `data`, which must be missing or empty.

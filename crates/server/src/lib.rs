@@ -4,6 +4,7 @@
 //! - [`bus`]: the routes of `/v1` on a data directory, behind a [`listener`].
 //! - [`data`]: the files of a data directory: backup, restore, check.
 
+mod backup_times;
 pub mod bus;
 mod console;
 mod consumers;

@@ -48,7 +48,9 @@ pub(crate) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues);
     register_producers(&mut registry, &producers);
-    register_certificate(&mut registry, bus.health());
+    let health = bus.health();
+    register_certificate(&mut registry, health);
+    register_backup(&mut registry, health, bus.ports().clock.now());
     registry.register(
         "damaged_reads",
         "Reads that found a damaged message and did not deliver it",
@@ -193,6 +195,21 @@ fn register_certificate(registry: &mut Registry, health: BusHealth) {
             "certificate_expiry_timestamp_seconds",
             "When the first certificate of the TLS chain expires",
             ConstGauge::new(at.0 / 1000),
+        );
+    }
+}
+
+fn register_backup(registry: &mut Registry, health: BusHealth, now: storybus_core::domain::time::Millis) {
+    registry.register(
+        "backup_overdue",
+        "1 if the bus had backups, and no longer gets them",
+        ConstGauge::new(i64::from(health.backup_overdue)),
+    );
+    if let Some(at) = health.last_backup_at {
+        registry.register(
+            "last_backup_age_seconds",
+            "How long ago storybus backup has copied the data directory",
+            ConstGauge::new(at.until(now).as_secs().cast_signed()),
         );
     }
 }

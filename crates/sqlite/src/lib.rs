@@ -54,5 +54,6 @@ pub use store::{Store, StoreOptions};
 pub use upkeep::backup::{BackupError, Copied, backup, restore};
 pub use upkeep::check::{Checked, Finding, check};
 pub use upkeep::repair::repair;
+pub use upkeep::restore_time::is_younger_than_backup;
 #[doc(hidden)]
 pub use write::log::SyncHook;

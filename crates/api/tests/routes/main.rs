@@ -12,6 +12,7 @@ mod paths;
 mod pull;
 mod push;
 mod refused_by_host;
+mod restore;
 mod robustness;
 mod stores;
 mod stories;

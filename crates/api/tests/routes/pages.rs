@@ -387,6 +387,10 @@ fn batches_and_push(compared: &mut Compared) {
                 .body(body),
         )
     };
+    crate::restore::note_restore(&world, &room, Duration::ZERO);
+    let unaware = ask("POST", room.publish()).of(&room.producer);
+    let unaware = unaware.header("storybus-known-restore", "0").json(&note(1));
+    compared.see("bus.restored", &world.send(unaware));
     compared.see("batch.too_large", &batch("{}\n".repeat(101)));
     let mut answer = batch(format!(
         "{}\n{}",

@@ -37,6 +37,7 @@ pub struct RepairArgs {
 ///
 /// The new directory could not be made.
 pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
+    super::refuse_former_data_directory(&args.destination)?;
     let (result, seconds) = super::timed(|| {
         storybus_server::data::repair(&args.data, &args.destination, crate::output::times::now())
     });
@@ -59,7 +60,7 @@ pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
         let resend = match losses.is_empty() {
             true => "",
             false => {
-                "If messages are lost, producers with an outbox can send them again: storybus outbox resend --delivered-since TIME\n"
+                "These losses count as a restore, so relays send their messages of the last 7 days again. storybus status shows what is left to do.\n"
             }
         };
         let directory = quoted(&args.destination.to_string_lossy()).to_string();

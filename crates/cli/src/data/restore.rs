@@ -14,9 +14,9 @@ use crate::output::times;
     after_help = "The whole backup is verified before anything is written. If a restore is interrupted, no bus starts on DATA-DIR: empty the directory
 and restore again.
 
-The restored bus has the state of the backup. Messages accepted later are missing: the command prints how producers send them
-again. Messages acknowledged later are delivered again. Stories erased later are back: erase them again. Stop the old bus
-for good before you start the restored one.
+The restored bus has the state of the backup. Messages accepted later are missing until producers send them
+again, which relays do by themselves. Messages acknowledged later are delivered again. Stories erased later are back. The command
+prints the steps that are left for you. Stop the old bus for good before you start the restored one.
 
 Exit codes: 0 done; 1 failed, or the backup has damaged messages; 2 a directory cannot be used.
 
@@ -41,6 +41,7 @@ pub struct RestoreArgs {
 ///
 /// The backup is not whole, or could not be put there.
 pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
+    super::refuse_former_data_directory(&args.data)?;
     super::copied(
         &args.backup,
         &args.data,

@@ -33,6 +33,7 @@ mod queue_access;
 mod redeliver;
 mod registry;
 mod resources;
+mod restores;
 mod secrets;
 mod setup;
 mod setup_file;
@@ -79,6 +80,8 @@ pub enum Verb {
     Replay(redeliver::ReplayArgs),
     /// List redrives, replays and erasures, wait for one or cancel it
     Jobs(Noun<jobs::JobsVerb>),
+    /// Show what is left to do after a restore of the bus, or close the restore
+    Restores(Noun<restores::RestoresVerb>),
     /// List recently accepted and rejected messages
     #[command(after_help = activity::HELP)]
     Activity(activity::ActivityArgs),
@@ -133,6 +136,7 @@ impl Verb {
             Self::Redrive(args) => args.common.json,
             Self::Replay(args) => args.common.json,
             Self::Jobs(noun) => noun.common.json,
+            Self::Restores(noun) => noun.common.json,
             Self::Activity(args) => args.common.json,
             Self::Message(noun) => noun.common.json,
             Self::Stories(noun) => noun.common.json,
@@ -173,6 +177,7 @@ fn ran(verb: &Verb, command: impl FnOnce() -> Command) -> Result<u8, Failure> {
         Verb::Redrive(args) => return redeliver::redrive(args),
         Verb::Replay(args) => return redeliver::replay(args),
         Verb::Jobs(noun) => return jobs::run(noun),
+        Verb::Restores(noun) => restores::run(noun)?,
         Verb::Activity(args) => activity::run(args)?,
         Verb::Message(noun) => messages::run(noun)?,
         Verb::Stories(noun) => stories::run(noun)?,

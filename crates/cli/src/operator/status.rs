@@ -6,12 +6,14 @@ use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{Consumer, Queue, Tenant};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::rule;
+use storybus_protocol::time::Millis;
 
 use super::api::Api;
 use super::flags::{Common, Paging};
 use super::names::Names;
 use super::queue::{self, Hint};
 use super::resources::state;
+use super::restores::OpenRestores;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Table, Tone, quoted};
 
@@ -23,14 +25,14 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus redrive CONSUMER --message MESSAGE   move it back to the queue, once the consumer is fixed
   storybus replay CONSUMER --last 1h            deliver messages from the archive again
 
-Below the consumers it names each producer that is silent, or was refused since its last accepted message, and a TLS certificate
-that expires soon.
+Below the consumers it names each producer that is silent, or was refused since its last accepted message, a TLS certificate
+that expires soon, the age of the last backup, and what is left to do after a restore.
 
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
 oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
-silent, refusals?: {count, first_at, last_at, rule}, hints}], \"hints\": []}. A consumer's code is disabled, paused, no_secret,
+silent, refusals?: {count, first_at, last_at, rule}, hints}], \"hints\": [], \"restores\": [], \"last_backup_at\"}. A consumer's code is disabled, paused, no_secret,
 not_reading, not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's
-is refused or silent, and that of the bus certificate_expiring.
+is refused or silent, and that of the bus certificate_expiring, backup_overdue or restore_open.
 
 Example:
   storybus status -w \"Harbour News\"";
@@ -101,12 +103,17 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         }
     }
     let bus = api.optional(api.operator.bus_health(), &[rule::ROUTE_NOT_FOUND])?;
-    let bus_hints = Vec::from_iter(bus.and_then(|health| certificate_hint(&health)));
+    let bus = bus.map_or_else(BusHealth::default, |health| *health);
+    let restores = OpenRestores::read(&api, &workspaces)?;
+    let mut bus_hints = Vec::from_iter(certificate_hint(&bus).into_iter().chain(backup_hint(&bus)));
     if args.common.json {
+        bus_hints.extend(restores.hint(&api.carried));
         return output::value(&json!({
             "consumers": documents,
             "producers": producers.documents,
             "hints": hint_documents(&bus_hints),
+            "restores": restores.documents(),
+            "last_backup_at": bus.last_backup_at.map(Millis::to_rfc3339),
         }));
     }
     let none = match (workspaces.is_empty(), seen) {
@@ -122,11 +129,22 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         output::text("\n")?;
         producers.table.print("")?;
     }
-    if !bus_hints.is_empty() {
-        output::text("\n")?;
-        output::fields(&[("bus", hint_cell(&bus_hints))])?;
+    let mut fields = Vec::new();
+    if let Some(at) = bus.last_backup_at.filter(|_| !args.hints) {
+        let age = output::span(at.until(output::times::now()).as_secs());
+        fields.push(("last backup", Cell::new(format!("{age} ago"))));
     }
-    Ok(())
+    if !bus_hints.is_empty() {
+        fields.push(("bus", hint_cell(&bus_hints)));
+    }
+    if !fields.is_empty() {
+        output::text("\n")?;
+        output::fields(&fields)?;
+    }
+    if !restores.is_empty() {
+        output::text("\n")?;
+    }
+    restores.print(&api.carried)
 }
 
 /// The producers that need attention, for people and for programs.
@@ -213,6 +231,19 @@ fn certificate_hint(health: &BusHealth) -> Option<Hint> {
         ),
         command: None,
         purpose: "Replace the files of --tls-cert and --tls-key",
+    })
+}
+
+fn backup_hint(health: &BusHealth) -> Option<Hint> {
+    let at = health.last_backup_at.filter(|_| health.backup_overdue)?;
+    Some(Hint {
+        code: "backup_overdue",
+        why: format!(
+            "it has had no backup since {}: look at the job that runs storybus backup",
+            at.to_rfc3339()
+        ),
+        command: None,
+        purpose: "Take a backup",
     })
 }
 

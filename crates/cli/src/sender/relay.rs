@@ -13,7 +13,7 @@ use storybus_sender::Target;
 use storybus_sender::call::Limits;
 use storybus_sender::outbox::{Outbox, State};
 use storybus_sender::ports::{SystemClock, SystemRandom};
-use storybus_sender::relay::{OnNo, Policy, Relay, Rounds};
+use storybus_sender::relay::{OnNo, Policy, RESTORE_CHECK, Relay, Rounds};
 use storybus_sender::transport::Transport;
 use tokio::net::TcpListener;
 
@@ -81,6 +81,9 @@ pub struct RelayArgs {
     /// End when nothing more can be sent now, for a scheduled job
     #[arg(long, conflicts_with = "spool")]
     until_empty: bool,
+    /// Ask the bus whether it was restored from a backup after so many idle seconds; 0 turns off the resend after a restore
+    #[arg(long, value_name = "N", default_value_t = RESTORE_CHECK.as_secs(), value_parser = clap::value_parser!(u64).range(0..=86_400))]
+    restore_check_seconds: u64,
     /// Print one line of JSON for each attempt, without payloads
     #[arg(long)]
     json: bool,
@@ -153,6 +156,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         limits: args.call.limits(),
         policy: policy(args),
         until_empty: args.until_empty,
+        restore_check: Duration::from_secs(args.restore_check_seconds),
         concurrency: usize::from(args.concurrency),
         bus: match args.no_bus {
             true => None,
@@ -186,6 +190,9 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         tracing::warn!(outbox = outbox.address(), "created a new outbox");
     }
     look(&outbox).await?;
+    if !args.no_bus && args.restore_check_seconds > 0 {
+        prepare_resends(&outbox).await;
+    }
     let receipts_listener = prepare_edi(args, &outbox, &store, &setup).await?;
 
     let targets = [setup.targets.as_slice(), &setup.unusable].concat();
@@ -265,6 +272,7 @@ struct Factory {
     limits: Limits,
     policy: Policy,
     until_empty: bool,
+    restore_check: Duration,
     concurrency: usize,
     bus: Option<(Target, Arc<dyn Transport>)>,
 }
@@ -282,6 +290,7 @@ impl Factory {
         let relay = Relay::new(self.outbox.clone(), Arc::new(SystemClock), Arc::new(SystemRandom))
             .limits(self.limits)
             .policy(self.policy.clone())
+            .restore_check(self.restore_check)
             .concurrency(self.concurrency);
         let relay = if self.until_empty {
             relay.until_empty()
@@ -409,4 +418,16 @@ async fn look(outbox: &Outbox) -> Result<(), Failure> {
     }
     tracing::warn!(%error, "the outbox cannot be read yet");
     Ok(())
+}
+
+/// Adds the tables for resends to an SQLite file of an earlier release. On PostgreSQL that is for the owner to do.
+async fn prepare_resends(outbox: &Outbox) {
+    if outbox.resends_after_restore().await == Ok(false)
+        && (outbox.file().is_none() || outbox.migrate().await.is_err())
+    {
+        tracing::warn!(
+            "this relay will not resend messages after a restore of the bus: run `storybus outbox migrate` as the owner, \
+             and GRANT SELECT, INSERT, UPDATE, DELETE ON sender_buses, sender_story_epochs"
+        );
+    }
 }

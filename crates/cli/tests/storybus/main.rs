@@ -25,6 +25,7 @@ mod sender;
 mod sources;
 mod start;
 mod stop;
+mod tired_operator;
 mod validate;
 mod verbs;
 mod worker;

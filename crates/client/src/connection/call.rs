@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::Method;
 
+use crate::resend::KnownRestore;
+
 /// One request.
 pub(crate) struct Call<'a> {
     pub(super) method: Method,
@@ -14,6 +16,9 @@ pub(crate) struct Call<'a> {
     pub(super) content_type: &'static str,
     pub(super) message_id: Option<&'a str>,
     pub(super) work: Duration,
+    pub(super) known_restore: Option<&'a KnownRestore>,
+    /// For each message of a resend, its epoch or 0.
+    pub(super) story_epochs: &'a [u64],
 }
 
 /// What the path of a request is relative to.
@@ -34,6 +39,8 @@ impl<'a> Call<'a> {
             content_type: "application/json",
             message_id: None,
             work: Duration::ZERO,
+            known_restore: None,
+            story_epochs: &[],
         }
     }
 
@@ -67,6 +74,19 @@ impl<'a> Call<'a> {
             below: Below::Workspace,
             ..Self::new(Method::POST, "validate", envelope)
         }
+    }
+
+    /// Lets the bus refuse a publish if it has had another restore.
+    pub(crate) fn known_restore(self, known_restore: Option<&'a KnownRestore>) -> Self {
+        Self {
+            known_restore,
+            ..self
+        }
+    }
+
+    /// Names the epochs that the messages of a resend had.
+    pub(crate) fn story_epochs(self, story_epochs: &'a [u64]) -> Self {
+        Self { story_epochs, ..self }
     }
 
     /// How long the bus may take in addition to the time limit of a request.

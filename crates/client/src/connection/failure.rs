@@ -80,7 +80,9 @@ impl Connection {
         let undone = undone.into_iter().any(|rule| rejection.has(rule));
         Failed {
             reason: rejection.summary(),
-            temporary: is_temporary(reply.status, first.map(|violation| violation.rule.as_str())),
+            // No retry helps after a restore: the caller has to resend other messages first.
+            temporary: is_temporary(reply.status, first.map(|violation| violation.rule.as_str()))
+                && !rejection.has(rule::BUS_RESTORED),
             retry_after: reply.retry_after,
             sent: true,
             done: reply.status >= 500 && !undone,

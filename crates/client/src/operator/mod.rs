@@ -9,6 +9,7 @@ mod own_queue;
 mod pager;
 mod push;
 mod queues;
+mod restore;
 mod sealed;
 mod stories;
 

@@ -19,6 +19,7 @@ pub(crate) mod pushes;
 mod reach;
 mod refusal;
 pub(crate) mod replay;
+pub(crate) mod restore;
 pub(crate) mod search;
 pub(crate) mod secrets;
 mod settings;

@@ -9,6 +9,7 @@ use storybus_protocol::health::Problem;
 
 use super::diagnosis::{DELIBERATE, Diagnosis};
 use super::jobs::JobTable;
+use super::restore::OpenRestores;
 use super::traffic::Producers;
 use crate::reply::{Answer, Content, Page};
 use crate::text;
@@ -28,6 +29,9 @@ struct Overview<'a> {
     producers: Producers,
     /// When the certificate of the bus expires, if that is soon.
     certificate_end: Option<Millis>,
+    /// The time of the last backup, if the next is overdue.
+    overdue_backup: Option<Millis>,
+    restores: OpenRestores<'a>,
     /// Whether the only workspace has no story.
     is_unused: bool,
     jobs: JobTable<'a>,
@@ -37,7 +41,11 @@ struct Overview<'a> {
 impl Overview<'_> {
     /// How many things need attention.
     fn attention(&self) -> usize {
-        self.troubled.len() + self.producers.troubled() + usize::from(self.certificate_end.is_some())
+        self.troubled.len()
+            + self.producers.troubled()
+            + usize::from(self.certificate_end.is_some())
+            + usize::from(self.overdue_backup.is_some())
+            + usize::from(!self.restores.is_empty())
     }
 }
 
@@ -109,6 +117,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let bus = v.bus.health();
     let overview = Overview {
         certificate_end: bus.certificate_expires_at.filter(|_| bus.certificate_expiring),
+        overdue_backup: bus.last_backup_at.filter(|_| bus.backup_overdue),
+        restores: OpenRestores::of(v, |workspace| shown.contains(&&workspace.id)).await?,
         is_unused,
         v,
         troubled: all,

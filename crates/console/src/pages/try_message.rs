@@ -74,7 +74,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         _ => {}
     }
     let lines = match &result {
-        Some(Ok(Published::Accepted(accepted))) => excerpt::lines(&message, &accepted.tolerated),
+        Some(Ok(Published::Accepted(accepted))) => excerpt::lines(&message, &accepted.answer.tolerated),
         Some(Err(refusal)) => excerpt::lines(&message, &refusal.violations),
         _ => Vec::new(),
     };
@@ -101,6 +101,8 @@ async fn send(
         body: Body::Complete(message.to_owned().into()),
         idempotency_key: None,
         trace: None,
+        known_restore: None,
+        story_epochs: Vec::new(),
         // The admin function may run longer than a publish may.
         deadline: v.context.deadline.min(v.now.plus(v.bus.settings().window / 2)),
     };

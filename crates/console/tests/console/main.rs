@@ -13,6 +13,7 @@ mod pages;
 mod provider;
 mod pushes;
 mod refusals;
+mod restore;
 mod rights;
 mod sessions;
 mod sso;

@@ -13,7 +13,7 @@ const PAGES: [&str; 4] = [
     "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
-     push-secrets push-secret-new push-secret-delete story-erase",
+     push-secrets push-secret-new push-secret-delete story-erase restore-close",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
                           operator-secret-new operator-secret-delete sign-out-everyone";

@@ -12,6 +12,7 @@ use storybus_protocol::skills::Registration;
 use super::filter::{Filter, TypePattern};
 use super::message::Attributes;
 use super::push_header::PushHeader;
+use super::restore::RestoreRecord;
 use super::time::Millis;
 
 /// How many secrets of a connection may be live at a time: two, so that one can be rotated without
@@ -38,6 +39,9 @@ pub struct Workspace {
     /// Each time that the bus was restored from a backup, or repaired with losses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restores: Vec<Millis>,
+    /// The details of those restores, oldest first. Releases up to 0.6 wrote none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restore_records: Vec<RestoreRecord>,
     /// Grows with every write; an update names the one it read.
     pub version: u64,
 }

@@ -16,6 +16,7 @@ pub mod ownership;
 pub mod push_header;
 pub mod record;
 pub mod refusal;
+pub mod restore;
 pub mod token_bucket;
 pub mod trace;
 pub mod trace_context;

@@ -10,6 +10,7 @@ pub mod message_state;
 pub mod publish;
 pub mod pull;
 pub mod push;
+mod restore;
 pub mod rights;
 mod scan;
 pub mod search;

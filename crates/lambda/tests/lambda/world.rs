@@ -65,6 +65,7 @@ impl World {
             snapshot_days: None,
             enforce_story_owner: false,
             restores: Vec::new(),
+            restore_records: Vec::new(),
             id: "w-demo".parse().unwrap(),
             name: "demo".to_owned(),
             strict_message_types: false,

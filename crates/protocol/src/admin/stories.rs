@@ -172,7 +172,7 @@ pub const RESET_NOTE: &str = "The bus takes the story's next snapshot as a first
 /// What the command line and the console say before an erasure.
 pub const ERASURE_NOTE: &str = "Its messages leave the archive, the queues and the dead letters for good, and the bus refuses its \
     snapshots. Consumers get a last snapshot that kills it. Backups, consumers' copies and messages in an \
-    SQS queue are out of reach.";
+    SQS queue are out of reach. Take a new backup afterwards: a restore from an older one brings the story back.";
 
 /// The answer to a reset of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

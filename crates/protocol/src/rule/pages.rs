@@ -18,6 +18,7 @@ const RULES: &[(&str, &str)] = pages!(
     "batch.too_large",
     "bus.internal_error",
     "bus.publish_failed",
+    "bus.restored",
     "bus.unavailable",
     "commit.contention",
     "consumer.limit",

@@ -7,7 +7,7 @@ use storybus_protocol::time::Millis;
 use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{MAY_REPEAT, OutboxError, State, cause};
 use storybus_sender::ports::{Clock, SystemClock};
-use storybus_sender::relay::{Attempted, Ended, Observer, StepTaken};
+use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken};
 use tokio::sync::mpsc;
 
 use super::availability::Moment;
@@ -122,6 +122,35 @@ impl Observer for RelayObserver {
             messages,
             "the database has failed over, or was restored or moved: unfinished messages may have arrived"
         );
+    }
+
+    fn resend(&self, target: &str, event: &ResendEvent<'_>) {
+        match *event {
+            ResendEvent::Begun => tracing::warn!(
+                target_name = target,
+                "the bus was restored from a backup: resending the messages that it has lost; new messages wait"
+            ),
+            ResendEvent::Skipped { key, reason } => tracing::error!(
+                target_name = target,
+                key,
+                reason,
+                "cannot resend this message to the restored bus; correct the cause, and run `storybus outbox resend --delivered-since`"
+            ),
+            ResendEvent::Interrupted { reason } => tracing::warn!(
+                target_name = target,
+                reason,
+                "the resend to the restored bus has stopped; it continues later, and new messages wait"
+            ),
+            ResendEvent::Finished { messages, not_resent } => {
+                tracing::info!(
+                    target_name = target,
+                    messages,
+                    not_resent,
+                    "the resend has finished"
+                );
+            }
+            _ => {}
+        }
     }
 
     fn clock_set_back(&self, messages: u64) {

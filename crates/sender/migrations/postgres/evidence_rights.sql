@@ -9,7 +9,8 @@ BEGIN
         FROM pg_class, aclexplode(COALESCE(relacl, acldefault('r', relowner)))
         WHERE oid = 'sender_log'::regclass AND privilege_type IN ('SELECT', 'UPDATE')
     LOOP
-        EXECUTE format('GRANT %s ON sender_evidence, sender_database TO %s', granted.rights, granted.role_name);
+        EXECUTE format('GRANT %s ON sender_evidence, sender_database, sender_buses, sender_story_epochs TO %s',
+            granted.rights, granted.role_name);
     END LOOP;
 END
 $$;

@@ -22,14 +22,17 @@ const MIGRATIONS: [(&str, &str); 1] = [(
 )];
 
 const EVIDENCE: &str = include_str!("../../migrations/evidence.sql");
+const RESENDS: &str = include_str!("../../migrations/resends.sql");
 const EVIDENCE_RIGHTS: &str = include_str!("../../migrations/postgres/evidence_rights.sql");
 const TRIGGERS: &str = include_str!("../../migrations/postgres/triggers.sql");
+const RESEND_TABLES: [&str; 2] = ["sender_buses", "sender_story_epochs"];
 
 static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
-        "SELECT column1 FROM (VALUES ('sender_evidence'), ('sender_database'))
+        "SELECT column1 FROM (VALUES ('sender_evidence'), ('sender_database'), ('sender_buses'), ('sender_story_epochs'))
             WHERE column1 NOT IN (SELECT name FROM sqlite_master)",
-        "SELECT name FROM unnest(ARRAY['sender_evidence', 'sender_database']) AS name WHERE to_regclass(name) IS NULL
+        "SELECT name FROM unnest(ARRAY['sender_evidence', 'sender_database', 'sender_buses', 'sender_story_epochs']) AS name
+            WHERE to_regclass(name) IS NULL
         UNION ALL
         SELECT name FROM unnest(ARRAY['sender_log_database', 'sender_log_delete', 'sender_log_truncate']) AS name
             WHERE NOT EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = to_regclass('sender_log') AND tgname = name)",
@@ -237,9 +240,14 @@ async fn add_optional_parts(conn: &mut Conn<'_>) -> Result<bool, OutboxError> {
     let created = async {
         if missing.iter().any(|name| !name.starts_with("sender_log_")) {
             conn.script(EVIDENCE, EVIDENCE).await?;
+            conn.script(RESENDS, RESENDS).await?;
             conn.script("SELECT 1", EVIDENCE_RIGHTS).await?;
         }
-        conn.script("SELECT 1", TRIGGERS).await
+        // These lock the application out of sender_log for a moment, which the tables for resends do not need.
+        if missing.iter().any(|name| !RESEND_TABLES.contains(&name.as_str())) {
+            conn.script("SELECT 1", TRIGGERS).await?;
+        }
+        Ok::<_, sqlx::Error>(())
     };
     let created = created.await.map_err(Trouble::from);
     lock::end_part(conn, created.is_ok()).await?;
@@ -295,7 +303,7 @@ pub fn upgrade_schema(database: Database) -> String {
 
 fn optional_parts(database: Database) -> String {
     match database {
-        Database::Sqlite => EVIDENCE.to_owned(),
-        Database::Postgres => [EVIDENCE, EVIDENCE_RIGHTS, TRIGGERS].join("\n"),
+        Database::Sqlite => [EVIDENCE, RESENDS].join("\n"),
+        Database::Postgres => [EVIDENCE, RESENDS, EVIDENCE_RIGHTS, TRIGGERS].join("\n"),
     }
 }

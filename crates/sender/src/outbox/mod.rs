@@ -28,17 +28,20 @@ mod operator;
 mod place;
 #[cfg(test)]
 mod plans;
+pub(crate) mod resends;
 mod state;
 pub(crate) mod step;
 pub(crate) mod story_refusals;
 pub(crate) mod write;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use storybus_protocol::restore::NewestRestore;
 use tokio::sync::{Mutex, Notify};
 
 pub use arrival::{ArrivalEvidence, ArrivalStatus};
@@ -59,6 +62,7 @@ pub use state::State;
 use crate::message::{Key, Message, Target};
 use address::Address;
 use place::Place;
+use resends::{BusRecord, LostPage};
 
 /// How long a bus remembers a key: what may have arrived longer ago is resent only with an operator's confirmation, and nothing that is final is
 /// purged earlier.
@@ -257,6 +261,42 @@ impl Outbox {
         at_desk!(self, conn => operator::delivered_since(conn, target, since, after, self.offset()))
     }
 
+    /// The epochs that a bus gave the snapshots among these messages, by the messages' numbers. A resend names them.
+    pub async fn story_epochs(&self, messages: &[Entry]) -> Result<BTreeMap<i64, u64>, OutboxError> {
+        let ids = messages.iter().map(|message| message.id);
+        let (Some(first), Some(last)) = (ids.clone().min(), ids.max()) else {
+            return Ok(BTreeMap::new());
+        };
+        Ok(at_desk!(self, conn => resends::story_epochs(conn, first, last))?)
+    }
+
+    /// Whether relays with this role resend messages after a restore of the bus. If not, the owner has to
+    /// [`migrate`](Self::migrate) or to grant rights. Everything else works without that.
+    pub async fn resends_after_restore(&self) -> Result<bool, OutboxError> {
+        Ok(at_desk!(self, conn => resends::is_usable(&mut { conn }))?)
+    }
+
+    pub(crate) async fn bus_record(&self, target: &str) -> Result<BusRecord, OutboxError> {
+        Ok(at_desk!(self, conn => resends::record(&mut { conn }, target))?)
+    }
+
+    pub(crate) async fn next_lost_page(
+        &self,
+        target: &str,
+        newest: &NewestRestore,
+    ) -> Result<LostPage, OutboxError> {
+        Ok(at_desk!(self, conn => resends::next_page(conn, target, newest, self.offset()))?)
+    }
+
+    pub(crate) async fn note_resent(
+        &self,
+        target: &str,
+        page: &LostPage,
+        not_resent: u64,
+    ) -> Result<(), OutboxError> {
+        Ok(at_desk!(self, conn => resends::note_sent(conn, target, page, not_resent, self.offset()))?)
+    }
+
     /// One message.
     pub async fn show(&self, target: &Target, key: &Key) -> Result<Entry, OperatorError> {
         at_desk!(self, conn => operator::show(conn, target, key, self.offset()))
@@ -319,6 +359,7 @@ impl Outbox {
                 }
             }
         }
+        at_desk!(self, conn => resends::purge_epochs(conn))?;
         Ok(purged)
     }
 

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
+use storybus_client::resend::{KnownRestore, PublishReceipt};
 use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::call::Limits;
 use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
+use crate::outbox::resends::StoredReceipt;
 use crate::outbox::step::{Claim, Settling, UNTIL_RELEASED};
 use crate::outbox::write::{Image, Last, Turn};
 use crate::outbox::{
@@ -83,6 +85,7 @@ impl Relay {
         transport: &dyn Transport,
         policy: &Policy,
         claimed: Duration,
+        known_restore: Option<KnownRestore>,
     ) -> Made {
         let schedule = transport.schedule();
         let made = |settling, sender, kept| Made {
@@ -116,6 +119,7 @@ impl Relay {
         let mut last_answer = None;
         let mut left = claim.unsure_before;
         let mut more = 0;
+        let mut receipt = PublishReceipt::default();
         let (mut evidence, mut findings) = (None, vec![ArrivalEvidence::RefusedAttempt]);
         loop {
             let began = self.clock.elapsed();
@@ -123,8 +127,13 @@ impl Relay {
             if began + self.timeout(transport) + GRACE >= lease_over {
                 break;
             }
-            let answer = match self.once(&claim, transport, last_answer.is_some()).await {
+            let delivery = self.once(&claim, transport, known_restore.as_ref(), last_answer.is_some());
+            let answer = match delivery.await {
                 Delivery::Answered(answer) => answer,
+                Delivery::Published(attempt) => {
+                    receipt = attempt.receipt;
+                    attempt.answer
+                }
                 Delivery::Exchanged {
                     answer,
                     response,
@@ -223,6 +232,10 @@ impl Relay {
         self.tell(&claim, more, &answer, began, delay);
         let mut settling = settle(&claim, &self.owner, more, left, &answer, verdict, policy);
         settling.evidence = evidence;
+        if receipt != PublishReceipt::default() {
+            let target = claim.target.clone();
+            settling.receipt = Some(StoredReceipt { target, receipt });
+        }
         settling.image.turn.take_if(|_| releases_group);
         let sender = standing(&answer, began, policy, limits, transport);
         made(settling, sender, verdict == Verdict::Kept)
@@ -250,7 +263,13 @@ impl Relay {
         }
     }
 
-    async fn once(&self, claim: &Claim, transport: &dyn Transport, new_credentials: bool) -> Delivery {
+    async fn once(
+        &self,
+        claim: &Claim,
+        transport: &dyn Transport,
+        known_restore: Option<&KnownRestore>,
+        new_credentials: bool,
+    ) -> Delivery {
         let outgoing = Outgoing {
             key: &claim.key,
             body: &claim.body,
@@ -263,6 +282,7 @@ impl Relay {
             is_first: claim.attempts == 1,
             is_in_doubt: claim.unsure_before,
             follows_restore: claim.unsure_before && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
+            known_restore,
         };
         let how = Attempt {
             timeout: self.timeout(transport),
@@ -443,6 +463,7 @@ fn late(claim: &Claim, owner: &str) -> Settling {
         },
         pause: millis(LATE),
         evidence: None,
+        receipt: None,
     }
 }
 
@@ -462,6 +483,7 @@ fn held(claim: &Claim, owner: &str, original: String) -> Settling {
         },
         pause: UNTIL_RELEASED,
         evidence: None,
+        receipt: None,
     }
 }
 
@@ -517,6 +539,7 @@ pub(crate) fn settle(
         image,
         pause,
         evidence: None,
+        receipt: None,
     }
 }
 

@@ -16,6 +16,7 @@ mod pages;
 mod pause;
 mod policy;
 mod probe;
+mod resend;
 mod traffic;
 mod window;
 mod work;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use goal::{Fate, Sent};
-pub use observer::{Attempted, Ended, Observer, StepTaken, Unobserved};
+pub use observer::{Attempted, Ended, Observer, ResendEvent, StepTaken, Unobserved};
 pub use policy::{OnNo, OnSender, Policy, Rounds, SoFar, Verdict};
 
 use crate::call::Limits;
@@ -43,6 +44,9 @@ pub const BYTES: u64 = 32 * 1024 * 1024;
 /// How long an idle relay waits before it looks again, unless told otherwise.
 pub const POLL: Duration = Duration::from_millis(500);
 
+/// How long a relay sends nothing to a bus before it asks whether that was restored, unless told otherwise.
+pub const RESTORE_CHECK: Duration = Duration::from_secs(60);
+
 /// Sends what is in an outbox.
 pub struct Relay {
     outbox: Outbox,
@@ -54,6 +58,7 @@ pub struct Relay {
     /// What was asked for.
     asked_lease: Duration,
     poll: Duration,
+    restore_check: Duration,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Random>,
     observer: Arc<dyn Observer>,
@@ -87,6 +92,7 @@ impl Relay {
             concurrency: CONCURRENCY,
             bytes: BYTES,
             poll: POLL,
+            restore_check: RESTORE_CHECK,
             started: clock.elapsed(),
             ends_when_empty: false,
             clock,
@@ -143,6 +149,15 @@ impl Relay {
     #[must_use]
     pub fn poll(mut self, poll: Duration) -> Self {
         self.poll = poll;
+        self
+    }
+
+    /// How long an idle relay waits before it asks a bus whether that was restored from a backup. A busy one
+    /// learns it from its next publish. It then resends what the bus has lost, and only afterwards its new
+    /// messages. Zero turns the resend off.
+    #[must_use]
+    pub fn restore_check(mut self, interval: Duration) -> Self {
+        self.restore_check = interval;
         self
     }
 

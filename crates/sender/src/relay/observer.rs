@@ -42,6 +42,11 @@ pub trait Observer: Send + Sync {
         let _ = messages;
     }
 
+    /// The bus was restored from a backup, and the relay resends what it has lost.
+    fn resend(&self, target: &str, event: &ResendEvent<'_>) {
+        let _ = (target, event);
+    }
+
     /// The outbox could be read and written: the relay is well.
     fn stepped(&self, step: &StepTaken) {
         let _ = step;
@@ -106,4 +111,31 @@ pub struct Ended<'a> {
     pub rule: Option<&'a str>,
     /// For people.
     pub detail: Option<&'a str>,
+}
+
+/// A step of the resend after a restore of the bus.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResendEvent<'a> {
+    /// It has begun, or continues. New messages wait until it has finished.
+    Begun,
+    /// The bus does not get one message. It stays delivered in the outbox.
+    Skipped {
+        /// The message's key.
+        key: &'a str,
+        /// For people.
+        reason: &'a str,
+    },
+    /// It has stopped, and continues later.
+    Interrupted {
+        /// For people.
+        reason: &'a str,
+    },
+    /// It has finished.
+    Finished {
+        /// How many messages this relay has gone through since it began.
+        messages: u64,
+        /// How many were skipped, by any relay.
+        not_resent: u64,
+    },
 }

@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use storybus_client::resend::{KnownRestore, PublishAttempt};
 use storybus_client::{Producer, batch};
 use tokio::sync::oneshot;
 
-use crate::answer::Answer;
+use super::Outgoing;
 
 #[derive(Debug, Default)]
 pub(super) struct Batches(Mutex<VecDeque<Waiting>>);
@@ -18,7 +19,8 @@ pub(super) struct Batches(Mutex<VecDeque<Waiting>>);
 struct Waiting {
     message_id: String,
     envelope: Vec<u8>,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<PublishAttempt>,
+    restore: Option<KnownRestore>,
 }
 
 impl std::fmt::Debug for Waiting {
@@ -32,16 +34,18 @@ impl Batches {
     pub(super) async fn attempt(
         &self,
         producer: &Producer,
-        message_id: &str,
-        envelope: &[u8],
+        restore: Option<&KnownRestore>,
+        message: Outgoing<'_>,
         timeout: Duration,
-    ) -> Option<Answer> {
+    ) -> Option<PublishAttempt> {
+        let envelope = message.body;
         if !batch::is_line(envelope) {
             return None;
         }
         let (answer, answered) = oneshot::channel();
         self.waiting().push_back(Waiting {
-            message_id: message_id.to_owned(),
+            message_id: message.key.to_owned(),
+            restore: restore.cloned(),
             envelope: envelope.to_vec(),
             answer,
         });
@@ -51,8 +55,12 @@ impl Batches {
         // An attempt that was dropped may have lost its claim.
         waiting.retain(|attempt| !attempt.answer.is_closed());
         let mut batches = Vec::new();
-        while !waiting.is_empty() {
-            let lines = batch::fitting(waiting.iter().map(|attempt| attempt.envelope.as_slice()));
+        while let Some(first) = waiting.front() {
+            // The relays of two outboxes may share a transport, and know different restores.
+            let alike = waiting
+                .iter()
+                .take_while(|attempt| attempt.restore == first.restore);
+            let lines = batch::fitting(alike.map(|attempt| attempt.envelope.as_slice()));
             batches.push(send(producer, waiting.drain(..lines.max(1)).collect(), timeout));
         }
         futures::future::join_all(batches).await;
@@ -73,7 +81,9 @@ async fn send(producer: &Producer, attempts: Vec<Waiting>, timeout: Duration) {
         .iter()
         .map(|a| (a.message_id.as_str(), a.envelope.as_slice()))
         .collect();
-    let answers = producer.attempt_batch(&messages, timeout).await;
+    let answers = producer
+        .attempt_batch_after(attempts[0].restore.as_ref(), &messages, timeout)
+        .await;
     for (attempt, answer) in attempts.into_iter().zip(answers.into_iter().flatten()) {
         // It may have been dropped meanwhile.
         let _ = attempt.answer.send(answer);

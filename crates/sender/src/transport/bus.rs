@@ -11,6 +11,7 @@ use http::Method;
 use http::header::CACHE_CONTROL;
 use storybus_client::http::{Authorities, Http, NoReply, Options, Reply};
 use storybus_client::ports::SystemRandom;
+use storybus_client::resend::{KnownRestore, PublishAttempt};
 use storybus_client::{Producer, message_id_of, text};
 use url::Url;
 
@@ -77,6 +78,25 @@ impl BusTransport {
         });
         self
     }
+
+    async fn attempt_alone(
+        &self,
+        message: Outgoing<'_>,
+        restore: Option<&KnownRestore>,
+        how: Attempt,
+    ) -> PublishAttempt {
+        let id = message_id_of(message.body);
+        match id.as_deref() {
+            // The outbox and the bus would know the message by different ids, and neither would notice a
+            // duplicate.
+            Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id).into(),
+            id => {
+                self.producer
+                    .attempt_after(restore, id, message.body, how.timeout)
+                    .await
+            }
+        }
+    }
 }
 
 /// A transport with the settings of a producer, such as [`Producer::with_authorities`].
@@ -94,27 +114,36 @@ impl From<Producer> for BusTransport {
 impl Transport for BusTransport {
     /// A rejected token needs no [`Attempt::new_credentials`]: the client has forgotten it already.
     async fn attempt(&self, message: Outgoing<'_>, how: Attempt) -> Answer {
-        let id = message_id_of(message.body);
-        match id.as_deref() {
-            // The outbox and the bus would know the message by different ids, and neither would notice a
-            // duplicate.
-            Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id),
-            id => self.producer.attempt(id, message.body, how.timeout).await,
-        }
+        self.attempt_alone(message, None, how).await.answer
     }
 
     /// A relay's first attempts go in batches. A retry goes alone, so that one message that makes a
     /// whole request fail cannot hold up the others twice.
     async fn deliver(&self, claimed: Claimed<'_>, how: Attempt) -> Delivery {
         let Outgoing { key, body, .. } = claimed.message;
+        let restore = claimed.known_restore;
+        let mut in_batch = None;
         if claimed.is_first
             && self.producer.takes_batches()
             && message_id_of(body).is_some_and(|id| id.eq_ignore_ascii_case(key))
-            && let Some(answer) = self.batches.attempt(&self.producer, key, body, how.timeout).await
         {
-            return Delivery::Answered(answer);
+            in_batch = self
+                .batches
+                .attempt(&self.producer, restore, claimed.message, how.timeout)
+                .await;
         }
-        Delivery::Answered(self.attempt(claimed.message, how).await)
+        let attempt = match in_batch {
+            Some(attempt) => attempt,
+            None => self.attempt_alone(claimed.message, restore, how).await,
+        };
+        match restore {
+            Some(_) => Delivery::Published(attempt),
+            None => Delivery::Answered(attempt.answer),
+        }
+    }
+
+    fn bus(&self) -> Option<&Producer> {
+        Some(&self.producer)
     }
 
     /// A `HEAD` request to the base URL.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use storybus_client::resend::{KnownRestore, PublishAttempt};
+
 use super::Outgoing;
 use crate::answer::Answer;
 use crate::outbox::PartnerResponse;
@@ -22,6 +24,8 @@ pub struct Claimed<'a> {
     pub is_in_doubt: bool,
     /// Whether a failover or a restore may have lost the record of an earlier attempt.
     pub follows_restore: bool,
+    /// For a [bus](super::Transport::bus) to which the relay resends messages after a restore.
+    pub known_restore: Option<&'a KnownRestore>,
 }
 
 /// How an attempt ended.
@@ -30,6 +34,8 @@ pub struct Claimed<'a> {
 pub enum Delivery {
     /// The relay's policy decides what follows.
     Answered(Answer),
+    /// The same from a bus, with what the outbox keeps for a resend.
+    Published(PublishAttempt),
     /// The same, and the outbox keeps the partner's response. After an attempt that may have arrived,
     /// a refusal parks the message.
     Exchanged {

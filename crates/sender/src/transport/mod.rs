@@ -58,6 +58,12 @@ pub trait Transport: Send + Sync {
         Ok(())
     }
 
+    /// The client of the bus, if this is a transport to one. Only then does a relay send delivered messages
+    /// again, after a restore of that bus.
+    fn bus(&self) -> Option<&storybus_client::Producer> {
+        None
+    }
+
     /// The times of this target, if they differ from the relay's.
     fn schedule(&self) -> Option<Schedule> {
         None

@@ -263,7 +263,12 @@ async fn prepare_after(
     };
     let http = Arc::new(HttpEndpoints::new(options.push_networks.clone()).with_connections(for_pushes));
     let certificate = options.certificate.clone();
-    let host_health = move || certificate.as_ref().map(Certificate::health).unwrap_or_default();
+    let data = options.data.clone();
+    let clock = ports.clock.clone();
+    let host_health = move || {
+        let health = certificate.as_ref().map(Certificate::health).unwrap_or_default();
+        crate::backup_times::with_backups(health, &data, clock.now())
+    };
     let bus = Bus::new(ports, settings)
         .with_host_health(Arc::new(host_health))
         .with_observer(Arc::new(observer))

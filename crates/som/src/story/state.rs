@@ -197,6 +197,13 @@ impl StoryState {
         self
     }
 
+    /// The same story as it was before a [reset](Self::reset).
+    #[must_use]
+    pub fn without_reset(mut self) -> Self {
+        self.repair.take_if(|repair| *repair == Repair::Reset);
+        self
+    }
+
     /// Whether the next snapshot counts as a first one.
     pub fn is_reset(&self) -> bool {
         self.repair == Some(Repair::Reset)

@@ -27,6 +27,7 @@ use crate::rows::Rows as _;
 use crate::status::Status;
 use crate::time::{ClockGap, EngineClock};
 use crate::upkeep::clock_gap::latest_time;
+use crate::upkeep::restore_time::note_copied_backup;
 use crate::upkeep::sweep::Sweeper;
 use crate::write::applier::database::{Database, Shared};
 use crate::write::applier::{self, Applier};
@@ -174,6 +175,7 @@ fn recover(
         prepare_writes(&connection, options)?;
     }
     let (last_time, now) = (latest_time(&connection)?, options.clock.now());
+    note_copied_backup(&connection, now)?;
     let gap = ClockGap::at_start(&connection, now, options.clock_probation)?;
     let last_run = gap.map_or(last_time, |gap| gap.trusted);
     let retention = Tx::run_alone(&connection, now, |tx| {

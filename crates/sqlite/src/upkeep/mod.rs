@@ -4,5 +4,5 @@ pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod clock_gap;
 pub(crate) mod repair;
-mod restore_time;
+pub(crate) mod restore_time;
 pub(crate) mod sweep;

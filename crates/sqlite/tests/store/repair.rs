@@ -128,7 +128,7 @@ async fn repaired(files: &Files, queue: &QueueKey, case: &str) -> String {
     for (count, all, named) in [
         ("count(*) FROM dead_letter", 1, "dead letter"),
         ("count(*) FROM job", 1, "job"),
-        ("count(*) FROM audit", 3, "audit"),
+        ("count(*) FROM audit WHERE action <> 'bus.restore'", 3, "audit"),
         ("count(*) FROM record", 90, "commit log"),
         (
             "count(*) + (SELECT coalesce(sum(count), 0) FROM archive_block) FROM message",
@@ -141,11 +141,15 @@ async fn repaired(files: &Files, queue: &QueueKey, case: &str) -> String {
             "{count}, {case}"
         );
     }
+    // The start on a backup counts as a restore too.
+    let is_backup = rows("count(*) FROM meta WHERE name = 'backed_up_at'") == 1;
     drop(database);
     let store = open(new.path(), &clock);
     let world = world(&store, &clock);
     if let Some(workspace) = world.workspaces().get(&queue.workspace).await.unwrap() {
-        assert_eq!(workspace.restores.is_empty(), losses.is_empty(), "{case}");
+        let restores = usize::from(!losses.is_empty()) + usize::from(is_backup);
+        assert_eq!(workspace.restore_records.len(), restores, "{case}");
+        assert_eq!(workspace.restores.len(), restores, "{case}");
     }
     if let Some(mut consumer) = world.connections().get(&queue.consumer).await.unwrap() {
         assert_eq!(consumer.disabled, losses.contains("is disabled"), "{case}");

@@ -15,8 +15,9 @@ use std::fmt;
 
 use aws_sdk_dynamodb::types::TableStatus;
 use sha2::{Digest as _, Sha256};
-use storybus_core::domain::time::Millis;
-use storybus_core::ports::StoreError;
+use storybus_core::domain::restore::RestoreRecord;
+use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::ports::{AuditLog as _, StoreError};
 
 use self::tables::{Index, Tables};
 use crate::Aws;
@@ -138,6 +139,21 @@ impl Aws {
         Ok(mark.and_then(|mark| mark.text("from").map(str::to_owned)))
     }
 
+    /// The time whose state a table was last restored to, if that is known.
+    async fn origin_time(&self, table: &str) -> Result<Option<Millis>, StoreError> {
+        let mark = self.item_of(table, keys::restored()).await?;
+        Ok(mark.and_then(|mark| ceil_millis(mark.text("state_of")?).map(Millis)))
+    }
+
+    /// The time whose state the bus's table was last restored to, if that is known.
+    ///
+    /// # Errors
+    ///
+    /// DynamoDB does not answer.
+    pub async fn restored_to(&self) -> Result<Option<Millis>, StoreError> {
+        self.origin_time(&self.config.table).await
+    }
+
     /// The copy that has replaced a table, if that restore has not ended.
     ///
     /// # Errors
@@ -192,16 +208,17 @@ impl Aws {
         aws.reopen().await?;
         aws.secret_keys().mend(now).await?;
         if aws.replacing_copy(Table::Bus).await?.is_some() {
-            aws.note_restore(now).await?;
+            aws.note_restore(RestoreRecord::new(now, aws.restored_to().await?))
+                .await?;
         }
         aws.reapply_settings().await
     }
 
-    /// Notes in every workspace that consumers may have snapshots which the bus has lost.
-    async fn note_restore(&self, now: Millis) -> Result<(), StoreError> {
+    /// Notes in every workspace, and in the audit, that the bus has lost messages.
+    async fn note_restore(&self, restore: RestoreRecord) -> Result<(), StoreError> {
         for item in self.range(Range::of(keys::WORKSPACES)).await? {
             let mut workspace = workspaces::read(&item)?;
-            workspace.restores.push(now);
+            workspace.note_restore(restore);
             workspace.version += 1;
             // The traffic is stopped, so no request changes a workspace meanwhile.
             let update = Action::update(
@@ -212,7 +229,8 @@ impl Aws {
             .value(":version", n(workspace.version));
             self.write_one(&self.config.table, update).await?;
         }
-        Ok(())
+        let entry = restore.audit_entry("restore-stack");
+        self.audit().append(&entry).await
     }
 }
 
@@ -300,8 +318,23 @@ impl Restore<'_> {
         report(&format!("checked {copy}: {content}"));
         let mut mark = keys::restored();
         mark.insert("from".to_owned(), s(copy));
+        if let Some(at) = self.source_time().await? {
+            mark.insert("state_of".to_owned(), s(&at.to_rfc3339()));
+        }
         self.aws.write_one(copy, Action::put(mark)).await?;
         Ok(())
+    }
+
+    /// The time whose state the copy has.
+    async fn source_time(&self) -> Result<Option<Millis>, StoreError> {
+        match &self.source {
+            Source::Time(at) => Ok(Some(*at)),
+            Source::Backup(arn) if self.tables.table_of_backup(arn).await?.as_ref() == Some(&self.name) => {
+                self.tables.time_of_backup(arn).await
+            }
+            // The backup of an earlier restore's copy is younger than its content, and has that copy's mark.
+            Source::Backup(_) => self.aws.origin_time(&self.copy).await,
+        }
     }
 
     /// Replaces the table with the [prepared](Self::prepare) copy, after it has backed up both.

@@ -157,6 +157,12 @@ impl Tables {
         Ok(answer.and_then(|answer| Some(answer.backup_description?.source_table_details?.table_name)))
     }
 
+    pub(super) async fn time_of_backup(&self, arn: &str) -> Result<Option<Millis>, StoreError> {
+        let answer = call(&MISSING, || self.client.describe_backup().backup_arn(arn).send()).await?;
+        let details = answer.and_then(|answer| answer.backup_description?.backup_details);
+        Ok(details.and_then(|it| it.backup_creation_date_time.to_millis().ok().map(Millis)))
+    }
+
     pub(super) async fn restore_to(&self, source: &str, at: Millis, target: &str) -> Result<(), StoreError> {
         let restore = self
             .client

@@ -46,6 +46,8 @@ impl Producer {
             body: Bytes::clone(&message.body).into(),
             idempotency_key: None,
             trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
             deadline: Millis(self.clock.now().0 + 15_000),
         };
         self.bus.publish(&self.caller, &request).await.unwrap()

@@ -58,6 +58,7 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
         }
         return Ok(operator);
     }
+    stack.refuse_if_newer()?;
     // Before an operator is made whose secret could not be kept.
     private_file::check(file)
         .with_context(|| format!("cannot write {}", file.display()))

@@ -63,6 +63,7 @@ pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
 pub fn rotate_signing_key(args: &RotateSigningKeyArgs) -> Result<u8, Failure> {
     runtime()?.block_on(async {
         let stack = stack::find(&args.stack).await?;
+        stack.refuse_if_newer()?;
         keys::rotate(&stack, args.drop_old).await
     })?;
     Ok(exit::DONE)
@@ -100,6 +101,7 @@ pub fn orphans(args: &OrphansArgs) -> Result<u8, Failure> {
         if !args.remove || orphans.count() == 0 {
             return Ok(());
         }
+        stack.refuse_if_newer()?;
         output::confirm("remove them, with the messages in the queues", args.yes)?;
         let removed = stack.aws.remove_orphans(&orphans).await;
         removed.context("cannot remove all orphans; run the command again")?;

@@ -17,6 +17,7 @@ const TO_DO: &str = "to do: run the same command again, or give up with --abort"
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;
     let stack = stack::find(&args.stack).await?;
+    stack.refuse_if_newer()?;
     let status = &stack.description.status;
     if status.ends_with("_IN_PROGRESS") {
         return Err(Failure::unusable(format!(
@@ -88,10 +89,7 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     if !tables.contains(&Table::Bus) {
         return Ok(());
     }
-    let backed_up_at = match source {
-        Source::Time(at) => Some(at),
-        _ => None,
-    };
+    let backed_up_at = stack.aws.restored_to().await.unwrap_or_default();
     say(&crate::after_restore::next_steps(backed_up_at))
 }
 

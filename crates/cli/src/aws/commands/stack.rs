@@ -25,10 +25,31 @@ impl Stack {
         self.description.parameters.get(name).map(String::as_str)
     }
 
+    /// Call it before a command writes to the stack's tables, keys or queues itself: it would do so by the
+    /// rules of its own release, and could drop what a later one has stored.
+    pub(super) fn refuse_if_newer(&self) -> Result<(), Failure> {
+        let own = env!("CARGO_PKG_VERSION");
+        match self.description.outputs.get("ReleaseVersion") {
+            Some(deployed) if minor_release(deployed) > minor_release(own) => {
+                Err(Failure::unusable(format!(
+                    "the stack runs storybus {deployed}, and this program is of the older release {own}, so it has changed nothing\n  \
+                 to do: install storybus {deployed} or later, and run the command again"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The name of one of its functions.
     pub(super) fn function(&self, name: &str) -> String {
         format!("{}-{name}", self.aws.config().prefix)
     }
+}
+
+/// The first two numbers of a version. Patch releases store the same data.
+fn minor_release(version: &str) -> Vec<u64> {
+    let numbers = version.split('.').take(2);
+    numbers.map_while(|number| number.parse().ok()).collect()
 }
 
 /// The caller's AWS settings, with a region.
@@ -148,6 +169,13 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn releases_compare_by_their_first_two_numbers() {
+        assert!(minor_release("0.10.0") > minor_release("0.9.3"));
+        assert!(minor_release("1.0.0-rc.1") > minor_release("0.10.0"));
+        assert_eq!(minor_release("0.7.2"), minor_release("0.7.0"));
+    }
 
     #[test]
     fn an_arn_says_where_a_thing_lies() {

@@ -2,10 +2,11 @@
 //!
 //! It changes nothing in the outbox. The bus recognises what it has, so the command can be repeated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::anyhow;
 use serde::{Deserialize, Serialize};
+use storybus_client::resend::ResentMessage;
 use storybus_client::{Error, Producer, Published};
 use storybus_protocol::rule;
 use storybus_protocol::time::{Millis, ceil_millis};
@@ -130,9 +131,13 @@ impl RepublishReport {
         &mut self,
         producer: &Producer,
         messages: Vec<(&Entry, Vec<u8>)>,
+        epochs: &BTreeMap<i64, u64>,
     ) -> Result<(), Failure> {
-        let envelopes: Vec<_> = messages.iter().map(|(_, envelope)| envelope).collect();
-        let results = producer.publish_all(&envelopes).await;
+        let resent: Vec<_> = messages
+            .iter()
+            .map(|(entry, envelope)| ResentMessage::new(envelope, epochs.get(&entry.id).copied()))
+            .collect();
+        let results = producer.resend(&resent, None).await;
         for ((entry, envelope), result) in messages.iter().zip(results) {
             if let Err(error) = self.count(entry, envelope, result) {
                 let error = anyhow!(
@@ -189,6 +194,8 @@ pub(super) async fn run(
             break;
         };
         after = last.id;
+        let epochs = outbox.story_epochs(&page).await;
+        let epochs = epochs.map_err(|error| failed(outbox, &error))?;
         let mut messages = Vec::new();
         let mut bytes = 0;
         for entry in &page {
@@ -217,11 +224,13 @@ pub(super) async fn run(
                 messages.push((entry, envelope));
             }
             if bytes >= BYTES_AT_ONCE {
-                report.publish(&producer, std::mem::take(&mut messages)).await?;
+                report
+                    .publish(&producer, std::mem::take(&mut messages), &epochs)
+                    .await?;
                 bytes = 0;
             }
         }
-        report.publish(&producer, messages).await?;
+        report.publish(&producer, messages, &epochs).await?;
     }
     if json {
         output::value(&serde_json::json!(report))?;

@@ -6,6 +6,7 @@ mod outbox;
 mod partners;
 mod postgres;
 mod relay;
+mod resend;
 mod restored_bus;
 mod send;
 mod settings;

@@ -8,33 +8,33 @@ use crate::client::{Client, snapshot};
 use crate::verbs::{told, with_bus};
 
 /// Later than any restore of a test.
-const AFTERWARDS: &str = "2100-01-01T00:00:00Z";
+pub(super) const AFTERWARDS: &str = "2100-01-01T00:00:00Z";
 
-fn run(home: &Home, words: &[&str]) -> String {
+pub(super) fn run(home: &Home, words: &[&str]) -> String {
     let (code, out, err) = told(&bare(home, words).output().unwrap());
     assert_eq!(code, 0, "{words:?}: {out}{err}");
     out
 }
 
 /// Returns the new bus, and what `restore` has said.
-fn restore(home: &Home, bus: Bus, backup: &str) -> (Bus, String) {
+pub(super) fn restore(home: &Home, bus: Bus, backup: &str) -> (Bus, String) {
     bus.kill();
     std::fs::remove_dir_all(home.path("data")).unwrap();
     let said = run(home, &["restore", backup, "data"]);
     (home.serve(), said)
 }
 
-fn log_in(home: &Home, bus: &Bus, who: &str) -> Client {
+pub(super) fn log_in(home: &Home, bus: &Bus, who: &str) -> Client {
     bus.log_in(&serde_json::from_str(&home.read("kept.json")).unwrap(), who)
 }
 
-fn made_at(mut envelope: Value, timestamp: &str) -> Value {
+pub(super) fn made_at(mut envelope: Value, timestamp: &str) -> Value {
     envelope["timestamp"] = json!(timestamp);
     envelope
 }
 
 /// Empties the consumer's queue. Returns the number and the epoch of each snapshot.
-fn received(home: &Home, bus: &Bus) -> Vec<(u64, u64)> {
+pub(super) fn received(home: &Home, bus: &Bus) -> Vec<(u64, u64)> {
     let mut consumer = log_in(home, bus, "consumer");
     let (tenant, id) = (bus.text("/tenant"), bus.text("/consumer/client_id"));
     let base = format!("/v1/tenants/{tenant}/consumers/{id}");

@@ -109,6 +109,7 @@ impl Bus {
                 snapshot_days: None,
                 enforce_story_owner: false,
                 restores: Vec::new(),
+                restore_records: Vec::new(),
                 created_at: self.ports.clock.now(),
                 version: 1,
             };
@@ -221,6 +222,32 @@ impl Bus {
                 Ok(()) => return Ok(changed),
                 Err(RegistryError::Changed) => {}
                 Err(error) => return Err(refused_workspace("tenant_update", &error)),
+            }
+        }
+        Err(overtaken())
+    }
+
+    /// Closes the open restores of a workspace, if it has any.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`.
+    pub(crate) async fn restore_close(&self, actor: &Actor, tenant: &str) -> Result<(), Refusal> {
+        for _ in 0..MAX_ATTEMPTS {
+            let mut workspace = self.tenant_get(tenant).await?;
+            let Some(open) = workspace.open_restore() else {
+                return Ok(());
+            };
+            for restore in &mut workspace.restore_records {
+                restore.is_closed = true;
+            }
+            workspace.version += 1;
+            let details = serde_json::json!({"restored_at": open.restored_at.to_rfc3339()});
+            let entry = self.audit_entry(actor, "restore.close", vec![workspace.id.to_string()], details);
+            match self.ports.workspaces.update(&workspace, &entry).await {
+                Ok(()) => return Ok(()),
+                Err(RegistryError::Changed) => {}
+                Err(error) => return Err(refused_workspace("restore_close", &error)),
             }
         }
         Err(overtaken())

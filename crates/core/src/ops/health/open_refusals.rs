@@ -74,6 +74,14 @@ impl OpenRefusals {
         self.stories.get(&story_key(digest))
     }
 
+    pub(super) fn digests(&self) -> Vec<[u8; 16]> {
+        let numbers = self
+            .stories
+            .keys()
+            .filter_map(|key| u128::from_str_radix(key, 16).ok());
+        numbers.map(u128::to_be_bytes).collect()
+    }
+
     pub(super) fn close_story(&mut self, digest: [u8; 16], accepted_at: Millis) {
         if self
             .story(digest)

@@ -8,7 +8,37 @@ use crate::bus::Bus;
 use crate::domain::record::{RecordKey, StoryKey};
 use crate::ports::StoreError;
 
+/// A story that a refusal marks.
+pub(crate) struct RefusedStory {
+    pub(crate) story: Option<crate::ports::stories::NamedStory>,
+    pub(crate) refused: RefusedSnapshot,
+}
+
 impl Bus {
+    /// All stories of a workspace that a refusal marks.
+    pub(crate) async fn refused_stories(
+        &self,
+        workspace: &WorkspaceId,
+        _only_endings: bool,
+    ) -> Result<Vec<RefusedStory>, StoreError> {
+        let digests = self.open_refusals(workspace).await?.digests();
+        let marks = self.refused_snapshots(workspace, &digests).await?;
+        let mut marked = Vec::new();
+        for (digest, refused) in digests.into_iter().zip(marks) {
+            if let Some(refused) = refused {
+                let key = StoryKey {
+                    workspace: workspace.clone(),
+                    digest,
+                };
+                marked.push(RefusedStory {
+                    story: self.ports.stories.get(&key).await?,
+                    refused,
+                });
+            }
+        }
+        Ok(marked)
+    }
+
     /// For each of these stories, the refusal that followed its last accepted snapshot.
     pub(crate) async fn refused_snapshots(
         &self,

@@ -15,6 +15,7 @@ use crate::bus::Bus;
 use crate::domain::message::Body;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ops::Caller;
+use crate::ops::restore::require_newest_restore;
 
 /// How many stories are published at a time. On AWS each needs connections of its own.
 const AT_ONCE: usize = 32;
@@ -46,13 +47,16 @@ impl Bus {
         caller: &Caller,
         batch: &PublishRequest,
     ) -> Result<Vec<Result<Published, Refusal>>, Refusal> {
-        let request = |line| PublishRequest {
+        require_newest_restore(&caller.workspace, batch.known_restore, self.ports.clock.now())?;
+        let request = |(place, line): (usize, Bytes)| PublishRequest {
             body: Body::Complete(line),
             idempotency_key: None,
             trace: batch.trace.clone(),
+            known_restore: batch.known_restore,
+            story_epochs: Vec::from_iter(batch.story_epochs.get(place).copied()),
             deadline: batch.deadline,
         };
-        let requests: Vec<_> = split(&batch.body)?.into_iter().map(request).collect();
+        let requests: Vec<_> = split(&batch.body)?.into_iter().enumerate().map(request).collect();
         let stories = stories(&requests).into_iter();
         let stories: Vec<_> = stories.map(|story| self.publish_story(caller, story)).collect();
         let mut results = stream::iter(stories).buffer_unordered(AT_ONCE).concat().await;

@@ -34,6 +34,12 @@ pub(super) struct Message<'d> {
 }
 
 impl Message<'_> {
+    pub(super) fn wants_epoch(&self) -> bool {
+        self.snapshot
+            .as_ref()
+            .is_some_and(|snapshot| snapshot.wants_epoch)
+    }
+
     pub(super) fn publication(&self, claim: Claim, story_epoch: Option<u64>) -> Publication {
         Publication {
             workspace: self.key.workspace.clone(),
@@ -60,6 +66,10 @@ pub(super) struct Snapshot<'d> {
     pub(super) workspace: Arc<Workspace>,
     /// Set if it was made after a restore.
     pub(super) least_epoch: Option<u64>,
+    /// Set if it is resent after a restore: the epoch that it got the first time.
+    pub(super) lost_epoch: Option<u64>,
+    /// Whether the producer keeps the epoch for a resend, so that the answer must have it.
+    pub(super) wants_epoch: bool,
 }
 
 /// A body that is JSON.
@@ -100,6 +110,7 @@ pub(super) fn message<'d>(
     text: &'d Text<'_>,
     caller: &Caller,
     request: &PublishRequest,
+    now: Millis,
 ) -> Result<Message<'d>, Refusal> {
     let Role::Producer(producer) = &caller.connection.role else {
         return Err(Refusal::policy(
@@ -116,7 +127,7 @@ pub(super) fn message<'d>(
     let checked = storybus_som::validate(root, options).map_err(|v| Refusal::of(RefusalKind::Invalid, v))?;
     idempotency_key(request.idempotency_key.as_deref(), checked.message_id)?;
     grants(producer, &checked)?;
-    assemble(text, caller, checked, request)
+    assemble(text, caller, checked, request, now)
 }
 
 /// Refuses what a queue cannot carry, in the order of docs/http-api.md.
@@ -264,6 +275,7 @@ fn assemble<'d>(
     caller: &Caller,
     checked: Checked<'d>,
     request: &PublishRequest,
+    now: Millis,
 ) -> Result<Message<'d>, Refusal> {
     // The schema has asserted both as UUIDs.
     let message_id: MessageId = checked.message_id.parse().map_err(|_| Refusal::internal())?;
@@ -286,6 +298,9 @@ fn assemble<'d>(
                 workspace: Arc::clone(&caller.workspace),
                 least_epoch: ceil_millis(checked.timestamp)
                     .and_then(|made_at| caller.workspace.least_epoch(Millis(made_at))),
+                lost_epoch: (request.story_epochs.first())
+                    .and_then(|named| caller.workspace.lost_epoch(*named, now)),
+                wants_epoch: request.known_restore.is_some(),
             })
         }
         _ => None,

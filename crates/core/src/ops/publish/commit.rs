@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use storybus_protocol::Violation;
 use storybus_protocol::answer::{Accepted, Duplicate};
+use storybus_protocol::restore::WithStoryEpoch;
 
 use super::Published;
 use super::check::Message;
@@ -92,7 +93,7 @@ impl Bus {
             };
             let mut give_up = patience;
             let in_the_way = match decide(message, &reading, now, self.settings.window) {
-                Step::Duplicate => return Ok(duplicate(message)),
+                Step::Duplicate => return Ok(duplicate(message, self.first_epoch(message, &reading).await)),
                 Step::Refuse(refusal) => return Err(self.explain_expiry(message, &reading, refusal).await),
                 Step::InFlight(until) => {
                     // An attempt past its publish limit does nothing more: waiting for it is pointless.
@@ -121,14 +122,15 @@ impl Bus {
                     // Before CLAIM: an erasure empties the archive, but it also ends the record, so CLAIM is lost.
                     let archived_at = self.archived_at(message, takeover.first, now).await;
                     let tolerated = message.tolerated.clone();
+                    // Only a story's head is claimed, so the story's epoch is its own.
+                    let story_epoch = reading.story.as_ref().and_then(|story| story.state.epoch());
                     match (self.take_over(message, takeover).await?, archived_at) {
                         (Some(held), Some(published_at)) => {
                             self.mark(message, &held, published_at).await;
-                            return Ok(accepted(message, tolerated, false));
+                            return Ok(accepted(message, tolerated, story_epoch));
                         }
                         (Some(mut held), None) => {
-                            // Only a story's head is claimed, so the story's epoch is its own.
-                            held.story_epoch = reading.story.as_ref().and_then(|story| story.state.epoch());
+                            held.story_epoch = story_epoch;
                             return self.deliver(message, held, tolerated, deadline).await;
                         }
                         (None, _) => InTheWay::Rival { until: now },
@@ -141,7 +143,9 @@ impl Bus {
                         None => self.record(message, &reading, &new).await?,
                     };
                     match outcome {
-                        Outcome::Published => return Ok(accepted(message, tolerated, false)),
+                        Outcome::Published { story_epoch } => {
+                            return Ok(accepted(message, tolerated, story_epoch));
+                        }
                         Outcome::Held(held) => return self.deliver(message, held, tolerated, deadline).await,
                         Outcome::Known(record) if message.snapshot.is_none() => {
                             // Decided at once from what RECORD found; a second look only if that leads nowhere.
@@ -206,7 +210,7 @@ impl Bus {
             None => self.record(message, &guess, &new).await?,
         };
         match outcome {
-            Outcome::Published => Ok(Some(accepted(message, tolerated, false))),
+            Outcome::Published { story_epoch } => Ok(Some(accepted(message, tolerated, story_epoch))),
             Outcome::Held(held) => self.deliver(message, held, tolerated, deadline).await.map(Some),
             Outcome::Known(_) | Outcome::StoryMoved => Ok(None),
         }
@@ -216,7 +220,7 @@ impl Bus {
     pub(super) async fn foresee(&self, message: &Message<'_>) -> Result<Published, Refusal> {
         let (reading, now) = self.read(message).await?;
         let tolerated = match decide(message, &reading, now, self.settings.window) {
-            Step::Duplicate => return Ok(duplicate(message)),
+            Step::Duplicate => return Ok(duplicate(message, None)),
             Step::Refuse(refusal) => return Err(self.explain_expiry(message, &reading, refusal).await),
             Step::InFlight(until) => return Err(in_flight(self.ports.clock.now(), until)),
             Step::Contended => return Err(contention()),
@@ -224,7 +228,11 @@ impl Bus {
             Step::Claim(_) => message.tolerated.clone(),
             Step::Record { tolerated, .. } => tolerated,
         };
-        Ok(accepted(message, tolerated, true))
+        let foreseen = Accepted {
+            dry_run: true,
+            ..acceptance(message, tolerated)
+        };
+        Ok(Published::Accepted(WithStoryEpoch::new(foreseen, None)))
     }
 
     /// What the ledger knows, and the time that it is judged by: the one from before the read. Judged by a later one, a
@@ -283,12 +291,13 @@ impl Bus {
             attempt: new.record.attempt,
             until: new.now.plus(self.settings.publish_limit).min(deadline),
         };
-        let publication = message.publication(claim, story_epoch(&new));
+        let story_epoch = story_epoch(&new);
+        let publication = message.publication(claim, story_epoch);
         let recorded = engine.record_and_publish(new, publication).await;
         match recorded.inspect_err(|_| self.notify(BusEvent::PublicationFailed)) {
             Ok(Recorded::Done) => {
                 self.notify(BusEvent::Published);
-                Ok(Outcome::Published)
+                Ok(Outcome::Published { story_epoch })
             }
             Ok(Recorded::Known(record)) => Ok(Outcome::Known(record)),
             Ok(Recorded::StoryMoved) => Ok(Outcome::StoryMoved),
@@ -408,7 +417,7 @@ impl Bus {
                     self.notify(BusEvent::Published);
                     let published_at = held.published_at(may_be_published.unwrap_or(began));
                     self.mark(message, &held, published_at).await;
-                    return Ok(accepted(message, tolerated, false));
+                    return Ok(accepted(message, tolerated, held.story_epoch));
                 }
                 Err(PublishError::Refused { reason, retryable }) => {
                     tracing::error!(reason, retryable, message_id = %message.key.message_id, "publication refused");
@@ -511,7 +520,7 @@ impl Bus {
 
 /// What RECORD came to.
 enum Outcome {
-    Published,
+    Published { story_epoch: Option<u64> },
     Held(Held),
     Known(Record),
     StoryMoved,
@@ -521,21 +530,27 @@ fn story_epoch(new: &NewRecord) -> Option<u64> {
     new.story.as_ref()?.state.epoch()
 }
 
-fn duplicate(message: &Message<'_>) -> Published {
-    Published::Duplicate(Duplicate {
+fn duplicate(message: &Message<'_>, story_epoch: Option<u64>) -> Published {
+    let duplicate = Duplicate {
         accepted: true,
         duplicate: true,
         message_id: message.message_id.to_owned(),
-    })
+    };
+    Published::Duplicate(WithStoryEpoch::new(duplicate, story_epoch))
 }
 
-fn accepted(message: &Message<'_>, tolerated: Vec<Violation>, dry_run: bool) -> Published {
-    Published::Accepted(Accepted {
+fn accepted(message: &Message<'_>, tolerated: Vec<Violation>, story_epoch: Option<u64>) -> Published {
+    let story_epoch = story_epoch.filter(|_| message.wants_epoch());
+    Published::Accepted(WithStoryEpoch::new(acceptance(message, tolerated), story_epoch))
+}
+
+fn acceptance(message: &Message<'_>, tolerated: Vec<Violation>) -> Accepted {
+    Accepted {
         accepted: true,
         message_id: message.message_id.to_owned(),
         message_type: message.attributes.message_type.clone(),
         family: message.attributes.family.clone(),
         tolerated,
-        dry_run,
-    })
+        dry_run: false,
+    }
 }

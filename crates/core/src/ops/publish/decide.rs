@@ -3,6 +3,7 @@
 //! The record decides first and alone; then contention; then the order of the story. Nothing here reads a clock or a
 //! store, so the model checker and the explorations walk the same code.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use storybus_protocol::id::MessageId;
@@ -141,10 +142,29 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
             Refusal::policy(RefusalKind::Forbidden, rule::STORY_NOT_OWNER, why).at(STORY_ID),
         );
     }
-    let judgement = StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now);
+    let judge = |last: Option<&StoryState>| {
+        StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now)
+    };
+    // After a restore, the story's last snapshot may be the one that is out of date.
+    let trusts_last = || snapshot.workspace.open_restore().is_none();
+    let judgement = match snapshot.lost_epoch {
+        None => judge(last),
+        Some(epoch) => match Some(epoch).cmp(&last.and_then(StoryState::epoch)) {
+            // The restore has lost the beginning of that epoch, such as a reset.
+            Ordering::Greater => judge(None),
+            // A reset that waits is meant for a new snapshot.
+            Ordering::Equal => judge(last.cloned().map(StoryState::without_reset).as_ref()),
+            Ordering::Less => {
+                return Step::Refuse(Refusal {
+                    is_outdated: trusts_last(),
+                    ..of_an_earlier_epoch()
+                });
+            }
+        },
+    };
     if !judgement.refused.is_empty() {
         return Step::Refuse(Refusal {
-            is_outdated: last.is_some_and(|last| last.replaces(snapshot.payload)),
+            is_outdated: last.is_some_and(|last| last.replaces(snapshot.payload)) && trusts_last(),
             ..Refusal::of(RefusalKind::Conflict, judgement.refused)
         });
     }
@@ -156,7 +176,7 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
             state: judgement
                 .next
                 .with_owner(owner.clone())
-                .with_least_epoch(snapshot.least_epoch),
+                .with_least_epoch(snapshot.lost_epoch.or(snapshot.least_epoch)),
         }),
         tolerated,
     }
@@ -198,6 +218,16 @@ pub(super) fn superseded() -> Refusal {
         RefusalKind::Conflict,
         rule::MESSAGE_SUPERSEDED,
         "a newer snapshot of the story has been accepted since this one was recorded; it will not be published any more",
+    )
+}
+
+/// `409 sequence_number.not_increasing`: snapshots are ordered by epoch first.
+fn of_an_earlier_epoch() -> Refusal {
+    let why = "this resent snapshot is of an earlier epoch than the story's last one, so it is older, whatever its number";
+    let violation = Violation::new(Source::Sequence, rule::SEQUENCE_NUMBER_NOT_INCREASING, why);
+    Refusal::of(
+        RefusalKind::Conflict,
+        vec![violation.at("/payload/sequence_number")],
     )
 }
 

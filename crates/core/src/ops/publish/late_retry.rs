@@ -10,6 +10,7 @@ use storybus_json::Document;
 use super::check::Message;
 use crate::bus::Bus;
 use crate::domain::time::Millis;
+use crate::ports::ledger::Reading;
 use crate::ports::topic::DEDUPLICATION;
 
 /// Until this time after the first attempt, a retry's publication reaches the topic while it still drops copies.
@@ -19,6 +20,26 @@ const CLOCK_SKEW: Duration = Duration::from_secs(5);
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Bus {
+    /// The epoch that a duplicate snapshot got when it was published, if its producer wants to know.
+    ///
+    /// The story has the epoch of its last snapshot. Only for an earlier one is the archive asked.
+    pub(super) async fn first_epoch(&self, message: &Message<'_>, reading: &Reading) -> Option<u64> {
+        let story = reading.story.as_ref().filter(|_| message.wants_epoch())?;
+        let epoch = story.state.epoch()?;
+        if story.head == message.key.message_id {
+            return Some(epoch);
+        }
+        let snapshot = message.snapshot.as_ref()?;
+        if snapshot.lost_epoch.is_some() {
+            return snapshot.lost_epoch;
+        }
+        let since = reading.record.as_ref()?.first_attempt_at().minus(CLOCK_SKEW);
+        let key = &message.key;
+        let archived =
+            (self.ports.archive).publication_since(&key.workspace, key.message_id, since, ARCHIVE_TIMEOUT);
+        archived.await.ok()??.head.attributes.story_epoch
+    }
+
     /// When an attempt since `first` has published the message, if the retry is late and the archive knows.
     ///
     /// An archive that fails or is behind counts as not having the message: a copy is better than a loss, or than

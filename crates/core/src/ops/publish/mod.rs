@@ -18,9 +18,11 @@ mod refused;
 
 use storybus_json::Value;
 use storybus_protocol::answer::{Accepted, Duplicate};
+use storybus_protocol::restore::WithStoryEpoch;
 use storybus_protocol::rule;
 
 pub use self::offline::{Validation, Validator};
+use super::restore::require_newest_restore;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::{Producer, Role};
@@ -38,6 +40,10 @@ pub struct PublishRequest {
     pub idempotency_key: Option<String>,
     /// Goes to the consumers if this request publishes the message.
     pub trace: Option<TraceContext>,
+    /// The newest restore after which the producer has resent its messages, if it says so.
+    pub known_restore: Option<u64>,
+    /// For each message of a resend, the epoch that it got the first time, or 0. Otherwise empty.
+    pub story_epochs: Vec<u64>,
     /// When the request must be answered. No step begins that could end later.
     pub deadline: Millis,
 }
@@ -46,9 +52,9 @@ pub struct PublishRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Published {
     /// Accepted and published now.
-    Accepted(Accepted),
+    Accepted(WithStoryEpoch<Accepted>),
     /// Published before, with the same content.
-    Duplicate(Duplicate),
+    Duplicate(WithStoryEpoch<Duplicate>),
 }
 
 impl Bus {
@@ -59,6 +65,8 @@ impl Bus {
     /// Every refusal of docs/http-api.md. Only `503 bus.publish_failed` may leave a record behind,
     /// which later retries find.
     pub async fn publish(&self, caller: &Caller, request: &PublishRequest) -> Result<Published, Refusal> {
+        require_newest_restore(&caller.workspace, request.known_restore, self.ports.clock.now())
+            .map_err(|refusal| self.note_unread_publish(caller, refusal))?;
         self.publish_parsed(caller, request, || check::parse(&request.body))
             .await
     }
@@ -80,7 +88,7 @@ impl Bus {
             Err(refusal) => Err(refusal),
         };
         let text = text.map_err(|refusal| noted(None, refusal))?;
-        let published = match check::message(&text, caller, request) {
+        let published = match check::message(&text, caller, request, self.ports.clock.now()) {
             Ok(message) => self.commit(&message, request.deadline).await,
             Err(refusal) => Err(refusal),
         };
@@ -104,7 +112,7 @@ impl Bus {
     pub async fn validate(&self, caller: &Caller, request: &PublishRequest) -> Result<Published, Refusal> {
         self.rate(caller).await?;
         let text = check::parse(&request.body)?;
-        let foreseen = match check::message(&text, caller, request) {
+        let foreseen = match check::message(&text, caller, request, self.ports.clock.now()) {
             Ok(message) => self.foresee(&message).await,
             Err(refusal) => Err(refusal),
         };

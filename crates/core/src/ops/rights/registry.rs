@@ -2,6 +2,7 @@
 
 use storybus_protocol::id::ConnectionKind;
 use storybus_protocol::push::PushSecret;
+use storybus_protocol::restore::RestoreStatus;
 
 use super::{Action, Principal};
 use crate::domain::connection::{Connection, Role, Secret, Workspace};
@@ -24,6 +25,12 @@ checked! {
         needs ViewWorkspace in tenant;
     /// Changes a workspace.
     fn tenant_update(tenant: &str, members: &TenantMembers) -> Workspace,
+        needs ManageWorkspace in tenant, with actor;
+    /// Reads what is left to do after a restore.
+    fn restore_status(tenant: &str) -> RestoreStatus,
+        needs ViewWorkspace in tenant;
+    /// Closes a restore.
+    fn restore_close(tenant: &str) -> (),
         needs ManageWorkspace in tenant, with actor;
     /// Deletes a workspace that has no clients.
     fn tenant_delete(tenant: &str) -> (),

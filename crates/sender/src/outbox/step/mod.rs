@@ -13,12 +13,14 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use serde::Serialize;
+use storybus_client::resend::KnownRestore;
 
 use super::conn::{Arg, Conn, Sql};
 use super::enqueue::parse_state;
 use super::evidence::{self, NewEvidence};
 use super::failover::FailoverWatch;
 use super::lock::{self, Lock};
+use super::resends::{self, StoredReceipt};
 use super::write::{self, Image, Last, Turn, rows};
 use super::{OutboxError, State, Trouble};
 
@@ -82,6 +84,8 @@ pub(crate) struct Step<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct DatabaseWatch {
     pub(crate) failover: FailoverWatch,
+    /// By target. `None`: the outbox lacks the tables for resends.
+    pub(crate) known_restores: Option<BTreeMap<String, KnownRestore>>,
     clock: rewind::ClockWatch,
 }
 
@@ -93,6 +97,7 @@ pub(crate) struct Settling {
     /// Due again after so many milliseconds.
     pub(crate) pause: i64,
     pub(crate) evidence: Option<NewEvidence>,
+    pub(crate) receipt: Option<StoredReceipt>,
 }
 
 /// A message that is a relay's for the time of its lease.
@@ -243,6 +248,14 @@ pub(crate) async fn step(
     if watches.failover.has_tables {
         keep_answers(conn, step, &done.settled, now).await?;
     }
+    let receipts = step
+        .settle
+        .iter()
+        .filter(|it| done.settled.contains(&it.image.id));
+    let receipts = Vec::from_iter(receipts.filter_map(|it| Some((it.image.id, it.receipt.as_ref()?))));
+    if watches.known_restores.is_some() {
+        resends::keep_receipts(conn, &receipts, now).await?;
+    }
     let check = watches.failover.check(conn, false).await?;
     (done.doubted, done.more) = (check.marked, !check.is_complete());
     done.rewound = watches.clock.rewind(conn, now).await?;
@@ -289,6 +302,11 @@ pub(crate) async fn step(
         conn.run(&WRITE_NOTHING, &[]).await?;
     }
     conn.commit().await?;
+    for (_, StoredReceipt { target, receipt }) in receipts {
+        if let (Some(known), Some(workspace)) = (&mut watches.known_restores, &receipt.other_workspace) {
+            known.insert(target.clone(), KnownRestore::new(workspace, 0));
+        }
+    }
     watches
         .failover
         .committed(check, done.claims.last().map(|claim| (claim.id, claim.fence)));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Run;
 use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
-use crate::outbox::{OutboxError, Own, Trouble};
+use crate::outbox::{OutboxError, Own, Trouble, resends};
 use crate::relay::Relay;
 use crate::relay::attempt::Made;
 use crate::relay::goal::Goal;
@@ -33,6 +33,7 @@ impl Relay {
                         .failover
                         .connect(&mut own.conn(), self.outbox.file())
                         .await?;
+                    watches.known_restores = resends::known_restores(&mut own.conn()).await?;
                     own
                 }
             };

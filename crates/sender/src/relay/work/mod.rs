@@ -6,6 +6,7 @@
 mod database;
 mod learn;
 mod probes;
+mod restores;
 mod state;
 mod wait;
 mod wants;
@@ -19,6 +20,7 @@ use futures::future::{BoxFuture, FusedFuture};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use self::database::LONGEST_PAUSE;
+use self::restores::RestoreWatch;
 use self::state::{FinishedRequest, Work};
 use self::wait::rest_after;
 use super::Relay;
@@ -86,6 +88,7 @@ impl Relay {
             },
         };
         run.resume_probes().await;
+        run.watch_restores().await;
         while !run.is_done() {
             let next = run.step().await?;
             run.wait(next.wait).await;
@@ -123,6 +126,7 @@ impl Run<'_> {
                 traffic.pause.probed(probe.result, began);
             }
         }
+        self.apply_restore_checks(began);
         let asked = if over {
             Some(Vec::new())
         } else {
@@ -199,8 +203,13 @@ impl Run<'_> {
         };
         let has_more = stepped.more && !work.singly;
         let claims = relay.learn(work, self.goal, asked, settling, stepped);
+        let wait = self
+            .begin_restore_checks(now)
+            .map_or(wait, |next_in| wait.min(next_in));
+        let work = &self.work;
         if relay.ends_when_empty {
-            let is_probing = work.traffic.values().any(|it| it.pause.is_probe_under_way());
+            let is_probing = work.traffic.values().any(|it| it.pause.is_probe_under_way())
+                || work.restores.values().any(RestoreWatch::is_running);
             let at_once = (has_more || is_probing || !work.busy.is_empty()).then_some(Duration::ZERO);
             let work_in = [
                 at_once,
@@ -224,8 +233,9 @@ impl Run<'_> {
             } else {
                 self.foreign
             };
-            work.slow += usize::from(transport.schedule().is_some());
-            let attempt = relay.attempt(claim, &**transport, policy, began);
+            self.work.slow += usize::from(transport.schedule().is_some());
+            let known_restore = self.known_restore(&claim.target);
+            let attempt = relay.attempt(claim, &**transport, policy, began, known_restore);
             self.running.push(
                 attempt
                     .map(|made| FinishedRequest::Attempt(Box::new(made)))

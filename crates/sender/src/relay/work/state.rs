@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::restores::{FinishedRestoreCheck, RestoreWatch};
 use crate::outbox::Own;
 use crate::ports::fraction;
 use crate::relay::Relay;
@@ -21,9 +22,13 @@ pub(super) struct Work {
     pub(super) back: Vec<Made>,
     /// The probes that have ended since the last step began.
     pub(super) probed: Vec<FinishedProbe>,
+    /// For each target that is a bus.
+    pub(super) restores: BTreeMap<String, RestoreWatch>,
+    /// The checks that have ended since the last step began.
+    pub(super) restore_checks: Vec<FinishedRestoreCheck>,
     /// The ids of what is claimed and not settled.
     pub(super) busy: BTreeSet<i64>,
-    /// Probes, and attempts to targets with their own schedule, which may take minutes.
+    /// Probes, checks for restores, and attempts to targets with their own schedule, which may take minutes.
     pub(super) slow: usize,
     pub(super) failures: u32,
     pub(super) failing_since: Option<Duration>,
@@ -37,6 +42,7 @@ pub(super) struct Work {
 pub(super) enum FinishedRequest {
     Attempt(Box<Made>),
     Probe(FinishedProbe),
+    RestoreCheck(FinishedRestoreCheck),
 }
 
 impl Work {
@@ -48,7 +54,15 @@ impl Work {
                 self.probed.push(probe);
                 return;
             }
+            FinishedRequest::RestoreCheck(check) => {
+                self.slow = self.slow.saturating_sub(1);
+                self.restore_checks.push(check);
+                return;
+            }
         };
+        if let Some(watch) = self.restores.get_mut(&made.target) {
+            watch.note_attempt(&made, relay.clock.elapsed().saturating_add(relay.restore_check));
+        }
         self.slow = self.slow.saturating_sub(usize::from(made.schedule.is_some()));
         if let Some(traffic) = self.traffic.get_mut(&made.target) {
             let id = made.settling.image.id;

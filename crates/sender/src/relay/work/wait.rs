@@ -20,6 +20,9 @@ impl Run<'_> {
         let mut gathering = false;
         loop {
             let over = self.is_over();
+            if over {
+                self.abort_restore_checks();
+            }
             let (back, running) = (self.work.back.len(), self.running.len());
             if !failing {
                 // The answers of quick targets do not wait for those of slow ones.
@@ -28,7 +31,8 @@ impl Run<'_> {
                     _ => running,
                 };
                 let enough = back * 4 >= expected + back;
-                if (over && running == 0) || (back > 0 && enough) || !self.work.probed.is_empty() {
+                let has_news = !self.work.probed.is_empty() || !self.work.restore_checks.is_empty();
+                if (over && running == 0) || (back > 0 && enough) || has_news {
                     return;
                 }
                 if back > 0 && !gathering {

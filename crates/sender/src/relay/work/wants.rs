@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::restores::RestoreWatch;
 use super::state::Work;
 use crate::outbox::step::Want;
 use crate::relay::Relay;
@@ -16,7 +17,11 @@ impl Relay {
             .filter(|_| !over)
             .filter_map(|(target, transport)| {
                 let traffic = work.traffic.get(target)?;
-                if traffic.pause.paused_until(now).is_some() {
+                let awaits_resend = work
+                    .restores
+                    .get(target)
+                    .is_some_and(RestoreWatch::holds_messages);
+                if awaits_resend || traffic.pause.paused_until(now).is_some() {
                     return None;
                 }
                 let schedule = transport.schedule();

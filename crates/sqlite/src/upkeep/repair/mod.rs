@@ -15,6 +15,7 @@ mod registry;
 use std::path::Path;
 
 use rusqlite::Connection;
+use storybus_core::domain::restore::RestoreRecord;
 use storybus_core::domain::time::Millis;
 
 use self::btree::TreeReader;
@@ -117,7 +118,8 @@ fn rebuild(
             .filter_map(|(table, damage)| damage.describe(table)),
     );
     if !losses.is_empty() {
-        note_loss(&database, now.max(latest_time(&database)?))?;
+        let repair = RestoreRecord::new(now.max(latest_time(&database)?), None);
+        note_loss(&database, repair, "repair")?;
     }
     Ok(losses)
 }

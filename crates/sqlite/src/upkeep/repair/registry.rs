@@ -145,6 +145,7 @@ fn restore_workspaces(tx: &Tx<'_>, losses: &mut Vec<String>) -> Result<(), Failu
             snapshot_days: Some(KEPT_DAYS),
             enforce_story_owner: false,
             restores: Vec::new(),
+            restore_records: Vec::new(),
             created_at: Millis(0),
             version: 1,
         };

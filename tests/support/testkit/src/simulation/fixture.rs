@@ -219,6 +219,8 @@ impl Fixture {
             body: message.body.clone().into(),
             idempotency_key: None,
             trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
             deadline,
         };
         let caller = self.caller.clone();
@@ -235,6 +237,8 @@ impl Fixture {
             body: message.body.clone().into(),
             idempotency_key: None,
             trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
             deadline,
         };
         Reply::of(&run(self.bus.validate(&self.caller, &request)))

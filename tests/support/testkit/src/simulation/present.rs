@@ -198,6 +198,8 @@ impl Newsroom {
             body: message.body.clone().into(),
             idempotency_key: None,
             trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
             deadline: Millis(i64::MAX),
         };
         let plan = Arc::new(plan);

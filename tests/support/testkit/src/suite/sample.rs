@@ -51,6 +51,7 @@ pub fn workspace(id: &str, now: Millis) -> Workspace {
         snapshot_days: None,
         enforce_story_owner: false,
         restores: Vec::new(),
+        restore_records: Vec::new(),
         created_at: now,
         version: 1,
     }

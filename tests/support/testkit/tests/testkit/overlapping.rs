@@ -68,6 +68,8 @@ impl World {
             body: message.body.clone().into(),
             idempotency_key: None,
             trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
             deadline,
         };
         plan.run(bus.publish(&self.caller, &request))

@@ -1,0 +1,73 @@
+//! After a restore of the bus: what producers have to resend, and what is left for operators.
+
+use http::{HeaderMap, StatusCode};
+use storybus_core::Bus;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_protocol::batch::MAX_LINES;
+use storybus_protocol::restore::{KNOWN_RESTORE, RestoreCheck, STORY_EPOCHS};
+use storybus_protocol::rule;
+
+use crate::answer::{Answer, json, no_content};
+use crate::extract::{Call, Outcome, authorized, no_members, optional_object, producer};
+use crate::members::{fault, refuse_all};
+
+/// `POST /jwt/restore-check`.
+pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let caller = producer(bus, call, outcome, None).await?;
+    let mut negative = Vec::new();
+    let (check, shape) = optional_object(call, |members| {
+        let [known_restore, not_resent] = ["known_restore", "not_resent"].map(|name| {
+            u64::try_from(members.integer(name).unwrap_or(0)).unwrap_or_else(|_| {
+                negative.push(fault(format!("/{name}"), "must not be negative"));
+                0
+            })
+        });
+        RestoreCheck::new(known_restore, not_resent)
+    })?;
+    refuse_all(shape, negative)?;
+    json(StatusCode::OK, &bus.restore_check(&caller, check).await?)
+}
+
+/// `GET /admin/tenants/{tenant}/restore`.
+pub(crate) async fn status(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    let [tenant] = call.path();
+    json(StatusCode::OK, &principal.restore_status(tenant).await?)
+}
+
+/// `POST /admin/tenants/{tenant}/restore/close`.
+pub(crate) async fn close(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    let [tenant] = call.path();
+    no_members(call)?;
+    principal.restore_close(tenant).await?;
+    Ok(no_content())
+}
+
+/// The restore that the producer of a publish knows, if it says so.
+pub(crate) fn known_restore(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
+    Ok(numbers(headers, KNOWN_RESTORE, 1)?.pop())
+}
+
+/// The epochs that the messages of a resend had.
+pub(crate) fn story_epochs(headers: &HeaderMap) -> Result<Vec<u64>, Refusal> {
+    numbers(headers, STORY_EPOCHS, MAX_LINES)
+}
+
+/// The whole numbers of a header, which commas separate.
+fn numbers(headers: &HeaderMap, name: &str, most: usize) -> Result<Vec<u64>, Refusal> {
+    let values = headers.get_all(name).into_iter();
+    let parts = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    let numbers: Option<Vec<u64>> = parts
+        .take(most + 1)
+        .map(|part| part.trim().parse().ok())
+        .collect();
+    numbers.filter(|numbers| numbers.len() <= most).ok_or_else(|| {
+        let expected = match most {
+            1 => "one whole number".to_owned(),
+            _ => format!("at most {most} whole numbers, separated by commas"),
+        };
+        let message = format!("the header {name} must be {expected}");
+        Refusal::policy(RefusalKind::Invalid, rule::REQUEST_INVALID, message)
+    })
+}

@@ -1,0 +1,187 @@
+//! `storybus restores`: what is left to do after a restore of the bus.
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+use storybus_client::{Document, Named as _};
+use storybus_protocol::admin::Tenant;
+use storybus_protocol::restore::OpenRestore;
+use storybus_protocol::rule;
+
+use super::api::Api;
+use super::flags::Noun;
+use super::queue::Hint;
+use crate::after_restore;
+use crate::exit::Failure;
+use crate::output::json::plain;
+use crate::output::{self, Yes, quoted};
+
+#[derive(Debug, Subcommand)]
+pub enum RestoresVerb {
+    /// Show the producers and stories that are left, and the steps
+    #[command(after_help = "Without --workspace it shows every workspace.
+
+--json prints {\"restores\": [{tenant, tenant_name, restored_at, backed_up_at?, producers: [{client_id, name, state}],
+stories: [{story_id, rule}], has_more_stories}]}.
+
+Example:
+  storybus restores show")]
+    Show,
+    /// Say that nothing is left to do, so that status no longer shows the restore
+    #[command(
+        after_help = "Without --workspace it closes the restore in every workspace. A relay that comes later still resends its messages.
+
+Example:
+  storybus restores close"
+    )]
+    Close {
+        #[command(flatten)]
+        yes: Yes,
+    },
+}
+
+/// The open restores of some workspaces.
+pub(super) struct OpenRestores(Vec<RestoredWorkspace>);
+
+struct RestoredWorkspace {
+    id: String,
+    name: String,
+    restore: OpenRestore,
+}
+
+pub(super) fn run(noun: &Noun<RestoresVerb>) -> Result<(), Failure> {
+    let api = Api::new(&noun.common)?;
+    let workspaces = if api.narrowed {
+        vec![api.call(api.operator.workspace(api.workspace_id()?))?]
+    } else {
+        api.all::<Tenant>()?
+    };
+    let open = OpenRestores::read(&api, &workspaces)?;
+    match &noun.verb {
+        RestoresVerb::Show if noun.common.json => output::value(&json!({"restores": open.documents()})),
+        RestoresVerb::Show if open.is_empty() => output::text("no restore is open\n"),
+        RestoresVerb::Show => open.print(&api.carried),
+        RestoresVerb::Close { yes } => close(&api, &open, yes.yes, noun.common.json),
+    }
+}
+
+fn close(api: &Api, open: &OpenRestores, yes: bool, json: bool) -> Result<(), Failure> {
+    if !open.is_empty() {
+        for line in open.0.iter().flat_map(RestoredWorkspace::what_is_left) {
+            output::note(&line);
+        }
+        output::confirm("Close the restore", yes)?;
+    }
+    for workspace in &open.0 {
+        api.call(api.operator.close_restore(&workspace.id))?;
+    }
+    match open.0.len() as u64 {
+        _ if json => output::value(&json!({"closed": Vec::from_iter(open.0.iter().map(|it| &it.id))})),
+        0 => output::text("no restore is open\n"),
+        count => output::text(&format!(
+            "closed the restore in {}\n",
+            output::count(count, "workspace", "workspaces")
+        )),
+    }
+}
+
+impl OpenRestores {
+    pub(super) fn read(api: &Api, workspaces: &[Document<Tenant>]) -> Result<Self, Failure> {
+        let mut open = Vec::new();
+        for workspace in workspaces {
+            // An older bus lacks the route, and the workspace may just have been deleted.
+            let request = api.operator.restore_status(workspace.id());
+            let status = api.optional(request, &[rule::ROUTE_NOT_FOUND, rule::TENANT_NOT_FOUND])?;
+            open.extend(
+                status
+                    .and_then(|status| status.open.clone())
+                    .map(|restore| RestoredWorkspace {
+                        id: workspace.id().to_owned(),
+                        name: workspace.name.clone(),
+                        restore,
+                    }),
+            );
+        }
+        Ok(Self(open))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All workspaces have the same restores, unless some have closed one.
+    fn oldest(&self) -> Option<&OpenRestore> {
+        self.0
+            .iter()
+            .map(|it| &it.restore)
+            .min_by_key(|it| it.backed_up_at)
+    }
+
+    pub(super) fn hint(&self, carried: &str) -> Option<Hint> {
+        let restore = self.oldest()?;
+        let at = restore.restored_at.to_rfc3339();
+        let what = match restore.backed_up_at {
+            Some(backup) => format!("restored at {at} from the backup of {}", backup.to_rfc3339()),
+            None => format!("restored, or repaired with losses, at {at}"),
+        };
+        Some(Hint {
+            code: "restore_open",
+            why: format!("{what}, and the restore is not closed"),
+            command: Some(format!("storybus restores show{carried}")),
+            purpose: "list what is left to do",
+        })
+    }
+
+    pub(super) fn documents(&self) -> Vec<Value> {
+        let document = |workspace: &RestoredWorkspace| {
+            let mut document = json!(workspace.restore);
+            document["tenant"] = json!(workspace.id);
+            document["tenant_name"] = json!(workspace.name);
+            document
+        };
+        self.0.iter().map(document).collect()
+    }
+
+    /// Prints nothing if no restore is open.
+    pub(super) fn print(&self, carried: &str) -> Result<(), Failure> {
+        let (Some(restore), Some(hint)) = (self.oldest(), self.hint(carried)) else {
+            return Ok(());
+        };
+        let mut lines = vec![format!("The bus was {}.", hint.why)];
+        let left = Vec::from_iter(self.0.iter().flat_map(RestoredWorkspace::what_is_left));
+        if left.is_empty() {
+            lines.push("  Every producer has resent its messages, and no story is left.".to_owned());
+        }
+        lines.extend(left.iter().map(|line| format!("  {line}")));
+        lines.push(after_restore::steps(restore.backed_up_at, carried));
+        output::text(&(lines.join("\n") + "\n"))
+    }
+}
+
+impl RestoredWorkspace {
+    fn what_is_left(&self) -> Vec<String> {
+        let restore = &self.restore;
+        let producers = (restore.producers.iter()).map(|it| {
+            format!(
+                "the producer {} ({}) {}",
+                it.name,
+                it.client_id,
+                it.state.advice()
+            )
+        });
+        let stories = (restore.stories.iter()).map(|it| {
+            format!(
+                "the newest snapshot of the story {} was refused by {}",
+                quoted(&it.story_id),
+                it.rule
+            )
+        });
+        let mut lines = Vec::from_iter(producers.chain(stories));
+        if restore.has_more_stories {
+            lines.push("snapshots of more stories were refused: storybus activity lists them".to_owned());
+        }
+        lines
+            .iter()
+            .map(|line| plain(&format!("{}: {line}", self.name)))
+            .collect()
+    }
+}

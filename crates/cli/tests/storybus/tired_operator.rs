@@ -1,0 +1,177 @@
+//! Mistakes with backups that would otherwise pass for success.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use storybus_protocol::restore::STEPS_AFTER_RESTORE;
+use storybus_protocol::time::{Millis, ceil_millis};
+
+use crate::bus::{Bus, Home};
+use crate::sender::bare;
+use crate::verbs::{told, with_bus};
+
+fn run(home: &Home, words: &[&str]) -> (i32, String) {
+    let (code, out, err) = told(&bare(home, words).output().unwrap());
+    (code, out + &err)
+}
+
+fn status(home: &Home, bus: &Bus, flags: &[&str]) -> String {
+    let login = [
+        "status",
+        "--credentials-file",
+        "kept.json",
+        "--url",
+        bus.text("/base_url"),
+    ];
+    let (code, said) = run(home, &[&login, flags].concat());
+    assert_eq!(code, 0, "{said}");
+    said
+}
+
+fn status_json(home: &Home, bus: &Bus) -> Value {
+    serde_json::from_str(&status(home, bus, &["--json"])).unwrap()
+}
+
+fn copy_into_place(home: &Home, source: &str) {
+    std::fs::remove_dir_all(home.path("data")).unwrap();
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a")
+            .args([home.path(source), home.path("data")])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn a_backup_that_is_copied_into_place_counts_as_one_restore() {
+    let (home, bus) = with_bus(&["--demo"]);
+    assert_eq!(run(&home, &["backup", "data", "backup"]).0, 0);
+    assert!(bus.stop().success());
+    std::fs::rename(home.path("data"), home.path("moved")).unwrap();
+    std::fs::create_dir(home.path("data")).unwrap();
+    copy_into_place(&home, "moved");
+    let bus = home.serve();
+    assert_eq!(
+        status_json(&home, &bus)["restores"],
+        json!([]),
+        "a move loses nothing"
+    );
+
+    bus.kill();
+    copy_into_place(&home, "backup");
+    let bus = home.serve();
+    let restores = status_json(&home, &bus)["restores"].take();
+    assert!(restores[0]["backed_up_at"].is_string(), "{restores}");
+    bus.kill();
+    assert_eq!(status_json(&home, &home.serve())["restores"], restores);
+}
+
+#[test]
+fn the_command_the_status_and_the_guide_give_the_same_steps() {
+    let (home, bus) = with_bus(&["--demo"]);
+    run(&home, &["backup", "data", "backup"]);
+    bus.kill();
+    std::fs::remove_dir_all(home.path("data")).unwrap();
+    let (_, restored) = run(&home, &["restore", "backup", "data"]);
+    let guide = include_str!("../../../../docs/operating.md").replace("**", "");
+    for text in [restored, status(&home, &home.serve(), &[]), guide] {
+        let text = Vec::from_iter(text.split_whitespace()).join(" ");
+        for (number, step) in (1..).zip(STEPS_AFTER_RESTORE) {
+            assert!(
+                text.contains(&format!("{number}. {step}")),
+                "{step} is not in {text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_bus_that_began_on_an_empty_disk_does_not_continue_the_series_of_backups() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let back_up = |words: &[&str]| run(&home, &[&["backup", "data"], words].concat());
+    assert_eq!(back_up(&["bus-2026-12-01"]).0, 0);
+    bus.kill();
+    std::fs::remove_dir_all(home.path("data")).unwrap();
+    // Definitions can give the new bus workspaces at once.
+    let bus = home.serve_with(&["--demo"]);
+    let (code, said) = back_up(&["bus-2026-12-02"]);
+    assert!(
+        code == 2 && said.contains("bus-2026-12-01") && said.contains("--new-bus"),
+        "{said}"
+    );
+    assert!(!home.path("bus-2026-12-02").exists());
+    assert_eq!(back_up(&["other-2026-12-02"]).0, 0);
+
+    bus.kill();
+    std::fs::rename(home.path("data"), home.path("new")).unwrap();
+    assert_eq!(run(&home, &["restore", "bus-2026-12-01", "data"]).0, 0);
+    assert_eq!(
+        back_up(&["bus-2026-12-03"]).0,
+        0,
+        "the restored bus is the old one"
+    );
+    assert_eq!(run(&home, &["backup", "new", "bus-2026-12-04", "--new-bus"]).0, 0);
+    assert_eq!(run(&home, &["backup", "new", "bus-2026-12-05"]).0, 0);
+}
+
+#[test]
+fn a_backup_is_overdue_only_by_the_rhythm_of_earlier_ones() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let never = status_json(&home, &bus);
+    assert_eq!(
+        (&never["last_backup_at"], &never["hints"]),
+        (&Value::Null, &json!([]))
+    );
+    assert!(bus.metric("storybus_backup_overdue") < 0.5);
+    run(&home, &["backup", "data", "backup"]);
+    assert!(status(&home, &bus, &[]).contains("last backup"));
+    let now = Millis(ceil_millis(status_json(&home, &bus)["last_backup_at"].as_str().unwrap()).unwrap());
+
+    for (hours_ago, is_overdue) in [
+        (vec![54, 30], false),
+        (vec![62, 38], true),
+        (vec![166, 94, 70], false), // none at the weekend
+        (vec![336, 168], false),
+        (vec![428, 260], true),
+    ] {
+        let line = |hours: &u64| now.minus(Duration::from_hours(*hours)).to_rfc3339() + "\n";
+        std::fs::write(
+            home.path("data/backup-times"),
+            String::from_iter(hours_ago.iter().map(line)),
+        )
+        .unwrap();
+        let hints = status_json(&home, &bus)["hints"].take();
+        assert_eq!(hints[0]["code"] == "backup_overdue", is_overdue, "{hours_ago:?}");
+        assert_eq!(bus.metric("storybus_backup_overdue") > 0.5, is_overdue);
+    }
+    assert!(bus.metric("storybus_last_backup_age_seconds") >= 260.0 * 3600.0);
+}
+
+#[test]
+fn the_former_directory_of_the_package_is_refused_only_if_the_service_has_left_it() {
+    let (home, bus) = with_bus(&["--demo"]);
+    run(&home, &["backup", "data", "backup"]);
+    assert!(bus.stop().success());
+    let (former, present) = ("var/lib/private/storybus", home.path("var/lib/storybus"));
+    std::fs::create_dir_all(&present).unwrap();
+    for words in [
+        ["restore", "backup", former],
+        ["repair", "data", former],
+        ["serve", "--data", former],
+    ] {
+        let (code, said) = run(&home, &words);
+        assert!(
+            code == 2 && said.contains("var/lib/storybus"),
+            "{words:?}: {said}"
+        );
+    }
+    assert!(!home.path(former).exists());
+
+    std::fs::remove_dir(&present).unwrap();
+    std::os::unix::fs::symlink("private/storybus", &present).unwrap();
+    std::fs::create_dir_all(home.path(former)).unwrap();
+    assert_eq!(run(&home, &["restore", "backup", former]).0, 0);
+}

@@ -1,0 +1,23 @@
+//! What is left to do after a restore of the bus.
+
+use http::Method;
+use storybus_protocol::restore::RestoreStatus;
+
+use super::{Document, NO_MEMBERS, Operator, in_workspace};
+use crate::error::Error;
+
+/// Restores.
+impl Operator {
+    /// Reads whether a workspace has an open restore, and what is left to do.
+    pub async fn restore_status(&self, workspace: &str) -> Result<Document<RestoreStatus>, Error> {
+        self.get(&in_workspace(workspace, &["restore"])).await
+    }
+
+    /// Says that nothing is left to do. Relays that come later still resend their messages.
+    pub async fn close_restore(&self, workspace: &str) -> Result<(), Error> {
+        let path = in_workspace(workspace, &["restore", "close"]);
+        self.send_repeatable(Method::POST, &path, NO_MEMBERS)
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,76 @@
+//! An open restore: what is left to do, on the overview, and the form that closes it.
+
+use askama::Template;
+use storybus_core::domain::connection::Workspace;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::rights::Action;
+use storybus_protocol::restore::{OpenRestore, STEPS_AFTER_RESTORE};
+
+use crate::form::Form;
+use crate::link::Link;
+use crate::reply::{Answer, redirect};
+use crate::text;
+use crate::visit::Visit;
+
+/// The open restores of the workspaces on one page.
+#[derive(Template)]
+#[template(path = "restores.html")]
+pub(super) struct OpenRestores<'a> {
+    v: &'a Visit,
+    workspaces: Vec<RestoredWorkspace<'a>>,
+}
+
+struct RestoredWorkspace<'a> {
+    workspace: &'a Workspace,
+    restore: OpenRestore,
+    may_close: bool,
+}
+
+impl RestoredWorkspace<'_> {
+    fn link(&self, page: &str) -> Link {
+        Link::to(page).with("w", &self.workspace.id)
+    }
+}
+
+impl<'a> OpenRestores<'a> {
+    pub(super) async fn of(v: &'a Visit, is_shown: impl Fn(&Workspace) -> bool) -> Result<Self, Refusal> {
+        let mut workspaces = Vec::new();
+        for workspace in &v.workspaces {
+            if workspace.open_restore().is_none() || !is_shown(workspace) {
+                continue;
+            }
+            let tenant = workspace.id.as_str();
+            let restore = v.principal.restore_status(tenant).await?.open;
+            workspaces.extend(restore.map(|restore| RestoredWorkspace {
+                workspace,
+                restore,
+                may_close: v.principal.may(Action::ManageWorkspace, tenant),
+            }));
+        }
+        Ok(Self { v, workspaces })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.workspaces.is_empty()
+    }
+}
+
+pub(crate) async fn close(v: &Visit) -> Answer {
+    let title = format!("Close the restore of {}?", v.workspace_name(v.tenant()));
+    let mut form = Form::new(v, title, "Close the restore", v.to("overview"))
+        .says("The overview then no longer shows it. A relay that comes later still resends its messages.");
+    if let Some(open) = v.principal.restore_status(v.tenant()).await?.open
+        && open.producers.len() + open.stories.len() > 0
+    {
+        form = form.dangerous().says(format!(
+            "The overview still lists {} and {}.",
+            text::count(open.producers.len(), "producer"),
+            text::count(open.stories.len(), "refused snapshot")
+        ));
+    }
+    let write = async {
+        v.principal.restore_close(v.tenant()).await?;
+        redirect(v.to("overview").with("done", "closed"))
+    };
+    form.handle(v, write).await
+}

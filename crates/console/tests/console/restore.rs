@@ -1,0 +1,63 @@
+//! An open restore on the overview.
+
+use serde_json::json;
+use storybus_core::domain::restore::RestoreRecord;
+use storybus_protocol::restore::STEPS_AFTER_RESTORE;
+use storybus_testkit::executor::run;
+
+use crate::world::{Room, World};
+
+fn note_restore(world: &World, room: &Room) {
+    let ports = world.api.bus().ports();
+    let mut workspace = run(ports.workspaces.get(&room.id.parse().unwrap()))
+        .unwrap()
+        .unwrap();
+    let restore = RestoreRecord::new(ports.clock.now(), Some(workspace.created_at));
+    workspace.note_restore(restore);
+    workspace.version += 1;
+    run(ports.workspaces.update(&workspace, &restore.audit_entry("test"))).unwrap();
+}
+
+#[test]
+fn the_overview_shows_what_is_left_until_an_admin_closes_the_restore() {
+    let world = World::new();
+    let room = world.room("Harbour <News>");
+    let mut snapshot = world.snapshot(&room, "Trial");
+    snapshot["payload"]["story_id"] = json!("<b>trial");
+    snapshot["payload"]["sequence_number"] = json!(900);
+    assert_eq!(world.publish(&room, snapshot)["accepted"], true);
+    let admin = world.sign_in(&world.admin);
+    assert!(!world.get(&admin, "overview").text().contains("restore"));
+
+    world.wait(5);
+    note_restore(&world, &room);
+    let mut refused = world.snapshot(&room, "Trial");
+    refused["payload"]["story_id"] = json!("<b>trial");
+    assert_eq!(world.publish(&room, refused)["accepted"], false);
+    let overview = world.get(&admin, "overview");
+    overview
+        .says("has not reported")
+        .says("<b>trial")
+        .says("sequence_number.not_increasing");
+    for step in STEPS_AFTER_RESTORE {
+        overview.says(step);
+    }
+    assert!(!overview.html.contains("<b>") && !overview.html.contains("note good"));
+
+    let viewer = world.sign_in(&world.create("operators", json!({"name": "viewer", "role": "viewer"})));
+    let page = room.page("restore-close");
+    assert!(
+        !world
+            .get(&viewer, "overview")
+            .says("has not reported")
+            .html
+            .contains("restore-close")
+    );
+    assert_eq!(world.get(&viewer, &page).status, 403);
+
+    let form = world.get(&admin, &page);
+    form.says("1 producer and 1 refused snapshot");
+    world.submit(&admin, &form, &[]);
+    assert_eq!(world.audit()[0]["action"], "restore.close");
+    assert!(!world.get(&admin, "overview").text().contains("restore"));
+}

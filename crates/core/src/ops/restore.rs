@@ -1,0 +1,175 @@
+//! AFTER A RESTORE: producers resend what the bus has lost, and operators see what is left.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use storybus_protocol::id::ConnectionId;
+use storybus_protocol::restore::{
+    NewestRestore, OpenRestore, RESEND_REACH, RefusedStory, ResendState, RestoreCheck, RestoreStatus,
+    UnfinishedResend,
+};
+use storybus_protocol::rule;
+
+use super::admin::MAX_PAGE;
+use super::{Caller, refused_by_store};
+use crate::bus::Bus;
+use crate::domain::connection::Workspace;
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::restore::RestoreRecord;
+use crate::domain::time::Millis;
+
+/// How long a producer's report is kept. A relay that runs repeats it.
+const REPORT_LIFETIME: Duration = Duration::from_hours(30 * 24);
+const LISTED_STORIES: usize = 100;
+
+/// What a producer has last reported about its resend. It is a memo.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ResendReport {
+    finished_at: Option<Millis>,
+    not_resent: u64,
+}
+
+impl ResendReport {
+    /// The report after a further check. Several outboxes may share a login, so one does not undo the
+    /// failures of another.
+    fn after(self, check: RestoreCheck, restore: &RestoreRecord, now: Millis) -> Self {
+        if check.known_restore != restore.id() {
+            return Self {
+                finished_at: None,
+                ..self
+            };
+        }
+        Self {
+            finished_at: self.finished_at.or(Some(now)),
+            not_resent: self.not_resent.max(check.not_resent),
+        }
+    }
+
+    /// `None`: the producer has resent everything.
+    fn state(self, restore: &RestoreRecord) -> Option<ResendState> {
+        let Some(finished_at) = self.finished_at else {
+            return Some(ResendState::Resending);
+        };
+        if self.not_resent > 0 {
+            return Some(ResendState::Incomplete);
+        }
+        let is_too_old = |backed_up_at: Millis| backed_up_at.until(finished_at) > RESEND_REACH;
+        restore
+            .backed_up_at
+            .is_some_and(is_too_old)
+            .then_some(ResendState::BackupTooOld)
+    }
+}
+
+fn report_key(restore: &RestoreRecord, producer: &ConnectionId) -> String {
+    format!("resend/{producer}/{}", restore.id())
+}
+
+/// Refuses a publish that could overtake a message which the producer has yet to resend.
+pub(super) fn require_newest_restore(
+    workspace: &Workspace,
+    known: Option<u64>,
+    now: Millis,
+) -> Result<(), Refusal> {
+    let Some(known) = known.filter(|known| *known != workspace.newest_restore()) else {
+        return Ok(());
+    };
+    // A restore that is closed, and too long ago for a resend, concerns no producer any more.
+    if workspace.open_restore().is_none() && workspace.lost_period(known, now).is_none() {
+        return Ok(());
+    }
+    Err(Refusal::policy(
+        RefusalKind::Unavailable,
+        rule::BUS_RESTORED,
+        "the bus was restored from a backup; nothing was written: resend the messages that it has lost, and then this one",
+    )
+    .after(1))
+}
+
+impl Bus {
+    /// Tells a producer what it has to resend. While a restore is open, it notes how far the producer is.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub async fn restore_check(
+        &self,
+        caller: &Caller,
+        check: RestoreCheck,
+    ) -> Result<NewestRestore, Refusal> {
+        let workspace = &caller.workspace;
+        let now = self.ports.clock.now();
+        if let Some(restore) = workspace.open_restore() {
+            let key = [report_key(&restore, &caller.connection.id)];
+            let earlier = self.resend_reports(&key).await?.pop().flatten();
+            let report = earlier.unwrap_or_default().after(check, &restore, now);
+            if earlier != Some(report) {
+                let text = serde_json::to_string(&report).map_err(|_| Refusal::internal())?;
+                let written = self.ports.memos.put(&key, &text, now.plus(REPORT_LIFETIME)).await;
+                written.map_err(|error| refused_by_store("restore_check", &error))?;
+            }
+        }
+        let lost = workspace.lost_period(check.known_restore, now);
+        Ok(NewestRestore::new(
+            workspace.id.clone(),
+            workspace.newest_restore(),
+            lost.map(|period| period.as_secs()),
+        ))
+    }
+
+    /// What is left to do in a workspace after a restore.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`.
+    pub(crate) async fn restore_status(&self, tenant: &str) -> Result<RestoreStatus, Refusal> {
+        let workspace = self.tenant_get(tenant).await?;
+        let mut status = RestoreStatus::default();
+        if let Some(restore) = workspace.open_restore() {
+            let mut open = OpenRestore::new(restore.restored_at, restore.backed_up_at);
+            open.producers = self.unfinished_resends(tenant, &restore).await?;
+            let refused = self.refused_stories(&workspace.id, false).await;
+            let refused = refused.map_err(|error| refused_by_store("restore_status", &error))?;
+            let marked = refused.len();
+            // The bus keeps no id of a story of which it has accepted nothing.
+            let named = refused
+                .into_iter()
+                .filter_map(|it| Some(RefusedStory::new(it.story?.story_id?, it.refused.rule)));
+            open.stories = named.take(LISTED_STORIES).collect();
+            open.has_more_stories = marked > open.stories.len();
+            status.open = Some(open);
+        }
+        Ok(status)
+    }
+
+    /// A producer that was created after the restore is among them: it may replace one that the restore has lost.
+    async fn unfinished_resends(
+        &self,
+        tenant: &str,
+        restore: &RestoreRecord,
+    ) -> Result<Vec<UnfinishedResend>, Refusal> {
+        let mut unfinished = Vec::new();
+        let mut after = None;
+        loop {
+            let page = self.producer_list(tenant, after.as_deref(), MAX_PAGE).await?;
+            let keys = Vec::from_iter(page.entries.iter().map(|it| report_key(restore, &it.id)));
+            let reports = self.resend_reports(&keys).await?;
+            for (producer, report) in page.entries.into_iter().zip(reports) {
+                let state = report.map_or(Some(ResendState::NoReport), |report| report.state(restore));
+                unfinished
+                    .extend(state.map(|state| UnfinishedResend::new(producer.id, producer.name, state)));
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(unfinished);
+            }
+        }
+    }
+
+    async fn resend_reports(&self, keys: &[String]) -> Result<Vec<Option<ResendReport>>, Refusal> {
+        let memos = self.ports.memos.get(keys).await;
+        let memos = memos.map_err(|error| refused_by_store("resend_reports", &error))?;
+        let read = |memo: Option<String>| serde_json::from_str(&memo?).ok();
+        Ok(memos.into_iter().map(read).collect())
+    }
+}

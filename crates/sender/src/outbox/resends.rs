@@ -1,0 +1,329 @@
+//! The tables `sender_buses` and `sender_story_epochs`: what a relay needs after a restore of the bus.
+//!
+//! A resend leaves delivered messages as they are. It reads them in their order, a page at a time, and
+//! notes how far it is. Any relay can continue it, and a page that is sent twice does no harm.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use serde::Serialize;
+use storybus_client::resend::{KnownRestore, PublishReceipt};
+use storybus_protocol::batch::MAX_LINES;
+use storybus_protocol::restore::{NewestRestore, RESEND_MARGIN, RESEND_REACH};
+
+use super::conn::{Arg, Conn, Sql};
+use super::lock::{self, Lock};
+use super::operator::RULE_CONFIRMED;
+use super::write::rows;
+use crate::message::PayloadHash;
+
+/// How many epochs a purge looks at in one statement.
+const PURGED_AT_ONCE: i64 = 5_000;
+
+static USABLE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::each(
+        "SELECT 1 WHERE (SELECT count(*) FROM sqlite_master WHERE name IN ('sender_buses', 'sender_story_epochs')) = 2",
+        "SELECT 1 FROM unnest(ARRAY['sender_buses', 'sender_story_epochs']) AS name,
+            unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS needed
+        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false))",
+    )
+});
+
+/// An outbox without a row may have deliveries of an earlier release, which count as this workspace's.
+static ADOPT_WORKSPACE: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "INSERT INTO sender_buses (target, workspace, workspace_since) VALUES ($1, $2, 0)
+         ON CONFLICT (target) DO UPDATE SET workspace = $2, workspace_since = $3, known_restore = 0, resend_restore = 0,
+            resend_at = 0, not_resent = 0
+         WHERE sender_buses.workspace <> $2",
+    )
+});
+
+static KEEP_EPOCHS: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "INSERT INTO sender_story_epochs (target, key, story_epoch)
+         SELECT l.target, l.key, CAST(value ->> 'epoch' AS BIGINT)
+         FROM {rows} CROSS JOIN sender_log AS l WHERE l.id = CAST(value ->> 'id' AS BIGINT)
+         ON CONFLICT (target, key) DO UPDATE SET story_epoch = excluded.story_epoch",
+    )
+});
+
+/// A resend that is not over before the new backup's time may be lost too, so the new one begins where that one did.
+static BEGIN: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "UPDATE sender_buses SET resend_restore = $2, resend_after_id = 0, not_resent = 0, resend_at = $4,
+            resend_since = CASE WHEN resend_at >= $3 AND resend_since < $3 THEN resend_since ELSE $3 END
+         WHERE target = $1 AND resend_restore <> $2",
+    )
+});
+
+/// The bus may have accepted such a message before the restore, while its relay has yet to write that
+/// down. The resend would pass it by, so it must be sent again as a pending one.
+static END_CLAIMS: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "UPDATE sender_log SET fence = fence + 1, lease_owner = NULL, lease_until = NULL, due_at = $2
+         WHERE target = $1 AND turn = 'first' AND state = 'pending' AND lease_owner IS NOT NULL",
+    )
+});
+
+static LOST: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "SELECT l.id, l.key, l.payload, l.payload_hash, e.story_epoch
+         FROM sender_log AS l LEFT JOIN sender_story_epochs AS e ON e.target = l.target AND e.key = l.key
+         WHERE l.id IN (SELECT c.id FROM sender_log AS c
+            WHERE c.state = 'delivered' AND c.id > $3 AND c.target || '' = $1 AND c.finished_at >= $2
+              AND COALESCE(c.unsure_since, c.finished_at) > {{now}} + $4 AND COALESCE(c.last_rule, '') <> '{RULE_CONFIRMED}'
+            ORDER BY c.id LIMIT {MAX_LINES})
+         ORDER BY l.id"
+    ))
+});
+
+/// What the outbox knows of a bus.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct BusRecord {
+    pub(crate) known: KnownRestore,
+    /// How many messages its latest resend could not send.
+    pub(crate) not_resent: u64,
+    resend_restore: u64,
+    resend_since: i64,
+    resend_after_id: i64,
+}
+
+/// A delivered message that the bus may have lost.
+pub(crate) struct LostMessage {
+    id: i64,
+    pub(crate) key: String,
+    /// `None`: the stored bytes do not have their hash.
+    pub(crate) envelope: Option<Vec<u8>>,
+    pub(crate) story_epoch: Option<u64>,
+}
+
+/// The next messages of a resend. Without any, the resend is complete.
+pub(crate) struct LostPage {
+    pub(crate) record: BusRecord,
+    pub(crate) messages: Vec<LostMessage>,
+}
+
+/// What the bus has said about a message that a step settles.
+#[derive(Debug, Clone)]
+pub(crate) struct StoredReceipt {
+    pub(crate) target: String,
+    pub(crate) receipt: PublishReceipt,
+}
+
+fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+fn millis(span: Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Whether the tables exist and this role may write them. An outbox works without them.
+pub(super) async fn is_usable(conn: &mut Conn<'_>) -> Result<bool, sqlx::Error> {
+    Ok(conn.row(&USABLE, &[]).await?.is_some())
+}
+
+/// The known restore of each target that has one. `None` without the tables.
+pub(crate) async fn known_restores(
+    conn: &mut Conn<'_>,
+) -> Result<Option<BTreeMap<String, KnownRestore>>, sqlx::Error> {
+    if !is_usable(conn).await? {
+        return Ok(None);
+    }
+    let select = Sql::new("SELECT target, workspace, known_restore FROM sender_buses");
+    let mut known = BTreeMap::new();
+    for row in conn.rows(&select, &[]).await? {
+        known.insert(
+            row.text(0)?,
+            KnownRestore::new(row.text(1)?, row.int(2)?.unsigned_abs()),
+        );
+    }
+    Ok(Some(known))
+}
+
+/// Stores the receipts of these messages, in the transaction that settles them.
+pub(super) async fn keep_receipts(
+    conn: &mut Conn<'_>,
+    receipts: &[(i64, &StoredReceipt)],
+    now: i64,
+) -> Result<(), sqlx::Error> {
+    #[derive(Serialize)]
+    struct Epoch {
+        id: i64,
+        epoch: i64,
+    }
+    let mut epochs = Vec::new();
+    let mut workspaces = BTreeMap::new();
+    for &(id, StoredReceipt { target, receipt }) in receipts {
+        epochs.extend(receipt.story_epoch.map(signed).map(|epoch| Epoch { id, epoch }));
+        workspaces.extend(
+            receipt
+                .other_workspace
+                .as_ref()
+                .map(|workspace| (target, workspace)),
+        );
+    }
+    for (target, workspace) in workspaces {
+        conn.run(
+            &ADOPT_WORKSPACE,
+            &[Arg::Text(target), Arg::Text(workspace), Arg::Int(now)],
+        )
+        .await?;
+    }
+    if !epochs.is_empty() {
+        conn.run(&KEEP_EPOCHS, &[Arg::Text(&rows(&epochs))]).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn record(conn: &mut Conn<'_>, target: &str) -> Result<BusRecord, sqlx::Error> {
+    let select = Sql::new(
+        "SELECT workspace, known_restore, not_resent, resend_restore,
+            CASE WHEN resend_since > workspace_since THEN resend_since ELSE workspace_since END, resend_after_id
+         FROM sender_buses WHERE target = $1",
+    );
+    let Some(row) = conn.row(&select, &[Arg::Text(target)]).await? else {
+        return Ok(BusRecord::default());
+    };
+    Ok(BusRecord {
+        known: KnownRestore::new(row.text(0)?, row.int(1)?.unsigned_abs()),
+        not_resent: row.int(2)?.unsigned_abs(),
+        resend_restore: row.int(3)?.unsigned_abs(),
+        resend_since: row.int(4)?,
+        resend_after_id: row.int(5)?,
+    })
+}
+
+/// Begins the resend for this restore, unless it has begun, and reads its next messages.
+pub(super) async fn next_page(
+    mut conn: Conn<'_>,
+    target: &str,
+    newest: &NewestRestore,
+    offset: i64,
+) -> Result<LostPage, sqlx::Error> {
+    let name = Arg::Text(target);
+    let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
+    conn.run(
+        &ADOPT_WORKSPACE,
+        &[name, Arg::Text(newest.tenant.as_str()), Arg::Int(now)],
+    )
+    .await?;
+    let lost = newest.lost_seconds.map(Duration::from_secs);
+    let since = lost.map_or(i64::MAX, |lost| {
+        now.saturating_sub(millis(lost.saturating_add(RESEND_MARGIN)))
+    });
+    let begin = [
+        name,
+        Arg::Int(signed(newest.restore)),
+        Arg::Int(since),
+        Arg::Int(now),
+    ];
+    if conn.run(&BEGIN, &begin).await? > 0 && lost.is_some() {
+        conn.run(&END_CLAIMS, &[name, Arg::Int(now)]).await?;
+    }
+    let record = record(&mut conn, target).await?;
+    conn.commit().await?;
+
+    let mut messages = Vec::new();
+    if lost.is_some() {
+        let reach = Arg::Int(offset - millis(RESEND_REACH));
+        let args = [
+            name,
+            Arg::Int(record.resend_since),
+            Arg::Int(record.resend_after_id),
+            reach,
+        ];
+        for row in conn.rows(&LOST, &args).await? {
+            let hash = row.bytes_or_null(3)?;
+            let is_whole =
+                |bytes: &Vec<u8>| hash.as_ref().is_none_or(|hash| *hash == PayloadHash::of(bytes).0);
+            messages.push(LostMessage {
+                id: row.int(0)?,
+                key: row.text(1)?,
+                envelope: Some(row.bytes(2)?).filter(is_whole),
+                story_epoch: row.int_or_null(4)?.map(i64::unsigned_abs),
+            });
+        }
+    }
+    Ok(LostPage { record, messages })
+}
+
+/// Notes that a page is sent, unless another relay has done so. A page without messages ends the resend.
+pub(super) async fn note_sent(
+    mut conn: Conn<'_>,
+    target: &str,
+    page: &LostPage,
+    not_resent: u64,
+    offset: i64,
+) -> Result<(), sqlx::Error> {
+    let update = Sql::new(
+        "UPDATE sender_buses SET resend_after_id = $4, not_resent = not_resent + $5, resend_at = $6,
+            known_restore = CASE WHEN $4 = $3 THEN resend_restore ELSE known_restore END
+         WHERE target = $1 AND resend_restore = $2 AND resend_after_id = $3",
+    );
+    let after_id = page.record.resend_after_id;
+    let now = lock::begin(&mut conn, Lock::Lines).await? + offset;
+    let args = [
+        Arg::Text(target),
+        Arg::Int(signed(page.record.resend_restore)),
+        Arg::Int(after_id),
+        Arg::Int(page.messages.last().map_or(after_id, |last| last.id)),
+        Arg::Int(signed(not_resent)),
+        Arg::Int(now),
+    ];
+    conn.run(&update, &args).await?;
+    conn.commit().await
+}
+
+/// The epochs of the delivered messages with ids in this range, by their ids.
+pub(super) async fn story_epochs(
+    mut conn: Conn<'_>,
+    first_id: i64,
+    last_id: i64,
+) -> Result<BTreeMap<i64, u64>, sqlx::Error> {
+    let mut epochs = BTreeMap::new();
+    if is_usable(&mut conn).await? {
+        let select = Sql::new(
+            "SELECT l.id, e.story_epoch FROM sender_log AS l CROSS JOIN sender_story_epochs AS e
+             WHERE l.id BETWEEN $1 AND $2 AND e.target = l.target AND e.key = l.key",
+        );
+        for row in conn
+            .rows(&select, &[Arg::Int(first_id), Arg::Int(last_id)])
+            .await?
+        {
+            epochs.insert(row.int(0)?, row.int(1)?.unsigned_abs());
+        }
+    }
+    Ok(epochs)
+}
+
+/// Deletes the epochs of messages that are gone. It reads the table once, in short statements.
+pub(super) async fn purge_epochs(mut conn: Conn<'_>) -> Result<(), sqlx::Error> {
+    if !is_usable(&mut conn).await? {
+        return Ok(());
+    }
+    let next = format!(
+        "SELECT target, key FROM sender_story_epochs WHERE (target, key) > ($1, $2) ORDER BY target, key LIMIT {PURGED_AT_ONCE}"
+    );
+    let last_of_next = Sql::new(&format!(
+        "SELECT * FROM ({next}) AS part ORDER BY target DESC, key DESC LIMIT 1"
+    ));
+    let delete = Sql::new(
+        "DELETE FROM sender_story_epochs WHERE (target, key) > ($1, $2) AND (target, key) <= ($3, $4)
+           AND NOT EXISTS (SELECT 1 FROM sender_log AS l
+                           WHERE l.target = sender_story_epochs.target AND l.key = sender_story_epochs.key)",
+    );
+    let mut after = [String::new(), String::new()];
+    while let Some(row) = conn
+        .row(&last_of_next, &after.each_ref().map(|it| Arg::Text(it)))
+        .await?
+    {
+        let last = [row.text(0)?, row.text(1)?];
+        let range = Vec::from_iter(after.iter().chain(&last).map(|it| Arg::Text(it)));
+        conn.run(&delete, &range).await?;
+        after = last;
+    }
+    Ok(())
+}

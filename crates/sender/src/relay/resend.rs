@@ -1,0 +1,149 @@
+//! Gives a restored bus the delivered messages that it has lost.
+//!
+//! Until the outbox knows the bus's newest restore, the bus refuses its new messages. So it is enough to
+//! store that restore last: whichever relays run or die meanwhile, no new message overtakes a lost one.
+
+use storybus_client::resend::{KnownRestore, ResentMessage};
+use storybus_client::{Error, Producer, Rejection};
+use storybus_protocol::restore::NewestRestore;
+use storybus_protocol::rule;
+
+use super::Relay;
+use super::observer::ResendEvent;
+use crate::outbox::OutboxError;
+use crate::outbox::resends::LostPage;
+
+/// The rules by which the bus has a later snapshot of the story.
+const OVERTAKEN: [&str; 3] = [
+    rule::SEQUENCE_NUMBER_NOT_INCREASING,
+    rule::UPDATED_AT_BACKWARDS,
+    rule::MESSAGE_SUPERSEDED,
+];
+
+/// Why a resend has stopped. The next one continues it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ResendError {
+    #[error(transparent)]
+    Outbox(#[from] OutboxError),
+    #[error(transparent)]
+    Bus(#[from] Error),
+}
+
+/// Whether the bus itself has refused this message alone, so that the resend goes on with the next.
+fn is_about_message(rejection: &Rejection) -> bool {
+    matches!(rejection.status, 400 | 403 | 409 | 413)
+        && !rejection.violations.is_empty()
+        && !rejection.has(rule::PRODUCER_NOT_REGISTERED)
+        && !rejection.has(rule::REQUEST_INVALID)
+}
+
+impl Relay {
+    /// Asks the bus for its newest restore, and resends what that has lost. Returns the restore that the
+    /// outbox knows afterwards, or `None` if the bus cannot say.
+    ///
+    /// `is_demanded`: the bus has refused a message with `bus.restored`.
+    pub(super) async fn check_restore(
+        &self,
+        target: &str,
+        bus: &Producer,
+        is_demanded: bool,
+    ) -> Option<KnownRestore> {
+        if !is_demanded && bus.can_check_restore().await != Ok(true) {
+            return None;
+        }
+        let mut has_begun = is_demanded;
+        match self.resend_until_current(target, bus, &mut has_begun).await {
+            Ok(known) => Some(known),
+            Err(error) => {
+                // An idle relay does not complain about a bus that is away.
+                if has_begun {
+                    let reason = error.to_string();
+                    self.observer
+                        .resend(target, &ResendEvent::Interrupted { reason: &reason });
+                }
+                None
+            }
+        }
+    }
+
+    async fn resend_until_current(
+        &self,
+        target: &str,
+        bus: &Producer,
+        has_begun: &mut bool,
+    ) -> Result<KnownRestore, ResendError> {
+        let mut messages = 0;
+        loop {
+            let record = self.outbox.bus_record(target).await?;
+            let newest = bus.check_restore(&record.known, record.not_resent).await?;
+            let restore = known(&newest);
+            if record.known == restore {
+                return Ok(restore);
+            }
+            let page = self.outbox.next_lost_page(target, &newest).await?;
+            if page.messages.is_empty() {
+                // First the report, so that a relay that dies in between repeats it.
+                let not_resent = page.record.not_resent;
+                if known(&bus.check_restore(&restore, not_resent).await?) != restore {
+                    continue;
+                }
+                self.outbox.note_resent(target, &page, 0).await?;
+                if messages > 0 {
+                    self.observer
+                        .resend(target, &ResendEvent::Finished { messages, not_resent });
+                }
+                continue;
+            }
+            *has_begun = true;
+            if messages == 0 {
+                self.observer.resend(target, &ResendEvent::Begun);
+            }
+            let not_resent = self.resend_page(target, bus, &page, &restore).await?;
+            self.outbox.note_resent(target, &page, not_resent).await?;
+            messages += page.messages.len() as u64;
+        }
+    }
+
+    /// Returns how many of the page's messages the bus does not get, although it may need them.
+    async fn resend_page(
+        &self,
+        target: &str,
+        bus: &Producer,
+        page: &LostPage,
+        restore: &KnownRestore,
+    ) -> Result<u64, Error> {
+        let mut not_resent = 0;
+        let mut skip = |key: &str, reason: &str| {
+            not_resent += 1;
+            self.observer
+                .resend(target, &ResendEvent::Skipped { key, reason });
+        };
+        let mut keys = Vec::new();
+        let mut messages = Vec::new();
+        for message in &page.messages {
+            match &message.envelope {
+                Some(envelope) => {
+                    keys.push(&message.key);
+                    messages.push(ResentMessage::new(envelope, message.story_epoch));
+                }
+                None => skip(&message.key, "the stored payload does not have its SHA-256"),
+            }
+        }
+        // The results end early only after an error that ends this function.
+        for (key, result) in keys.into_iter().zip(bus.resend(&messages, Some(restore)).await) {
+            match result {
+                Ok(_) => {}
+                Err(Error::Rejected(rejection)) if OVERTAKEN.iter().any(|rule| rejection.has(rule)) => {}
+                Err(Error::Rejected(rejection)) if is_about_message(&rejection) => {
+                    skip(key, &rejection.summary())
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(not_resent)
+    }
+}
+
+fn known(newest: &NewestRestore) -> KnownRestore {
+    KnownRestore::new(newest.tenant.as_str(), newest.restore)
+}

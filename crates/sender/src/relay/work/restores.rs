@@ -1,0 +1,156 @@
+//! When the loop asks a bus whether it was restored.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{AbortHandle, abortable};
+use storybus_client::resend::KnownRestore;
+use storybus_protocol::rule;
+
+use super::Run;
+use super::state::FinishedRequest;
+use crate::outbox::{MEMORY, State};
+use crate::relay::attempt::Made;
+use crate::relay::goal::Goal;
+
+/// The checks of one bus. A check includes the resend that it finds necessary.
+#[derive(Debug)]
+pub(super) struct RestoreWatch {
+    /// When an idle relay checks next.
+    next_check: Duration,
+    /// Whether the bus refuses new messages. None is claimed until a check has ended.
+    is_demanded: bool,
+    running: Option<AbortHandle>,
+}
+
+/// A check that is over.
+pub(super) struct FinishedRestoreCheck {
+    target: String,
+    known: Option<KnownRestore>,
+}
+
+impl RestoreWatch {
+    pub(super) fn holds_messages(&self) -> bool {
+        self.is_demanded
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// A publish names the known restore, so its answer says as much as a check.
+    pub(super) fn note_attempt(&mut self, made: &Made, next_check: Duration) {
+        let image = &made.settling.image;
+        if image.state == State::Delivered {
+            self.next_check = next_check;
+        }
+        self.is_demanded |= image.last.rule.as_deref() == Some(rule::BUS_RESTORED);
+    }
+}
+
+impl Run<'_> {
+    /// A relay checks at its start if the bus can have lost anything: it may end again before its next check.
+    pub(super) async fn watch_restores(&mut self) {
+        let relay = self.relay;
+        for (target, transport) in &relay.transports {
+            if transport.bus().is_none() || relay.restore_check.is_zero() {
+                continue;
+            }
+            let has_delivered = matches!(self.goal, Goal::Everything)
+                && !self.stopping
+                && tokio::select! {
+                    biased;
+                    () = &mut self.stop => {
+                        self.stopping = true;
+                        false
+                    }
+                    // The first step reports a database that fails.
+                    found = relay.outbox.has_delivered(target, MEMORY) => found.unwrap_or(true),
+                };
+            let wait = if has_delivered {
+                Duration::ZERO
+            } else {
+                relay.restore_check
+            };
+            let watch = RestoreWatch {
+                next_check: relay.clock.elapsed().saturating_add(wait),
+                is_demanded: false,
+                running: None,
+            };
+            self.work.restores.insert(target.clone(), watch);
+        }
+    }
+
+    /// What a publish to this target says of restores. `None`: the relay does not resend to it.
+    pub(super) fn known_restore(&self, target: &str) -> Option<KnownRestore> {
+        self.work.restores.get(target)?;
+        let known = self.watches.known_restores.as_ref()?;
+        Some(known.get(target).cloned().unwrap_or_default())
+    }
+
+    /// Begins the checks that are due, and returns the time until the next.
+    pub(super) fn begin_restore_checks(&mut self, now: Duration) -> Option<Duration> {
+        if self.is_over() {
+            return None;
+        }
+        let relay = self.relay;
+        let is_relaying = matches!(self.goal, Goal::Everything);
+        let mut next_in = Vec::new();
+        for (target, transport) in &relay.transports {
+            let (Some(watch), Some(traffic), Some(bus)) = (
+                self.work.restores.get_mut(target),
+                self.work.traffic.get(target),
+                transport.bus(),
+            ) else {
+                continue;
+            };
+            if self.watches.known_restores.is_none() {
+                watch.is_demanded = false;
+                continue;
+            }
+            let may_ask = is_relaying && traffic.pause.paused_until(now).is_none();
+            if watch.is_running() || traffic.under_way > 0 || !(watch.is_demanded || may_ask) {
+                continue;
+            }
+            if !watch.is_demanded && now < watch.next_check {
+                next_in.push(watch.next_check - now);
+                continue;
+            }
+            let (check, handle) = abortable(relay.check_restore(target, bus, watch.is_demanded));
+            watch.running = Some(handle);
+            self.work.slow += 1;
+            let finished = check.map(|known| {
+                FinishedRequest::RestoreCheck(FinishedRestoreCheck {
+                    target: target.clone(),
+                    known: known.ok().flatten(),
+                })
+            });
+            self.running.push(finished.boxed());
+        }
+        next_in.into_iter().min()
+    }
+
+    /// Lets new messages be claimed again. After a failed check, the bus refuses them, which begins the next.
+    pub(super) fn apply_restore_checks(&mut self, now: Duration) {
+        for FinishedRestoreCheck { target, known } in self.work.restore_checks.drain(..) {
+            if let Some(watch) = self.work.restores.get_mut(&target) {
+                watch.running = None;
+                watch.is_demanded = false;
+                watch.next_check = now.saturating_add(self.relay.restore_check);
+            }
+            if let (Some(all), Some(known)) = (&mut self.watches.known_restores, known) {
+                all.insert(target, known);
+            }
+        }
+    }
+
+    /// A resend can take long, and any relay can continue it.
+    pub(super) fn abort_restore_checks(&self) {
+        let running = self
+            .work
+            .restores
+            .values()
+            .filter_map(|watch| watch.running.as_ref());
+        running.for_each(AbortHandle::abort);
+    }
+}
