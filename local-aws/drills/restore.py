@@ -12,6 +12,7 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
+from . import newer_stack
 from .bus import Workspace, operator, rfc3339
 from .checks import check, wait_for
 from .deployment import Deployment
@@ -204,6 +205,10 @@ def restore(stack: Stack) -> int:
     )
     check(queue["Attributes"]["VisibilityTimeout"] != "777", "the queue kept a later setting")
     check(later.id in output and later_workspace.id in output, f"no orphans in: {output}")
+    left_to_do = workspace.admin("restore")["open"]
+    check(left_to_do["backed_up_at"][:19] == good[:19], f"the restore is shown as {left_to_do}")
+    check(len(left_to_do["producers"]) == 1, f"the restore lists {left_to_do}")
+    newer_stack.check_refusals(stack, good)
     stack.storybus("orphans", "--remove", "--yes")
     left = str(stack.resources())
     check(later.id not in left and later_workspace.id not in left, f"orphans are left: {left}")
@@ -213,7 +218,8 @@ def restore(stack: Stack) -> int:
     drop_table(stack, f"{stack.name}-bus")
     stack.storybus("restore-stack", "--abort", code=2)
     before = next(arn for name, arn in backups(stack).items() if "-bus-before-" in name)
-    stack.storybus("restore-stack", "--backup", before, "--yes")
+    output = stack.storybus("restore-stack", "--backup", before, "--yes")
+    check("since the backup of 20" in output, f"the backup's time is not in: {output}")
     check(operator(stack).call(path)["visibility_seconds"] == 777, "the backup lacks a change")
     output = stack.storybus("restore-stack", "--backup", before, "--yes")
     check("had ended" in output and "restored;" not in output, f"a repetition said: {output}")

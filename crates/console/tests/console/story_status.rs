@@ -68,6 +68,20 @@ fn each_consumer_is_current_behind_without_a_snapshot_or_not_known() {
     world
         .get(&cookie, "stories")
         .says("second Dead letter Consumer behind");
+
+    // The dead letter stays. Only a replay that is acknowledged makes up for it.
+    for (reason, holders) in [
+        (Some("no"), "Current: desk, late."),
+        (None, "Current: desk, late, slow."),
+    ] {
+        world.wait(1);
+        act(&slow.id, "replays", json!({"latest": true}));
+        world.finish_jobs();
+        page().says("Current: desk, late.");
+        world.settle_all(&room, &slow, reason);
+        world.wait(600);
+        page().says(holders);
+    }
 }
 
 #[test]

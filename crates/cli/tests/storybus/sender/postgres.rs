@@ -10,7 +10,7 @@ use crate::bus::{Home, wait_for};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus};
 
-fn database() -> String {
+pub(super) fn database() -> String {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -226,6 +226,15 @@ fn a_lost_reset_and_a_lost_restore_keep_their_epochs() {
         "2 new, 2 known, 0 overtaken\n"
     );
     assert_eq!(received(&home, &bus), versions);
+
+    change_outbox(
+        &home,
+        &format!("UPDATE sender_log SET finished_at = finished_at - {}", 8 * DAY),
+    );
+    run(&home, &["outbox", "purge", "--older-than", "7d"]);
+    let fails_unless_empty = "CREATE TABLE epochs (count CHECK (count = 0));
+        INSERT INTO epochs SELECT count(*) FROM sender_story_epochs";
+    change_outbox(&home, fails_unless_empty);
 }
 
 #[test]
@@ -299,4 +308,28 @@ fn two_relays_and_a_kill_in_the_middle_keep_the_order() {
     });
     got.extend(consumed(&home, &bus));
     assert_eq!(got, ids(&all));
+}
+
+#[test]
+fn an_outbox_on_postgresql_resends_with_its_epochs() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let url = super::postgres::database();
+    let outbox = ["--outbox", url.as_str()];
+    run(&home, &[&["outbox", "migrate"], &outbox[..]].concat());
+    send(&home, &bus, &[snapshot("s", 900)], &outbox);
+    received(&home, &bus);
+    run(&home, &["backup", "data", "backup"]);
+    operate(&home, &bus, &["stories", "reset", "s", "--yes"]);
+    send(&home, &bus, &[snapshot("s", 1), snapshot("s", 2)], &outbox);
+    let versions = received(&home, &bus);
+    assert!(matches!(versions[..], [(1, epoch), (2, _)] if epoch > 0));
+    run(
+        &home,
+        &[&["outbox", "purge", "--older-than", "7d"], &outbox[..]].concat(),
+    );
+
+    let (bus, _) = restore(&home, bus, "backup");
+    relay(&home, &bus, &outbox);
+    assert_eq!(received(&home, &bus), versions);
+    assert_eq!(resend_state(&home, &bus), Value::Null);
 }

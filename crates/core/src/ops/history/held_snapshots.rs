@@ -6,7 +6,7 @@ use storybus_protocol::id::ConnectionId;
 use storybus_som::story::has_ended;
 
 use super::story_index::StoryIndex;
-use super::trace::{Audience, Delivery, DeliveryState};
+use super::trace::{Audience, Delivery, DeliveryState, QueueStates};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Role};
@@ -322,22 +322,44 @@ impl Bus {
             )
             .await?;
         let outcomes = audience.consumers.iter().map(|client| {
-            let outcome = |head: &Head| {
-                SnapshotOutcome::from_deliveries(&self.consumer_trace(&queues, client, Some(head)).deliveries)
-            };
-            let live = outcome(head);
-            // A queue forgets what is acknowledged. A finished replay counts like a publish at its time.
+            let deliveries = self.consumer_trace(&queues, client, Some(head)).deliveries;
+            let live = SnapshotOutcome::from_deliveries(&deliveries);
             let own = replays
                 .iter()
-                .filter(|job| live <= SnapshotOutcome::Unknown && job.consumer.as_ref() == Some(&client.id));
-            let replayed = own.map(|job| match job.state {
-                JobState::Done => outcome(&Head {
-                    published_at: job.created_at,
-                    ..head.clone()
-                }),
+                .filter(|job| job.consumer.as_ref() == Some(&client.id));
+            // A queue forgets what is acknowledged. A finished replay counts like a publish at its time.
+            let replayed = |queues: &QueueStates, job: &Job| match job.state {
+                JobState::Done => {
+                    let again = Head {
+                        published_at: job.created_at,
+                        ..head.clone()
+                    };
+                    SnapshotOutcome::from_deliveries(
+                        &self.consumer_trace(queues, client, Some(&again)).deliveries,
+                    )
+                }
                 _ => SnapshotOutcome::Unknown,
-            });
-            replayed.fold(live, Ord::max)
+            };
+            match live {
+                SnapshotOutcome::NotRouted | SnapshotOutcome::Unknown => {
+                    own.map(|job| replayed(&queues, job)).fold(live, Ord::max)
+                }
+                // A dead letter stays when a later replay has brought its message.
+                SnapshotOutcome::DeadLetter => {
+                    let queues = queues.without_deliveries(&client.id);
+                    let is_later = |job: &&&Job| {
+                        let mut dead = deliveries
+                            .iter()
+                            .filter(|it| matches!(it.state, DeliveryState::DeadLettered(_)));
+                        dead.all(|it| it.at.is_some_and(|at| at < job.created_at))
+                    };
+                    let mut later = own.filter(is_later).map(|job| replayed(&queues, job));
+                    later
+                        .find(|outcome| *outcome >= SnapshotOutcome::Queued)
+                        .unwrap_or(live)
+                }
+                SnapshotOutcome::Queued | SnapshotOutcome::Pending | SnapshotOutcome::Acknowledged => live,
+            }
         });
         Ok(outcomes.collect())
     }

@@ -125,6 +125,25 @@ pub(super) struct QueueStates {
     kill_recipients: Vec<ConnectionId>,
 }
 
+impl QueueStates {
+    /// What one consumer's queue would know without the deliveries that it still has.
+    pub(super) fn without_deliveries(&self, consumer: &ConnectionId) -> Self {
+        let emptied = self.traces.get(consumer).map(|trace| QueueTrace {
+            consumer: consumer.clone(),
+            deliveries: Vec::new(),
+            purged_at: trace.purged_at,
+        });
+        Self {
+            traces: emptied
+                .into_iter()
+                .map(|trace| (consumer.clone(), trace))
+                .collect(),
+            deleted: self.deleted.clone(),
+            kill_recipients: self.kill_recipients.clone(),
+        }
+    }
+}
+
 impl Bus {
     /// Traces a message.
     ///
