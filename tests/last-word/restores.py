@@ -1,6 +1,7 @@
 """The operator's backups and restores, by "After a restore" in docs/operating.md."""
 
 from checks.programs import Failed, wait_for
+from storybus_client import StoryConflict
 
 CALL = "the call to the wire"
 RESET = "the resets"
@@ -88,7 +89,12 @@ class Restores:
         for story in self.newsroom.stories:
             if story.state and story.producer is self.newsroom.wire and not story.is_erased:
                 self.newsroom.note("present states sent again", story)
-                story.producer.send_again(story.state, story.topic)
+                try:
+                    story.producer.send_again(story.state, story.topic)
+                except StoryConflict:
+                    # The restore has lost a reset, and the library's error asks for it.
+                    self.newsroom.note("conflicts that the wire reports", story)
+                    self.newsroom.reset(story, story_type=story.state["story_type"])
 
     def repeat_erasures(self):
         for story in self.newsroom.stories:
