@@ -1,7 +1,8 @@
 """Four processes save random states of the same stories, while the bus is killed.
 
 The states lose assets and members, and some are invalid or rolled back. The bus has to accept each
-valid state, and to end with each story's last one.
+valid state, and to end with each story's last one. Rounds of mistakes, corrections and purges
+follow, in which each save finds the answer to the one before it.
 """
 
 import contextlib
@@ -24,14 +25,14 @@ class Size:
     stories: int
     saves_of_a_process: int
     kills: int
+    rounds: int
 
 
-SHORT = Size(stories=6, saves_of_a_process=30, kills=1)
-LONG = Size(stories=30, saves_of_a_process=400, kills=5)
+SHORT = Size(stories=6, saves_of_a_process=30, kills=1, rounds=4)
+LONG = Size(stories=30, saves_of_a_process=400, kills=5, rounds=20)
 
 
-def random_state(dice: random.Random, stories: int, progress: float) -> State:
-    number = dice.randrange(stories)
+def random_state(dice: random.Random, number: int, progress: float) -> State:
     state: State = {"story_id": f"story-{number}", "slug": "S", "headline": dice.choice("AB")}
     # Every second story can end, and then refuses to return.
     is_killed = number % 2 and progress > 0.5 and dice.random() < 0.3
@@ -62,24 +63,109 @@ def as_state(payload: State) -> State:
     return {name: value for name, value in members.items() if value}
 
 
+def topic_of(story_id: str) -> str | None:
+    """What a program gives when it creates the story."""
+    return [None, "som.story.sport", "som.story.local"][int(story_id.split("-")[1]) % 3]
+
+
+def random_step(dice: random.Random, state: State) -> str:
+    step = {"state": state, "topic": topic_of(state["story_id"])}
+    return json.dumps(step | {"rollback": dice.random() < 0.15, "validate": dice.random() < 0.3})
+
+
+@dataclass(frozen=True)
+class Desk:
+    """A program that saves stories, with its outbox and its bus."""
+
+    binary: Path
+    client: Command
+    where: Path
+    variables: dict[str, str]
+    #: On PostgreSQL, the program has a schema of its own.
+    client_variables: dict[str, str]
+
+    def storybus(self, *arguments: str) -> Any:
+        return json.loads(run([self.binary, *arguments, "--json"], self.where, self.variables))
+
+    def ask(self, task: str) -> Any:
+        output = run([*self.client, task], self.where, self.client_variables)
+        return json.loads(output) if output else None
+
+    def count(self, *states: str) -> int:
+        counts = self.storybus("outbox", "stats")["counts"]
+        return sum(it["count"] for it in counts if it["state"] in states)
+
+    def drain(self) -> None:
+        wait_for("empty outbox", lambda: not self.count("pending"), self.where / "relay.log")
+
+    def check_stories(self, checked: int = 0) -> list[State]:
+        """Compares the bus with what the program was told. Returns the committed steps.
+
+        It asks the bus only about stories with a valid state after the first `checked` steps.
+        """
+        report = self.ask("report")
+        steps: list[State] = report["steps"]
+        for step in steps:
+            if step["has_raised"] != (step["validate"] and not is_valid(step["state"])):
+                raise Failed(f"validation is wrong about {step}")
+        saved = [it["state"] for it in steps if not it["has_raised"]]
+        last = {it["story_id"]: it for it in saved}
+        recent = [it["state"] for it in steps[checked:]]
+        last_valid = {it["story_id"]: it for it in recent if is_valid(it)}
+        expected = {name: "delivered" if is_valid(it) else "refused" for name, it in last.items()}
+        refused = sorted(name for name, it in expected.items() if it == "refused")
+        if report["states"] != expected or sorted(report["problems"]) != refused:
+            raise Failed(f"{report['states']} and {report['problems']}\nare not {expected}")
+        for story_id, state in last_valid.items():
+            snapshot = self.storybus("stories", "snapshot", story_id)
+            topic = topic_of(story_id) or "som.story.context"
+            if as_state(snapshot["payload"]) != state or snapshot["topic"] != topic:
+                raise Failed(f"the bus has {snapshot}\nand not {state} with the topic {topic}")
+            warning = self.storybus("stories", "show", story_id)["status"]["refused_snapshot"]
+            if warning and story_id not in refused:
+                raise Failed(f"{story_id} is delivered, and its page warns of {warning}")
+        return steps
+
+
+def correct_mistakes(desk: Desk, dice: random.Random, size: Size, steps: list[State]) -> None:
+    """Half of the stories are new, and most of their first saves are mistakes."""
+    for _ in range(size.rounds):
+        last = {it["state"]["story_id"]: it["state"] for it in steps if is_valid(it["state"])}
+        plan = []
+        for number in range(size.stories * 2):
+            fresh = random_state(dice, number, progress=0)
+            undone = last.get(fresh["story_id"], fresh)
+            mistake = undone | {"tags": [{"scheme": "INVALID", "value": "v"}]}
+            is_known = any(it["state"]["story_id"] == fresh["story_id"] for it in steps)
+            weights = [2, 2, 1] if is_known else [4, 0, 1]
+            [state] = dice.choices([mistake, undone, fresh], weights)
+            plan.append(random_step(dice, state))
+        (desk.where / "round").write_text("\n".join(plan))
+        desk.ask("round")
+        desk.drain()
+        if dice.random() < 0.5:
+            desk.ask("age")
+            desk.storybus("outbox", "purge", "--older-than", "7d")
+        steps = desk.check_stories(checked=len(steps))
+
+
 def check(binary: Path, client: Command, where: Path, outbox: str, size: Size, seed: int) -> str:
-    """`client` saves the lines of a plan, and `client` with `log` prints the committed states."""
+    """`client` saves the lines of a plan. Its other tasks are `create`, `age` and `report`."""
     where.mkdir()
     dice = random.Random(seed)
     for process in range(PROCESSES):
         with (where / f"plan{process}").open("w") as plan:
             for step in range(size.saves_of_a_process):
-                state = random_state(dice, size.stories, step / size.saves_of_a_process)
-                print(json.dumps({"state": state, "rollback": dice.random() < 0.15}), file=plan)
+                number = dice.randrange(size.stories)
+                state = random_state(dice, number, step / size.saves_of_a_process)
+                print(random_step(dice, state), file=plan)
     variables = {"STORYBUS_OUTBOX": outbox}
-    run([binary, "outbox", "migrate"], where, variables)
-    run([*client, "create"], where, variables)
+    own_schema = {"PGOPTIONS": "-c search_path=planning,public"}
+    desk = Desk(binary, client, where, variables, variables | own_schema)
+    desk.storybus("outbox", "migrate")
+    desk.ask("create")
     flags = "--demo", f"--addr=127.0.0.1:{free_port()}"
     log = where / "relay.log"
-
-    def count(*states: str) -> int:
-        counts = json.loads(run([binary, "outbox", "stats", "--json"], where, variables))["counts"]
-        return sum(it["count"] for it in counts if it["state"] in states)
 
     with contextlib.ExitStack() as stack:
         bus = stack.enter_context(contextlib.ExitStack())
@@ -87,7 +173,7 @@ def check(binary: Path, client: Command, where: Path, outbox: str, size: Size, s
         stack.enter_context(started([binary, "relay", "--no-listen"], where, log, variables))
         savers = [
             stack.enter_context(
-                started([*client, f"plan{n}"], where, where / "savers.log", variables)
+                started([*client, f"plan{n}"], where, where / "savers.log", desk.client_variables)
             )
             for n in range(PROCESSES)
         ]
@@ -96,7 +182,7 @@ def check(binary: Path, client: Command, where: Path, outbox: str, size: Size, s
             due = (kill + 1) * PROCESSES * size.saves_of_a_process // (3 * size.kills + 3)
 
             def is_due(due: int = due) -> bool:
-                return count("delivered", "refused") >= due or any(it.poll() for it in savers)
+                return desk.count("delivered", "refused") >= due or any(it.poll() for it in savers)
 
             wait_for("progress", is_due, log)
             bus.close()
@@ -104,15 +190,13 @@ def check(binary: Path, client: Command, where: Path, outbox: str, size: Size, s
         wait_for("end of the saves", lambda: None not in map(subprocess.Popen.poll, savers), log)
         if any(saver.returncode for saver in savers):
             raise Failed((where / "savers.log").read_text()[-5000:])
-        wait_for("empty outbox", lambda: not count("pending"), log)
-
-        saved = [json.loads(it) for it in run([*client, "log"], where, variables).splitlines()]
-        invalid = sum(not is_valid(it["state"]) for it in saved if it["is_enqueued"])
-        if not invalid or count("refused", "parked") != invalid:
-            raise Failed(f"seed {seed}: {invalid} are invalid, and {count('refused')} refused")
-        last = {it["state"]["story_id"]: it["state"] for it in saved if is_valid(it["state"])}
-        for story_id, state in last.items():
-            snapshot = json.loads(run([binary, "stories", "snapshot", story_id], where))
-            if as_state(snapshot["payload"]) != state:
-                raise Failed(f"seed {seed}: the bus has {snapshot['payload']}\nand not {state}")
-    return f"{len(saved)} saves of {len(last)} stories, {invalid} invalid; {size.kills} kills"
+        desk.drain()
+        try:
+            steps = desk.check_stories()
+            invalid = sum(not is_valid(it["state"]) for it in steps if it["is_enqueued"])
+            if not invalid or desk.count("refused", "parked") != invalid:
+                raise Failed(f"{invalid} are invalid, and {desk.count('refused')} refused")
+            correct_mistakes(desk, dice, size, steps)
+        except Failed as failure:
+            raise Failed(f"seed {seed}: {failure}") from None
+    return f"{len(steps)} saves, {invalid} invalid; {size.kills} kills; {size.rounds} rounds"

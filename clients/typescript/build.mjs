@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 const run = (command) => execSync(command, { stdio: ["ignore", 2, 2] });
 
 // `npm install FOLDER` runs this script without installing the folder's dependencies.
-if (!existsSync("node_modules/typescript")) {
+if (!existsSync("node_modules/typescript") || !existsSync("node_modules/ajv")) {
   try {
     run("npm ci --prefix . --global=false --include=dev --ignore-scripts --no-audit --no-fund");
   } catch {
@@ -23,7 +23,7 @@ run(
   "node node_modules/typescript/bin/tsc --module es2022 --outDir dist/esm --declaration false --noCheck",
 );
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
-for (const entry of ["index", "aws", "dynamodb"]) {
+for (const entry of ["index", "aws", "dynamodb", "validate"]) {
   const names = Object.keys(createRequire(import.meta.url)(`./dist/cjs/${entry}.js`));
   writeFileSync(`dist/${entry}.js`, `export { ${names.join(", ")} } from "./cjs/${entry}.js";\n`);
   writeFileSync(`dist/${entry}.d.ts`, `export * from "./cjs/${entry}.js";\n`);

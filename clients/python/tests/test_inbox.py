@@ -160,7 +160,7 @@ def test_each_message_has_one_committed_effect(name, address, caplog):
         inbox.handle(db, it, lambda tx, it: stories.save(tx, FIRST.story | {"slug": it.message_id}))
     status = stories.status(db, FIRST.story["story_id"])
     assert status.snapshot.story["sequence_number"] == 2 and status.state == "pending"
-    assert status.snapshot.message_id in committed(address)
+    assert status.snapshot.message_id in committed(address) and stories.problems(db) == []
 
 
 @pytest.mark.parametrize("name", ASYNC_SOURCES)
@@ -189,7 +189,7 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
             )
         status = await stories.status(db, "c")
         assert status.snapshot.story["sequence_number"] == 2
-        assert status.snapshot.message_id in committed(address)
+        assert status.snapshot.message_id in committed(address) and await stories.problems(db) == []
 
     asyncio.run(work())
 

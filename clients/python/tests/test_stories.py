@@ -5,18 +5,26 @@ import contextlib
 import copy
 import json
 import os
+import runpy
 import sqlite3
 import subprocess
+import sys
+import traceback
+import uuid
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
+import aiosqlite
 import psycopg
 import pytest
 import storybus
 from storybus_client import (
     AsyncStoryOutbox,
+    ConfigError,
+    DatabaseAdapter,
     InvalidMessage,
     Producer,
+    RuleViolation,
     StoryConflict,
     StoryOutbox,
     TransactionError,
@@ -35,9 +43,11 @@ def outbox(address, *arguments):
 
 
 class Scenario:
-    def __init__(self, db, address, target):
+    def __init__(self, db, address, target, caplog):
         self.db, self.address, self.target = db, address, target
         self.stories = StoryOutbox(SYSTEM, target=target)
+        self.validating = StoryOutbox(SYSTEM, target=target, validate=True)
+        self.caplog = caplog
         self.stories.create_table(db)
 
     def count(self, table, condition="1 = 1"):
@@ -46,11 +56,11 @@ class Scenario:
 
     def call(self, step):
         """Returns the message that the step has enqueued."""
-        stories, db = self.stories, self.db
+        stories, db = self.validating if "validate" in step else self.stories, self.db
         if "save" in step:
             return stories.save(db, STATE | step["save"], **step.get("options", {}))
         if "event" in step:
-            return stories.enqueue_event(db, "harbour", step["event"], {})
+            return stories.enqueue_event(db, "harbour", step["event"], step.get("with", {}))
         if "adopt" in step:
             payload = CASES["adopted"]["payload"] | STATE | step["adopt"]
             members = {"payload": payload, "som_version": step.get("som_version", "1.0.0")}
@@ -60,15 +70,23 @@ class Scenario:
         elif "status" in step:
             it, rule = stories.status(db, "harbour"), step.get("rule")
             found = it and (it.state, it.snapshot.payload["sequence_number"], it.rule, it.detail)
-            assert found == (
-                step["status"] and (step["status"], step["number"], rule, rule and "why")
-            )
+            detail, holder = rule and "why", None
+            if "held" in step:
+                parked = "SELECT key FROM sender_log WHERE turn = 'first' AND target"
+                [holder] = db.execute(f"{parked} = '{self.target}'").fetchone()
+                detail = f"it waits for the parked message {holder}: why"
+            assert found == (step["status"] and (step["status"], step["number"], rule, detail))
+            assert (it and it.held_by) == holder
+        elif "problems" in step:
+            found = [[it.story_id, it.kind, it.state, it.rule] for it in stories.problems(db)]
+            assert found == step["problems"]
         elif "rows" in step:
             assert self.count("storybus_stories", "snapshot IS NOT NULL") == step["rows"]
         else:
             for outcome in step["outbox"]:
+                turn = "'first'" if outcome == "parked and holding" else "NULL"
                 db.execute(
-                    f"UPDATE sender_log SET {CASES['outcomes'][outcome]}, turn = NULL,"
+                    f"UPDATE sender_log SET {CASES['outcomes'][outcome]}, turn = {turn},"
                     " finished_at = 1, last_detail = 'why' WHERE id = (SELECT min(id)"
                     f" FROM sender_log WHERE target = '{self.target}' AND state = 'pending')"
                 )
@@ -79,14 +97,18 @@ class Scenario:
             assert self.count("sender_log") == 0
             return
         before, message = self.count("sender_log"), None
+        self.caplog.clear()
         if "raises" in step:
             with pytest.raises((InvalidMessage, StoryConflict), match=step["says"]) as caught:
                 self.call(step)
             assert getattr(caught.value, "rule", "invalid") == step["raises"]
+            assert getattr(caught.value, "path", None) == step.get("path")
         else:
             message = self.call(step)
             assert bool(message) == ("event" in step or {"save", "number"} <= step.keys())
         assert self.count("sender_log") == before + bool(message)
+        warned = [step.get("warns", "?") in it for it in self.caplog.messages]
+        assert warned == ([True] if "warns" in step else [])
         self.db.rollback() if "rollback" in step else self.db.commit()
         if message:
             expected = step.get("envelope", {}) | {"originating_system": SYSTEM}
@@ -97,11 +119,11 @@ class Scenario:
 
 
 @pytest.mark.parametrize("driver", [sqlite3, psycopg], ids=lambda it: it.__name__)
-def test_the_scenarios_hold(driver, request):
+def test_the_scenarios_hold(driver, request, caplog):
     address = "outbox.db" if driver is sqlite3 else request.getfixturevalue("postgres")
     with contextlib.closing(driver.connect(outbox(address, "migrate"))) as db:
         for number, (name, steps) in enumerate(CASES["scenarios"].items()):
-            scenario = Scenario(db, address, f"bus-{number}")
+            scenario = Scenario(db, address, f"bus-{number}", caplog)
             for step in steps:
                 print(name, step)
                 scenario.step(step)
@@ -157,6 +179,99 @@ def test_tasks_that_share_a_transaction_take_turns(postgres):
             return await asyncio.gather(*(stories.save(db, STATE | {"slug": it}) for it in "ABC"))
 
     assert [it.story["sequence_number"] for it in asyncio.run(work())] == [1, 2, 3]
+
+
+class AsyncAdapter(DatabaseAdapter):
+    def __init__(self, db):
+        self.db = db
+        self.dialect = "sqlite" if isinstance(db, aiosqlite.Connection) else "postgresql"
+
+    async def query(self, sql, values):
+        sql = sql if self.dialect == "sqlite" else sql.replace("?", "%s")
+        cursor = await self.db.execute(sql, values)
+        return await cursor.fetchall() if cursor.description else []
+
+    def in_transaction(self):
+        return True
+
+    def transaction(self):
+        raise NotImplementedError
+
+
+@pytest.mark.parametrize("is_sqlite", [True, False])
+def test_adapters_take_turns_by_their_transaction(is_sqlite, request):
+    address = outbox("outbox.db" if is_sqlite else request.getfixturevalue("postgres"), "migrate")
+    connect = aiosqlite.connect if is_sqlite else psycopg.AsyncConnection.connect
+    stories = AsyncStoryOutbox(SYSTEM)
+
+    async def transaction():
+        db = await connect(address)
+        try:
+            await stories.create_table(db)
+            saves = (stories.save(AsyncAdapter(db), STATE | {"slug": slug}) for slug in "ABC")
+            numbers = [message.story["sequence_number"] for message in await asyncio.gather(*saves)]
+            await db.commit()
+            return sorted(numbers)
+        finally:
+            await db.close()
+
+    async def work():
+        return await asyncio.gather(transaction(), transaction())
+
+    assert sorted(asyncio.run(work())) == [[1, 2, 3], [4, 5, 6]]
+
+
+def test_the_example_keeps_the_parts_of_another_system(bus, caplog):
+    example = Path(os.environ["TEST_EXAMPLES"], "shared-story/shared_story.py")
+    save_shared = runpy.run_path(example)["save_shared"]
+    db = sqlite3.connect(outbox("outbox.db", "migrate"))
+    stories = StoryOutbox(SYSTEM, validate=True)
+    stories.create_table(db)
+    relay = [storybus.binary(), "relay", "--no-listen", "--until-empty", "--outbox", "outbox.db"]
+    asset = {"asset_type": "STILL", "status": "READY"}
+    theirs = {
+        "editorial_gates": [{"gate_id": "legal-1", "gate_type": "LEGAL", "status": "PENDING"}],
+        "priority": {"level": "HIGH"},
+        "assets": [asset | {"asset_id": "photo-1"}],
+    }
+    with Producer(**bus.producer.login) as producer:
+        producer.publish(story(**theirs))
+        for own in (["ncs-1"], ["ncs-1", "ncs-2"]):
+            assets = [asset | {"asset_id": it} for it in own]
+            with db:
+                save_shared(stories, db, producer.snapshot("harbour"), STATE | {"assets": assets})
+            subprocess.run(relay, env=os.environ | bus.producer.env, check=True)
+            payload = producer.snapshot("harbour").payload
+            assert payload == payload | STATE | theirs | {"assets": theirs["assets"] + assets}
+    assert not caplog.messages
+
+
+def test_a_uuid_is_an_id_like_its_text():
+    db = sqlite3.connect(outbox("outbox.db", "migrate"))
+    stories, story_id, asset_id = StoryOutbox(SYSTEM, validate=True), uuid.uuid4(), uuid.uuid4()
+    stories.create_table(db)
+
+    def state(convert):
+        asset = {"asset_id": convert(asset_id), "asset_type": "STILL", "status": "READY"}
+        return STATE | {"story_id": convert(story_id), "assets": [asset]}
+
+    first = stories.save(db, state(lambda it: it))
+    assert not stories.save(db, state(str)) and not stories.save(db, state(lambda it: it))
+    assert stories.enqueue_event(db, story_id, "a.b", {}).correlation_id == first.correlation_id
+    assert stories.status(db, story_id).snapshot == first and stories.forget(db, story_id)
+    with pytest.raises(InvalidMessage, match="Unicode"):
+        stories.save(db, STATE | {"story_id": "\ud83d"})
+
+
+def test_validation_shows_no_value_and_says_what_to_install(monkeypatch):
+    secret = STATE | {"story_meaning": {"who": "".join(["source"] * 100)}}
+    with pytest.raises(RuleViolation, match="/payload/story_meaning/who") as caught:
+        snapshot_from_state(None, secret, system=SYSTEM, validate=True)
+    assert "sourcesource" not in "".join(traceback.format_exception(caught.value))
+    monkeypatch.setitem(sys.modules, "fastjsonschema", None)
+    assert snapshot_from_state(None, secret, system=SYSTEM) and StoryOutbox(SYSTEM)
+    with pytest.raises(ConfigError, match=r"\[validate\]"):
+        StoryOutbox(SYSTEM, validate=True)
 
 
 def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_much():

@@ -13,6 +13,7 @@ export interface SqliteDatabase {
   prepare(sql: string): {
     run(...values: Value[]): { changes: number | bigint };
     get(...values: Value[]): unknown;
+    all?(...values: Value[]): unknown[];
   };
   readonly inTransaction?: boolean;
   readonly isTransaction?: boolean;
@@ -58,11 +59,15 @@ export type Work<T> = Generator<Statement | RowRequest, T, number>;
 
 type Statement = [sql: string, ...values: Value[]];
 
-/** A query whose first row the driver puts into `row`. */
+/** A query whose result the driver puts into `rows`. */
 interface RowRequest {
   statement: Statement;
-  row?: unknown;
+  wanted: WantedRows;
+  rows?: readonly unknown[];
 }
+
+/** For `first`, a driver may leave the other rows out. */
+type WantedRows = "first" | "all";
 
 /** With better-sqlite3 a call returns its result, and otherwise a promise of it. */
 export type Result<D, T> = D extends SqliteDatabase ? T : Promise<T>;
@@ -82,9 +87,16 @@ export abstract class Driver {
   /** False if a callback ends each transaction, after which it must get no statement. */
   readonly canBeLeftOpen: boolean = true;
 
+  /** False if other objects can stand for the same connection. */
+  abstract readonly isConnection: boolean;
+
   abstract count(sql: string, values: Value[]): number | Promise<number>;
 
-  abstract firstRow(sql: string, values: Value[]): unknown;
+  abstract rows(
+    sql: string,
+    values: Value[],
+    wanted: WantedRows,
+  ): readonly unknown[] | Promise<readonly unknown[]>;
 
   abstract transaction(body: Body, signal: Signal): Promise<unknown>;
 
@@ -105,7 +117,7 @@ export abstract class Driver {
   async #execute(request: Statement | RowRequest): Promise<number> {
     const [sql, ...values] = Array.isArray(request) ? request : request.statement;
     if (Array.isArray(request)) return this.count(sql, values);
-    request.row = await this.firstRow(sql, values);
+    request.rows = await this.rows(sql, values, request.wanted);
     return 0;
   }
 
@@ -135,6 +147,7 @@ export abstract class Driver {
 
 class Sqlite extends Driver {
   readonly isSqlite = true;
+  readonly isConnection = true;
 
   constructor(private readonly database: SqliteDatabase) {
     super();
@@ -154,8 +167,11 @@ class Sqlite extends Driver {
     return count;
   }
 
-  firstRow(sql: string, values: Value[]): unknown {
-    return this.#prepare(sql).get(...values);
+  rows(sql: string, values: Value[], wanted: WantedRows): unknown[] {
+    const statement = this.#prepare(sql);
+    if (wanted === "first") return [statement.get(...values)];
+    if (!statement.all) throw unsupported();
+    return statement.all(...values);
   }
 
   /** Preparing a statement takes longer than running it. */
@@ -176,7 +192,7 @@ class Sqlite extends Driver {
       let count = 0;
       try {
         if (Array.isArray(request)) count = this.count(sql, values);
-        else request.row = this.firstRow(sql, values);
+        else request.rows = this.rows(sql, values, request.wanted);
       } catch (error) {
         step = work.throw(error);
         continue;
@@ -198,6 +214,10 @@ class Postgres extends Driver {
     super();
   }
 
+  get isConnection(): boolean {
+    return typeof this.client.getTransactionStatus === "function";
+  }
+
   get isOpen(): boolean | undefined {
     const status = this.client.getTransactionStatus?.();
     return status ? status !== "I" : undefined;
@@ -211,10 +231,10 @@ class Postgres extends Driver {
     return result?.rowCount ?? 0;
   }
 
-  async firstRow(sql: string, values: Value[]): Promise<unknown> {
+  async rows(sql: string, values: Value[]): Promise<unknown[]> {
     const { rows } = Object(await this.client.query(numbered(sql), values));
     if (!Array.isArray(rows)) throw unsupported();
-    return rows[0];
+    return rows;
   }
 
   async transaction(body: Body, signal: Signal): Promise<void> {
@@ -242,6 +262,7 @@ class Postgres extends Driver {
 
 class Adapted extends Driver {
   readonly isSqlite: boolean;
+  readonly isConnection = false;
 
   constructor(
     private readonly adapter: DatabaseAdapter,
@@ -268,10 +289,10 @@ class Adapted extends Driver {
     throw noRows();
   }
 
-  async firstRow(sql: string, values: Value[]): Promise<unknown> {
+  async rows(sql: string, values: Value[]): Promise<unknown[]> {
     const rows = await this.adapter.query(sql, values);
     if (!Array.isArray(rows)) throw noRows();
-    return rows[0];
+    return rows;
   }
 
   async transaction(body: Body): Promise<unknown> {
@@ -303,9 +324,17 @@ export function run<D extends Database, T>(
 
 /** The values of a query's first row, in the order of its columns. */
 export function* firstRow(...statement: Statement): Work<unknown[] | undefined> {
-  const request: RowRequest = { statement };
+  const request: RowRequest = { statement, wanted: "first" };
   yield request;
-  return request.row ? Object.values(request.row) : undefined;
+  const row = request.rows?.[0];
+  return row ? Object.values(row) : undefined;
+}
+
+/** The values of each row. */
+export function* allRows(...statement: Statement): Work<unknown[][]> {
+  const request: RowRequest = { statement, wanted: "all" };
+  yield request;
+  return request.rows?.map((row) => Object.values(Object(row))) ?? [];
 }
 
 export function* createTable(driver: Driver, table: string, columns: string): Work<void> {

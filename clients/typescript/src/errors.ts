@@ -29,6 +29,20 @@ export class InvalidMessageError extends StorybusError {
   override name = "InvalidMessageError";
 }
 
+/** Validation has found that a bus would refuse the message. */
+export class RuleViolationError extends InvalidMessageError {
+  override name = "RuleViolationError";
+
+  constructor(
+    text: string,
+    readonly rule: string,
+    /** The JSON Pointer to the member, or empty for the whole message. */
+    readonly path: string,
+  ) {
+    super(text);
+  }
+}
+
 /** The outbox has this `message_id` with other bytes. */
 export class KeyReusedError extends StorybusError {
   override name = "KeyReusedError";

@@ -10,6 +10,7 @@ export {
   LoginError,
   RefusedError,
   Reject,
+  RuleViolationError,
   SignatureError,
   StorybusError,
   StoryConflictError,
@@ -26,6 +27,7 @@ export type { Published, Violation } from "./results.js";
 export type { RunOptions } from "./run-options.js";
 export type { CallOptions, ClientOptions, Logger, PublishOptions } from "./settings.js";
 export type * as som from "./som.js";
-export { type SaveStatus, StoryOutbox } from "./story-outbox.js";
+export { StoryOutbox, type StoryOutboxOptions } from "./story-outbox.js";
 export { type SaveOptions, snapshotFromState } from "./story-state.js";
+export type { SaveStatus, StoryProblem } from "./story-status.js";
 export { verifyWebhook, type WebhookHeaders } from "./webhook.js";

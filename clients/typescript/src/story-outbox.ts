@@ -2,6 +2,9 @@
 //
 // The table has a story's last delivered snapshot, and each later save. A new snapshot follows the
 // newest of them that the bus may have. So a refused one demands nothing of the next.
+//
+// The row of an adopted snapshot has `delivered` as its `refusal`. If it has replaced an undelivered
+// save, its `refusal_detail` says so.
 
 import { writeToOutbox } from "./database.js";
 import {
@@ -17,8 +20,28 @@ import {
 import { InvalidMessageError, StoryConflictError } from "./errors.js";
 import { storyKey, uuidKey } from "./keys.js";
 import { asMessage, Message, type MessageLike, type PayloadOf } from "./message.js";
+import type { Logger } from "./settings.js";
 import type { OriginatingSystem, Payloads, StoryState } from "./som.js";
-import { type SaveOptions, snapshotFromState, storyIdOf } from "./story-state.js";
+import {
+  followingSnapshot,
+  isSameState,
+  quoted,
+  removedEntries,
+  type SaveOptions,
+  storyIdOf,
+  type Validator,
+  validatorOf,
+} from "./story-state.js";
+import {
+  EVENT_ROW,
+  OUTCOME,
+  type Outcome,
+  readProblems,
+  readStatus,
+  type SaveStatus,
+  type StoryProblem,
+} from "./story-status.js";
+import { inTurn } from "./story-turns.js";
 
 const COLUMNS =
   "target TEXT NOT NULL, story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL," +
@@ -28,14 +51,9 @@ const COLUMNS =
 const LOCK =
   "INSERT INTO storybus_stories (target, story_id, sequence_number) VALUES (?, ?, -1)" +
   " ON CONFLICT (target, story_id, sequence_number) DO UPDATE SET message_id = NULL";
-// The outbox's state, or `in_doubt` for a refused snapshot of which an attempt may have arrived.
-const OUTCOME =
-  "CASE WHEN o.state = 'refused' AND o.unsure_since IS NOT NULL" +
-  " AND (o.last_rule = 'operator.dropped' OR COALESCE(o.last_status, 0) NOT IN (400, 409, 413))" +
-  " THEN 'in_doubt' ELSE COALESCE(o.state, s.refusal, 'delivered') END";
 const SAVES =
-  `SELECT s.snapshot, ${OUTCOME} AS outcome, COALESCE(o.last_rule, s.refusal_rule) AS rule,` +
-  " COALESCE(o.last_detail, s.refusal_detail) AS detail FROM storybus_stories AS s" +
+  `SELECT s.snapshot, ${OUTCOME} AS outcome, s.refusal, s.refusal_detail` +
+  " FROM storybus_stories AS s" +
   " LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id" +
   " WHERE s.target = ? AND s.story_id = ? AND s.sequence_number >= 0";
 const LAST = `${SAVES} ORDER BY s.sequence_number DESC LIMIT 1`;
@@ -43,24 +61,33 @@ const LAST_UNREFUSED = `${SAVES} AND ${OUTCOME} <> 'refused' ORDER BY s.sequence
 const INSERT =
   "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot)" +
   " VALUES (?, ?, ?, ?, ?)";
+const ADOPT =
+  "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot," +
+  " refusal, refusal_detail) VALUES (?, ?, ?, ?, ?, 'delivered', NULLIF(?, ''))";
+const NOTE_EVENT =
+  "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id)" +
+  ` VALUES (?, ?, ${EVENT_ROW}, ?) ON CONFLICT (target, story_id, sequence_number) DO UPDATE SET` +
+  " message_id = excluded.message_id, refusal = NULL, refusal_rule = NULL, refusal_detail = NULL";
 const DELETE =
   "DELETE FROM storybus_stories WHERE target = ? AND story_id = ?" +
   " AND sequence_number BETWEEN ? AND ?";
 
-/** What has become of a story's last save. */
-export interface SaveStatus {
-  /** The state of its message in the outbox. */
-  state: "pending" | "delivered" | "refused" | "parked";
-  snapshot: Message;
-  /** Why it is not delivered: the id of a rule, and a text for people. */
-  rule: string | undefined;
-  detail: string | undefined;
+export interface StoryOutboxOptions {
+  /** `bus` by default. */
+  target?: string;
+  /** `validate` of `storybus-client/validate`. It throws for what a bus would refuse. */
+  validate?: Validator | undefined;
+  /** The console by default. */
+  logger?: Logger;
 }
 
-type Save = Omit<SaveStatus, "state"> & { outcome: SaveStatus["state"] | "in_doubt" };
-
-/** The latest call on each connection. The database's lock does not hold back calls that share it. */
-const latestCalls = new WeakMap<object, Promise<unknown>>();
+interface Save {
+  snapshot: Message;
+  outcome: Outcome;
+  isAdopted: boolean;
+  /** The bus warns of a refusal until it accepts a snapshot, even an unchanged one. */
+  needsSuccessor: boolean;
+}
 
 /**
  * Turns a story's present state into its next snapshot, in the program's own transaction.
@@ -70,10 +97,14 @@ const latestCalls = new WeakMap<object, Promise<unknown>>();
 export class StoryOutbox {
   readonly #system: OriginatingSystem;
   readonly #target: string;
+  readonly #validate: Validator | undefined;
+  readonly #logger: Logger;
 
-  constructor(system: OriginatingSystem, { target = "bus" }: { target?: string } = {}) {
+  constructor(system: OriginatingSystem, options: StoryOutboxOptions = {}) {
     this.#system = system;
-    this.#target = target;
+    this.#target = options.target ?? "bus";
+    this.#validate = validatorOf(options);
+    this.#logger = options.logger ?? console;
   }
 
   /** Creates the table if it is missing. */
@@ -84,8 +115,8 @@ export class StoryOutbox {
   /**
    * Enqueues the story's next snapshot and returns it, or undefined if nothing has changed.
    *
-   * After StoryConflictError or InvalidMessageError nothing is enqueued, and the transaction can go
-   * on.
+   * After a refusal it always enqueues one. After StoryConflictError or InvalidMessageError nothing
+   * is enqueued, and the transaction can go on.
    */
   save<D extends Database>(
     database: D,
@@ -94,6 +125,8 @@ export class StoryOutbox {
   ): Result<D, Message | undefined> {
     const system = this.#system;
     const target = this.#target;
+    const validate = this.#validate;
+    const logger = this.#logger;
     return inTurn(database, function* (driver) {
       const rows = yield* lock(driver, target, storyIdOf(state));
       const last = yield* rows.read(LAST);
@@ -101,16 +134,16 @@ export class StoryOutbox {
       const base = isRefused ? yield* rows.read(LAST_UNREFUSED) : last;
       // Events may have joined a story whose first snapshot was refused.
       const correlationId = last?.snapshot.correlationId ?? options.correlationId;
-      let message = snapshotFromState(base?.snapshot, state, { ...options, system, correlationId });
-      if (base?.outcome === "in_doubt") {
-        message ??= base.snapshot.nextSnapshot({}, { system, cause: options.cause });
-      }
+      const topic = options.topic ?? last?.snapshot.envelope.topic;
+      const { cause } = options;
+      const settings = { system, cause, topic, correlationId, validate };
+      const message = followingSnapshot(base?.snapshot, state, settings);
       if (isRefused) yield* rows.delete(base ? numberOf(base.snapshot) + 1 : 0);
       if (base?.outcome === "delivered") yield* rows.delete(0, numberOf(base.snapshot) - 1);
-      if (message) {
-        yield* rows.insert(message);
-        yield* writeToOutbox(driver, message, target);
-      }
+      if (last && !last.needsSuccessor && isSameState(last.snapshot, message)) return;
+      yield* rows.insert(message);
+      yield* writeToOutbox(driver, message, target);
+      if (base?.isAdopted) warnOfRemovals(logger, base.snapshot, state);
       return message;
     });
   }
@@ -125,6 +158,7 @@ export class StoryOutbox {
   ): Result<D, Message> {
     const system = this.#system;
     const target = this.#target;
+    const validate = this.#validate;
     return inTurn(database, function* (driver) {
       if (messageType === "story.context") {
         throw new InvalidMessageError("a story.context is no event: save the story's state");
@@ -139,23 +173,21 @@ export class StoryOutbox {
       }
       const { correlationId } = last.snapshot;
       const message = Message.create(messageType, payload, { system, cause, topic, correlationId });
+      validate?.(message);
       yield* writeToOutbox(driver, message, target);
+      yield [NOTE_EVENT, ...rows.key, message.messageId];
       return message;
     });
   }
 
   /** What has become of the story's last save. Undefined for an unknown story. */
   status<D extends Database>(database: D, storyId: string): Result<D, SaveStatus | undefined> {
-    const target = this.#target;
-    return run(database, function* (): Work<SaveStatus | undefined> {
-      const last = yield* new StoryRows(target, storyId).read(LAST);
-      if (!last) return;
-      const { outcome, snapshot, rule, detail } = last;
-      if (outcome === "delivered") {
-        return { state: outcome, snapshot, rule: undefined, detail: undefined };
-      }
-      return { state: outcome === "in_doubt" ? "refused" : outcome, snapshot, rule, detail };
-    });
+    return run(database, () => readStatus(this.#target, storyId));
+  }
+
+  /** Each story's last save and last event, if it is refused, parked or held back. */
+  problems<D extends Database>(database: D): Result<D, StoryProblem[]> {
+    return run(database, () => readProblems(this.#target));
   }
 
   /** Continues a story from the bus's last snapshot. False if the table is as far already. */
@@ -168,8 +200,10 @@ export class StoryOutbox {
       const rows = yield* lock(driver, target, storyIdOf(message.payload));
       const base = yield* rows.read(LAST_UNREFUSED);
       if (base && numberOf(base.snapshot) >= number) return false;
+      const last = yield* rows.read(LAST);
+      const isSettled = !last || (last.outcome === "delivered" && !last.needsSuccessor);
       yield* rows.delete(0);
-      yield* rows.insert(message);
+      yield* rows.insert(message, ADOPT, isSettled ? "" : "it has replaced an undelivered save");
       return true;
     });
   }
@@ -180,7 +214,7 @@ export class StoryOutbox {
     return inTurn(database, function* (driver) {
       const rows = yield* lock(driver, target, storyId);
       const last = yield* rows.read(LAST);
-      yield* rows.delete(-1);
+      yield* rows.delete(EVENT_ROW);
       return last !== undefined;
     });
   }
@@ -197,14 +231,16 @@ class StoryRows {
   *read(sql: string): Work<Save | undefined> {
     const row = yield* firstRow(sql, ...this.key);
     if (!row) return;
-    const [text, outcome, rule, detail] = row as [string, Save["outcome"], ...(string | null)[]];
-    const snapshot = new Message(text);
-    return { snapshot, outcome, rule: rule ?? undefined, detail: detail ?? undefined };
+    const [text, outcome, refusal, detail] = row as [string, Outcome, ...(string | null)[]];
+    const isAdopted = refusal === "delivered";
+    const hasReplacedSave = isAdopted && Boolean(detail);
+    const needsSuccessor = hasReplacedSave || outcome === "refused" || outcome === "in_doubt";
+    return { snapshot: new Message(text), outcome, isAdopted, needsSuccessor };
   }
 
-  *insert(snapshot: Message): Work<void> {
+  *insert(snapshot: Message, sql = INSERT, ...more: string[]): Work<void> {
     const key = uuidKey("message_id", snapshot.messageId);
-    yield [INSERT, ...this.key, numberOf(snapshot), key, snapshot.body];
+    yield [sql, ...this.key, numberOf(snapshot), key, snapshot.body, ...more];
   }
 
   *delete(first: number, last = Number.MAX_SAFE_INTEGER): Work<void> {
@@ -219,14 +255,14 @@ function* lock(driver: Driver, target: string, storyId: string): Work<StoryRows>
   return rows;
 }
 
-function inTurn<D extends Database, T>(
-  database: D,
-  work: (driver: Driver) => Work<T>,
-): Result<D, T> {
-  const start = () => run(database, work);
-  const result = latestCalls.get(database)?.then(start, start) ?? start();
-  if (result instanceof Promise) latestCalls.set(database, result);
-  return result as Result<D, T>;
+function warnOfRemovals(logger: Logger, adopted: Message, state: StoryState): void {
+  const removed = removedEntries(adopted.payload, state);
+  if (removed.length === 0) return;
+  logger.warn(
+    `storybus: the save removes ${removed.join(", ")} from the adopted story` +
+      ` ${quoted(state.story_id)}: a save replaces the whole story, so merge the other system's` +
+      " parts into your state",
+  );
 }
 
 function numberOf({ story }: Message): number {

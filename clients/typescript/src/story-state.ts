@@ -5,13 +5,12 @@
 
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { InvalidMessageError, StoryConflictError } from "./errors.js";
-import { Message, nextStamps, refuseRoundedNumbers, snapshotAfter } from "./message.js";
+import { ConfigError, InvalidMessageError, StoryConflictError } from "./errors.js";
+import { Message, MOST_BYTES, nextStamps, refuseRoundedNumbers, snapshotAfter } from "./message.js";
 import type { Asset, OriginatingSystem, StoryContext, StoryState } from "./som.js";
 import { ASSET_TYPES, STORY_MEMBERS, STORY_TYPES } from "./som.js";
 import { isObject, type Members } from "./text.js";
 
-const MOST_BYTES = 240_000;
 // The namespace of the correlation ids that all libraries derive from story ids.
 const STORIES = Buffer.from("5c0b7f6e3f0a4d5b9a5773746f727921", "hex");
 const STAMPS = ["sequence_number", "updated_at"];
@@ -34,8 +33,18 @@ const EMPTY = new Map<string, unknown>([
   ["story_owner", ""],
   ["tags", []],
 ]);
+// The lists whose entries an adopted story must not lose unnoticed, by what an entry is.
+const WATCHED_LISTS = { gate: "editorial_gates", flag: "compliance", asset: "assets" };
 
 type Payload = StoryContext & Members;
+
+/** `validate` of `storybus-client/validate`. */
+export type Validator = (message: Message) => void;
+
+type SnapshotOptions = SaveOptions & {
+  system: OriginatingSystem;
+  validate?: Validator | undefined;
+};
 
 export interface SaveOptions {
   /** The message that led to this snapshot. */
@@ -55,26 +64,42 @@ export interface SaveOptions {
 export function snapshotFromState(
   last: Message | undefined,
   state: StoryState,
-  options: SaveOptions & { system: OriginatingSystem },
+  options: SnapshotOptions,
 ): Message | undefined {
+  const message = followingSnapshot(last, state, options);
+  return last && isSameState(last, message) ? undefined : message;
+}
+
+/** `snapshotFromState`, even for an unchanged state. */
+export function followingSnapshot(
+  last: Message | undefined,
+  state: StoryState,
+  options: SnapshotOptions,
+): Message {
   const storyId = storyIdOf(state);
+  const validate = validatorOf(options);
+  if (last && last.story?.story_id !== storyId) {
+    throw new InvalidMessageError("the last message is no snapshot of this story: give its own");
+  }
   const members = Object.entries(state).filter(([, it]) => it !== null && it !== undefined);
   const payload = { ...Object.fromEntries(members), ...nextStamps(last?.story) } as Payload;
   if (payload.story_type !== "ACTIVE") delete payload.lifecycle;
-  let message: Message;
-  if (last) {
-    if (last.story?.story_id !== storyId) {
-      throw new InvalidMessageError("the last message is no snapshot of this story: give its own");
-    }
-    check(payload, { isLaterVersion: !last.envelope.som_version.startsWith("1.0.") });
-    follow(last.story, payload);
-    message = snapshotAfter(last.envelope, payload, options);
-    if (isDeepStrictEqual(unstamped(last), unstamped(message))) return;
-  } else {
-    check(payload, { isLaterVersion: false });
+  const build = () => {
+    if (last) return snapshotAfter(last.envelope, payload, options);
     const { system, cause, topic, correlationId = derivedCorrelationId(storyId) } = options;
-    message = Message.create("story.context", payload, { system, cause, topic, correlationId });
+    return Message.create("story.context", payload, { system, cause, topic, correlationId });
+  };
+  const version = last?.envelope.som_version ?? "1.0.0";
+  try {
+    check(payload, { isLaterVersion: !version.startsWith("1.0.") });
+  } catch (error) {
+    // The validator also names the rule and the path.
+    validate?.(build());
+    throw error;
   }
+  if (last?.story) follow(last.story, payload);
+  const message = build();
+  validate?.(message);
   const bytes = Buffer.byteLength(message.body);
   if (bytes > MOST_BYTES) {
     throw new InvalidMessageError(
@@ -88,6 +113,34 @@ export function snapshotFromState(
 export function storyIdOf(state: unknown): string {
   if (isObject(state) && typeof state.story_id === "string") return state.story_id;
   throw new InvalidMessageError("the state must be an object whose story_id is a string");
+}
+
+export function validatorOf({
+  validate,
+}: Pick<SnapshotOptions, "validate">): Validator | undefined {
+  if (!validate || typeof validate === "function") return validate || undefined;
+  throw new ConfigError('validate must be a function: import it from "storybus-client/validate"');
+}
+
+export function isSameState(one: Message, other: Message): boolean {
+  return isDeepStrictEqual(unstamped(one), unstamped(other));
+}
+
+/** Names the gates, flags and assets of a snapshot's payload that the state lacks. */
+export function removedEntries(story: Members, state: Members): string[] {
+  const entries = (list: unknown) => (Array.isArray(list) ? list.filter(isObject) : []);
+  return Object.entries(WATCHED_LISTS).flatMap(([kind, name]) => {
+    const idOf = (entry: Members) => String(entry[`${kind}_id`]);
+    const kept = new Set(entries(state[name]).map(idOf));
+    return entries(story[name])
+      .filter((it) => !kept.has(idOf(it)) && it.status !== "INVALIDATED")
+      .map((it) => `the ${kind} ${quoted(idOf(it))}`);
+  });
+}
+
+/** An id for a log. */
+export function quoted(id: string): string {
+  return JSON.stringify(id.slice(0, 200));
 }
 
 /** Refuses the faults that a later snapshot would have to repeat, and the usual omissions. */

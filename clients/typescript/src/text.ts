@@ -9,6 +9,14 @@ export function decode(bytes: Uint8Array): string {
   return new TextDecoder(encoding, { fatal: true }).decode(bytes);
 }
 
+/** Whether JSON text escapes half of a character, as JSON.stringify does after a cut in an emoji. */
+export function hasLoneSurrogate(json: string): boolean {
+  if (!json.includes("\\u")) return false;
+  const escapes = json.matchAll(/\\(?:ud[89ab]..\\ud[c-f]|(ud[89a-f])|.)/gi);
+  for (const [, half] of escapes) if (half) return true;
+  return false;
+}
+
 export function isObject(value: unknown): value is Members {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }

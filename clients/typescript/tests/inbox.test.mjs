@@ -102,6 +102,19 @@ for (const name of Object.keys(SOURCES)) {
     const { state, snapshot } = await stories.status(db, first.story.story_id);
     assert.deepEqual([state, snapshot.story.sequence_number], ["pending", 2]);
     assert((await committed()).includes(snapshot.messageId));
+
+    // Each call has an adapter of its own, and the last state is the one that the story has now.
+    await inbox.handle(db, story("d"), async (tx) => {
+      const slugs = ["A", "B", snapshot.story.slug];
+      const saves = slugs.map((slug) => stories.save(adapt(tx), { ...first.story, slug }));
+      const numbers = (await Promise.all(saves)).map((it) => it?.story.sequence_number);
+      assert.deepEqual(numbers, [3, 4, 5]);
+      const event = await stories.enqueueEvent(adapt(tx), first.story.story_id, "desk.note", {});
+      const park = `UPDATE sender_log SET state = 'parked' WHERE key = '${event.messageId}'`;
+      await (run ? run(tx, park) : tx.raw(park));
+    });
+    const problems = (await stories.problems(db)).map((it) => [it.storyId, it.kind, it.state]);
+    assert.deepEqual(problems, [[first.story.story_id, "event", "parked"]]);
   });
 }
 

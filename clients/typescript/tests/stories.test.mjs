@@ -5,12 +5,14 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { binary } from "storybus";
-import { InvalidMessageError, StoryOutbox, snapshotFromState } from "storybus-client";
+import { enqueue, InvalidMessageError, StoryOutbox, snapshotFromState } from "storybus-client";
+import { validate } from "storybus-client/validate";
 import { connect, createOutbox } from "./databases.mjs";
 import { story, system } from "./support.mjs";
 
 const cases = JSON.parse(readFileSync(process.env.TEST_STORY_SCENARIOS, "utf8"));
 const { state } = cases;
+const { saveShared } = await import(`${process.env.TEST_EXAMPLES}/shared-story/shared-story.mjs`);
 
 async function open(t, isSqlite) {
   const address = await createOutbox(t, { isSqlite });
@@ -20,18 +22,22 @@ async function open(t, isSqlite) {
 }
 
 async function follow({ db, query, address }, target, steps) {
-  const stories = new StoryOutbox(system, { target });
+  const warnings = [];
+  const options = { target, logger: { warn: (text) => warnings.push(text) } };
+  const plain = new StoryOutbox(system, options);
+  const validating = new StoryOutbox(system, { ...options, validate });
   const count = async (table, condition = "1 = 1") => {
     const rows = await query(`SELECT 1 FROM ${table} WHERE target = '${target}' AND ${condition}`);
     return rows.length;
   };
   /** Returns the message that the step has enqueued. */
   const call = async (step) => {
+    const stories = step.validate ? validating : plain;
     if (step.save) {
       const { topic, correlation_id: correlationId } = step.options ?? {};
       return stories.save(db, { ...state, ...step.save }, { topic, correlationId });
     }
-    if (step.event) return stories.enqueueEvent(db, "harbour", step.event, {});
+    if (step.event) return stories.enqueueEvent(db, "harbour", step.event, step.with ?? {});
     if (step.adopt) {
       const { adopted } = cases;
       const payload = { ...adopted.payload, ...state, ...step.adopt };
@@ -42,20 +48,33 @@ async function follow({ db, query, address }, target, steps) {
     } else if ("status" in step) {
       const it = await stories.status(db, "harbour");
       const found = [it?.state ?? null, it?.snapshot.story.sequence_number, it?.rule, it?.detail];
-      assert.deepEqual(found, [step.status, step.number, step.rule, step.rule && "why"]);
+      const parked = `SELECT key FROM sender_log WHERE turn = 'first' AND target = '${target}'`;
+      const holder = step.held && (await query(parked))[0].key;
+      const detail = holder ? `it waits for the parked message ${holder}: why` : step.rule && "why";
+      assert.deepEqual(found, [step.status, step.number, step.rule, detail]);
+      assert.equal(it?.heldBy, holder);
+    } else if (step.problems) {
+      const found = (await stories.problems(db)).map((it) => [
+        it.storyId,
+        it.kind,
+        it.state,
+        it.rule,
+      ]);
+      assert.deepEqual(found, step.problems);
     } else if ("rows" in step) {
       assert.equal(await count("storybus_stories", "snapshot IS NOT NULL"), step.rows);
     } else {
       for (const outcome of step.outbox) {
+        const turn = outcome === "parked and holding" ? "'first'" : "NULL";
         await query(
-          `UPDATE sender_log SET ${cases.outcomes[outcome]}, turn = NULL, finished_at = 1,
+          `UPDATE sender_log SET ${cases.outcomes[outcome]}, turn = ${turn}, finished_at = 1,
            last_detail = 'why' WHERE id =
            (SELECT min(id) FROM sender_log WHERE target = '${target}' AND state = 'pending')`,
         );
       }
     }
   };
-  await stories.createTable(db);
+  await plain.createTable(db);
   for (const step of steps) {
     if (step.purge) {
       execFileSync(binary(), ["outbox", "purge", "--older-than", "7d", "--outbox", address], {
@@ -69,7 +88,11 @@ async function follow({ db, query, address }, target, steps) {
     let message;
     if (step.raises) {
       await assert.rejects(call(step), (error) => {
-        assert.equal(error instanceof InvalidMessageError ? "invalid" : error.rule, step.raises);
+        assert.equal(
+          error.rule ?? (error instanceof InvalidMessageError && "invalid"),
+          step.raises,
+        );
+        assert.equal(error.path, step.path);
         return error.message.includes(step.says);
       });
     } else {
@@ -77,6 +100,8 @@ async function follow({ db, query, address }, target, steps) {
       assert.equal(Boolean(message), Boolean(step.event || (step.save && step.number)));
     }
     assert.equal(await count("sender_log"), before + (message ? 1 : 0));
+    const warned = warnings.splice(0).map((it) => it.includes(step.warns));
+    assert.deepEqual(warned, step.warns ? [true] : []);
     await query(step.rollback ? "ROLLBACK" : "COMMIT");
     if (!message) continue;
     const { envelope } = message;
@@ -114,6 +139,79 @@ test("saves that share a transaction take turns, also after an error", async (t)
   const results = await Promise.allSettled(["a", 7, "b", "c"].map(save));
   const numbers = results.map((it) => it.value?.story.sequence_number);
   assert.deepEqual(numbers, [1, undefined, 2, 3]);
+});
+
+for (const isSqlite of [true, false]) {
+  const dialect = isSqlite ? "sqlite" : "postgresql";
+  test(`new adapters take turns by their transaction on ${dialect}`, async (t) => {
+    const { db, query } = await open(t, isSqlite);
+    const stories = new StoryOutbox(system);
+    await stories.createTable(db);
+    const run = async (sql, values) => {
+      if (isSqlite) {
+        const statement = db.prepare(sql);
+        return statement.reader ? statement.all(...values) : statement.run(...values) && [];
+      }
+      let n = 0;
+      const numbered = sql.replaceAll("?", () => `$${++n}`);
+      return (await db.query(numbered, values)).rows;
+    };
+    const adapter = () => ({
+      dialect,
+      inTransaction: true,
+      query: run,
+      transaction: assert.fail,
+    });
+    await query("BEGIN");
+    const save = (headline) => stories.save(adapter(), { ...state, headline });
+    const results = await Promise.allSettled(["a", 7, "b", "a"].map(save));
+    const numbers = results.map((it) => it.value?.story.sequence_number);
+    assert.deepEqual(numbers, [1, undefined, 2, 3]);
+  });
+}
+
+test("half of a character is never enqueued, and a whole one is", async (t) => {
+  const { db, query } = await open(t, true);
+  const stories = new StoryOutbox(system);
+  stories.createTable(db);
+  query("BEGIN");
+  const first = stories.save(db, { ...state, headline: "🔥 \\ud83d \u0001" });
+  for (const half of ["🔥".slice(0, 1), "🔥".slice(1), "\\\ud83d"]) {
+    const calls = [
+      () => stories.save(db, { ...state, headline: half }),
+      () => stories.save(db, { ...state, story_id: half }),
+      () => stories.enqueueEvent(db, "harbour", "desk.note", { [half]: 1 }),
+      () => enqueue(db, { ...story().envelope, topic: `som.${half}` }),
+      () => first.nextSnapshot({ slug: half }),
+    ];
+    for (const call of calls) assert.throws(call, { name: "InvalidMessageError", message: /half/ });
+  }
+  assert.equal(query("SELECT 1 FROM sender_log").length, 1);
+});
+
+test("validation must be a function, and takes any tags", () => {
+  assert.throws(() => new StoryOutbox(system, { validate: true }), /storybus-client\/validate/);
+  const tags = Array.from({ length: 6000 }, (_, n) => ({ scheme: "newsroom", value: `${n}` }));
+  const step = (tags) => snapshotFromState(undefined, { ...state, tags }, { system, validate });
+  assert.equal(step(tags).story.tags.length, 6000);
+  assert.throws(() => step([{}, { toString: "" }]), { name: "RuleViolationError" });
+});
+
+test("the example keeps the parts of another system", async (t) => {
+  const { db, query } = await open(t, true);
+  const stories = new StoryOutbox(system, { validate, logger: { warn: assert.fail } });
+  stories.createTable(db);
+  const asset = (asset_id) => ({ asset_id, asset_type: "STILL", status: "READY" });
+  const theirs = {
+    editorial_gates: [{ gate_id: "legal-1", gate_type: "LEGAL", status: "PENDING" }],
+    priority: { level: "HIGH" },
+    assets: [asset("photo-1"), asset("ncs-1")],
+  };
+  const own = { ...state, assets: [asset("ncs-1"), asset("ncs-2")] };
+  query("BEGIN");
+  const { payload } = await saveShared(stories, db, story("harbour", theirs), own);
+  const assets = ["photo-1", "ncs-1", "ncs-2"].map(asset);
+  assert.deepEqual(payload, { ...payload, ...theirs, ...state, assets });
 });
 
 test("the pure step takes dates, leaves the state alone, and refuses too much", () => {

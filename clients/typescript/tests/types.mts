@@ -3,6 +3,7 @@
 import type Database from "better-sqlite3";
 import type { Pool, PoolClient } from "pg";
 import { enqueue, Inbox, Message, StoryOutbox, type som } from "storybus-client";
+import { validate } from "storybus-client/validate";
 
 const system: som.OriginatingSystem = { system_id: "a", system_type: "ncs" };
 
@@ -29,7 +30,7 @@ export async function handlers(db: Database.Database, pool: Pool, message: Messa
 }
 
 export function stories(db: Database.Database, client: PoolClient, state: som.StoryState) {
-  const outbox = new StoryOutbox(system);
+  const outbox = new StoryOutbox(system, { validate });
   const now: Message | undefined = outbox.save(db, { ...state, story_type: "KILLED", tags: null });
   const later: Promise<Message | undefined> = outbox.save(client, state);
   // @ts-expect-error: not in the enumeration

@@ -1,4 +1,5 @@
-//! The Rust part of `clients/bench-saves`: prints the seconds of an enqueue and of a save, for each state.
+//! The Rust part of `clients/bench-saves`: prints the seconds of an enqueue, of a save and of a save with
+//! validation, for each pair of states.
 
 #![expect(clippy::print_stdout, reason = "the benchmark reads the output")]
 
@@ -27,28 +28,31 @@ async fn measure(conn: Conn<'_>) -> Result<(), Box<dyn Error>> {
     let (system, states) = input.split_first().ok_or("states.json is empty")?;
     let target = Target::new("bus")?;
     let stories = StoryOutbox::new(target.clone(), system.clone());
-    for state in states {
+    let validating = stories.clone().with_validation();
+    for pair in states.chunks_exact(2) {
         let began = SystemClock.elapsed();
         conn.script("BEGIN", "BEGIN").await?;
         let draft = Draft::new("story.context")
             .originating_system(system)
-            .payload(state);
+            .payload(&pair[0]);
         let built = draft.build(&SystemClock, &SystemRandom)?;
         enqueue(conn.reborrow(), &built.into_message(target.clone())?).await?;
         conn.script("COMMIT", "COMMIT").await?;
-        let enqueued = SystemClock.elapsed();
-        conn.script("BEGIN", "BEGIN").await?;
-        stories
-            .save(conn.reborrow(), state)
-            .await?
-            .ok_or("nothing was enqueued")?;
-        conn.script("COMMIT", "COMMIT").await?;
-        let saved = SystemClock.elapsed();
-        println!(
-            "{} {}",
-            (enqueued - began).as_secs_f64(),
-            (saved - enqueued).as_secs_f64()
-        );
+        let enqueued = (SystemClock.elapsed() - began).as_secs_f64();
+        let saved = time_save(conn.reborrow(), &stories, &pair[0]).await?;
+        let validated = time_save(conn.reborrow(), &validating, &pair[1]).await?;
+        println!("{enqueued} {saved} {validated}");
     }
     Ok(())
+}
+
+async fn time_save(mut conn: Conn<'_>, stories: &StoryOutbox, state: &Value) -> Result<f64, Box<dyn Error>> {
+    let began = SystemClock.elapsed();
+    conn.script("BEGIN", "BEGIN").await?;
+    stories
+        .save(conn.reborrow(), state)
+        .await?
+        .ok_or("nothing was enqueued")?;
+    conn.script("COMMIT", "COMMIT").await?;
+    Ok((SystemClock.elapsed() - began).as_secs_f64())
 }

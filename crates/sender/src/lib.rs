@@ -50,6 +50,7 @@
 //!
 //! Features, all on by default: `sqlite` and `postgres` for outboxes on these databases, and `relay` for
 //! [`relay`] and [`transport`]. A program that only enqueues compiles faster with its own database alone.
+//! The feature `validate` is off by default. It lets a [`StoryOutbox`] check each message as a bus does.
 
 #![cfg_attr(
     not(all(feature = "sqlite", feature = "postgres", feature = "relay")),

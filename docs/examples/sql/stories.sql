@@ -1,6 +1,7 @@
--- The table of the story outbox, for PostgreSQL and SQLite. Put it into the schema of sender_log.
+-- The table of the story outbox, for PostgreSQL and SQLite. Put it next to sender_log.
 -- A story has a row for its last delivered snapshot, and one for each later save. Saves lock its
--- row with the number -1. `storybus outbox purge` fills in the columns of a refusal.
+-- row with the number -1, and the row -2 names its last event. `storybus outbox purge` fills in the
+-- columns of a refusal. An adopted snapshot has the refusal 'delivered'.
 CREATE TABLE IF NOT EXISTS storybus_stories (
     target TEXT NOT NULL,
     story_id TEXT NOT NULL,

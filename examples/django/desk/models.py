@@ -3,7 +3,7 @@ from typing import Any
 from django.db import connection, models, transaction
 from storybus_client import StoryOutbox, som
 
-stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"})
+stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"}, validate=True)
 
 
 class Story(models.Model):

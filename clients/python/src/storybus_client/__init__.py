@@ -14,6 +14,7 @@ from ._errors import (
     LoginError,
     Refused,
     Reject,
+    RuleViolation,
     SignatureError,
     StorybusError,
     StoryConflict,
@@ -25,8 +26,10 @@ from ._ids import new_id
 from ._message import Message, Received
 from ._producer import AsyncProducer
 from ._results import Published, Violation
-from ._story_outbox import AsyncStoryOutbox, SaveStatus, StoryOutbox
+from ._story_outbox import AsyncStoryOutbox, StoryOutbox
 from ._story_state import snapshot_from_state
+from ._story_status import SaveStatus, StoryProblem
+from ._validation import validate
 from ._webhook import verify_webhook
 
 __all__ = [
@@ -50,10 +53,12 @@ __all__ = [
     "Received",
     "Refused",
     "Reject",
+    "RuleViolation",
     "SaveStatus",
     "SignatureError",
     "StoryConflict",
     "StoryOutbox",
+    "StoryProblem",
     "StorybusError",
     "TransactionError",
     "Unavailable",
@@ -63,5 +68,6 @@ __all__ = [
     "new_id",
     "snapshot_from_state",
     "som",
+    "validate",
     "verify_webhook",
 ]

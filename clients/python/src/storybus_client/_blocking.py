@@ -11,6 +11,7 @@ import queue
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
+from uuid import UUID
 
 from typing_extensions import Self, Unpack
 
@@ -61,7 +62,7 @@ class Producer:
         """The answer that `publish` would get now. Nothing is published."""
         return complete(self._producer.validate(message))
 
-    def snapshot(self, story_id: str) -> Message | None:
+    def snapshot(self, story_id: str | UUID) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
         return complete(self._producer.snapshot(story_id))
 
@@ -122,7 +123,7 @@ class Consumer:
         """The state of `run`, for a health check. Any thread may call it."""
         return self._loops.health()
 
-    def snapshot(self, story_id: str) -> Message | None:
+    def snapshot(self, story_id: str | UUID) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
         return complete(self._connection.snapshot(story_id))
 

@@ -4,6 +4,7 @@ import base64
 import contextlib
 from dataclasses import dataclass, field
 from urllib.parse import quote
+from uuid import UUID
 
 import httpx
 
@@ -62,7 +63,8 @@ class Connection(Endpoint):
             raise Temporary(str(error))
         raise error
 
-    async def snapshot(self, story_id: str) -> Message | None:
+    async def snapshot(self, story_id: str | UUID) -> Message | None:
+        story_id = str(story_id) if isinstance(story_id, UUID) else story_id
         # httpx would resolve an id such as "..".
         segment = quote(story_id, safe="").replace(".", "%2E")
 

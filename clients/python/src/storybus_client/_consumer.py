@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from uuid import UUID
 
 import anyio
 from typing_extensions import Self, Unpack
@@ -49,7 +50,7 @@ class AsyncConsumer:
         """The state of `run`, for a health check."""
         return self._loops.health()
 
-    async def snapshot(self, story_id: str) -> Message | None:
+    async def snapshot(self, story_id: str | UUID) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
         return await self._connection.snapshot(story_id)
 

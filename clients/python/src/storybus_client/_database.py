@@ -5,6 +5,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
 from typing import Any, TypeVar
+from uuid import UUID
 
 from ._commit_guard import note_record
 from ._drivers import Database, awaited, connected, database_of
@@ -100,7 +101,7 @@ class Inbox:
         """Records the message in the open transaction. False if it was handled before."""
         return complete(self._inbox.record(connection, message))
 
-    def reset_story(self, connection: object, story_id: str) -> bool:
+    def reset_story(self, connection: object, story_id: str | UUID) -> bool:
         """Lets `handle` take the story's next snapshot as a first one. False if it is unknown."""
         return complete(self._inbox.reset_story(connection, story_id))
 
@@ -163,7 +164,7 @@ class AsyncInbox:
         await note_record(database, message, is_new=is_new)
         return is_new
 
-    async def reset_story(self, connection: object, story_id: str) -> bool:
+    async def reset_story(self, connection: object, story_id: str | UUID) -> bool:
         async with joined_or_committed(self._runtime, connection) as database:
             names = self._name, _EPOCHS.format(self._name)
             return await database.change(_RESET, *names, story_key(story_id)) > 0

@@ -41,6 +41,8 @@ class DatabaseAdapter(ABC):
 
 class Database(ABC):
     is_sqlite = False
+    #: Whether other objects can stand for the same connection.
+    is_adapted = False
 
     def __init__(self, runtime: Runtime, connection: Any) -> None:
         self.runtime = runtime
@@ -121,6 +123,8 @@ class Database(ABC):
 
 
 class _Adapted(Database):
+    is_adapted = True
+
     def __init__(self, runtime: Runtime, connection: DatabaseAdapter) -> None:
         super().__init__(runtime, connection)
         self.is_sqlite = _is_sqlite(connection.dialect)

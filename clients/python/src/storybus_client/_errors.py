@@ -33,6 +33,18 @@ class InvalidMessage(StorybusError, ValueError):
     """The message cannot be built or read."""
 
 
+class RuleViolation(InvalidMessage):
+    """Validation has found that a bus would refuse the message.
+
+    `rule` is the rule's id, and `path` the JSON Pointer to the member, or empty for the message.
+    """
+
+    def __init__(self, text: str, rule: str = "", path: str = "") -> None:
+        super().__init__(text)
+        self.rule = rule
+        self.path = path
+
+
 class KeyReused(StorybusError):
     """The outbox has this `message_id` with other bytes."""
 

@@ -3,6 +3,7 @@
 import hashlib
 from collections import deque
 from typing import NamedTuple
+from uuid import UUID
 
 from ._epochs import remembered_epoch
 from ._errors import InvalidMessage
@@ -28,9 +29,13 @@ def uuid_key(member: str, text: str) -> str:
     return text.lower()
 
 
-def story_key(story_id: str) -> str:
+def story_key(story_id: str | UUID) -> str:
     """A story's id can be any text, which a key cannot."""
-    data = story_id.encode()
+    story_id = str(story_id) if isinstance(story_id, UUID) else story_id
+    try:
+        data = story_id.encode()
+    except UnicodeError:
+        raise InvalidMessage("story_id is not valid Unicode: it has half of a character") from None
     fits = len(data) <= _LONGEST_KEY and 0 not in data
     return story_id if fits else f"sha256:{hashlib.sha256(data).hexdigest()}"
 

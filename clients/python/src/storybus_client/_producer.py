@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
+from uuid import UUID
 
 from typing_extensions import Self, Unpack
 
@@ -73,7 +74,7 @@ class AsyncProducer:
         """The answer that `publish` would get now. Nothing is published."""
         return await self._send("tenants/{workspace}/validate", as_message(message))
 
-    async def snapshot(self, story_id: str) -> Message | None:
+    async def snapshot(self, story_id: str | UUID) -> Message | None:
         """The story's last snapshot, or None if the bus has none for this client."""
         return await self._connection.snapshot(story_id)
 

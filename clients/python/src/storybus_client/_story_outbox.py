@@ -2,11 +2,13 @@
 
 The table has a story's last delivered snapshot, and each later save. A new snapshot follows the
 newest of them that the bus may have. So a refused one demands nothing of the next.
+
+The row of an adopted snapshot has `delivered` as its `refusal`. If it has replaced an undelivered
+save, its `refusal_detail` says so.
 """
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 
@@ -16,9 +18,20 @@ from ._drivers import Database, database_of
 from ._errors import InvalidMessage, StoryConflict
 from ._keys import story_key, uuid_key
 from ._message import Message, MessageLike, as_message
+from ._retry import log
 from ._runtime import ASYNCIO, BLOCKING, complete
-from ._story_state import snapshot_from_state, story_id_of
-from ._transactions import create_tables, exclusive, joined_or_committed
+from ._story_state import following_snapshot, is_same_state, quoted, removed_entries, story_id_of
+from ._story_status import (
+    EVENT_ROW,
+    OUTCOME,
+    SaveStatus,
+    StoryProblem,
+    read_problems,
+    read_status,
+    values_of,
+)
+from ._transactions import create_tables, exclusive_transaction, joined_or_committed
+from ._validation import check_built, require_validator
 
 _CREATE = (
     "CREATE TABLE IF NOT EXISTS storybus_stories (target TEXT NOT NULL, story_id TEXT NOT NULL,"
@@ -30,23 +43,26 @@ _LOCK = (
     "INSERT INTO storybus_stories (target, story_id, sequence_number) VALUES (?, ?, -1)"
     " ON CONFLICT (target, story_id, sequence_number) DO UPDATE SET message_id = NULL"
 )
-# The outbox's state, or `in_doubt` for a refused snapshot of which an attempt may have arrived.
-_OUTCOME = (
-    "CASE WHEN o.state = 'refused' AND o.unsure_since IS NOT NULL"
-    " AND (o.last_rule = 'operator.dropped' OR COALESCE(o.last_status, 0) NOT IN (400, 409, 413))"
-    " THEN 'in_doubt' ELSE COALESCE(o.state, s.refusal, 'delivered') END"
-)
 _SAVES = (
-    f"SELECT s.snapshot, {_OUTCOME} AS outcome, COALESCE(o.last_rule, s.refusal_rule) AS rule,"
-    " COALESCE(o.last_detail, s.refusal_detail) AS detail FROM storybus_stories AS s"
+    f"SELECT s.snapshot, {OUTCOME} AS outcome, s.refusal, s.refusal_detail"
+    " FROM storybus_stories AS s"
     " LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id"
     " WHERE s.target = ? AND s.story_id = ? AND s.sequence_number >= 0"
 )
 _LAST = f"{_SAVES} ORDER BY s.sequence_number DESC LIMIT 1"
-_LAST_UNREFUSED = f"{_SAVES} AND {_OUTCOME} <> 'refused' ORDER BY s.sequence_number DESC LIMIT 1"
+_LAST_UNREFUSED = f"{_SAVES} AND {OUTCOME} <> 'refused' ORDER BY s.sequence_number DESC LIMIT 1"
 _INSERT = (
     "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot)"
     " VALUES (?, ?, ?, ?, ?)"
+)
+_ADOPT = (
+    "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot,"
+    " refusal, refusal_detail) VALUES (?, ?, ?, ?, ?, 'delivered', NULLIF(?, ''))"
+)
+_NOTE_EVENT = (
+    "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id)"
+    f" VALUES (?, ?, {EVENT_ROW}, ?) ON CONFLICT (target, story_id, sequence_number) DO UPDATE SET"
+    " message_id = excluded.message_id, refusal = NULL, refusal_rule = NULL, refusal_detail = NULL"
 )
 _DELETE = (
     "DELETE FROM storybus_stories WHERE target = ? AND story_id = ?"
@@ -56,26 +72,17 @@ _DELETE = (
 _HIGHEST_NUMBER = 2**53 - 1
 
 
-@dataclass(frozen=True)
-class SaveStatus:
-    """What has become of a story's last save."""
-
-    #: The state of its message in the outbox.
-    state: Literal["pending", "delivered", "refused", "parked"]
-    snapshot: Message
-    #: Why it is not delivered: the id of a rule, and a text for people.
-    rule: str | None
-    detail: str | None
-
-
 class StoryOutbox:
     """Turns a story's present state into its next snapshot, in the program's own transaction.
 
-    `create_table` and `status` also take a pool, an engine, or a function that connects.
+    With `validate`, a snapshot or an event that a bus would refuse raises RuleViolation.
+    `create_table`, `status` and `problems` also take a pool, an engine or a function that connects.
     """
 
-    def __init__(self, system: som.OriginatingSystem, *, target: str = "bus") -> None:
-        self._outbox = _BlockingStoryOutbox(system, target=target)
+    def __init__(
+        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = False
+    ) -> None:
+        self._outbox = _BlockingStoryOutbox(system, target=target, validate=validate)
 
     def create_table(self, connection: object) -> None:
         """Creates the table if it is missing. It commits, unless a transaction is open."""
@@ -92,8 +99,9 @@ class StoryOutbox:
     ) -> Message | None:
         """Enqueues the story's next snapshot and returns it, or None if nothing has changed.
 
-        `topic` and `correlation_id` count only for a new story. After StoryConflict or
-        InvalidMessage nothing is enqueued, and the transaction can go on.
+        After a refusal it always enqueues one. `topic` and `correlation_id` count only for a new
+        story. After StoryConflict or InvalidMessage nothing is enqueued, and the transaction can
+        go on.
         """
         return complete(
             self._outbox.save(
@@ -104,7 +112,7 @@ class StoryOutbox:
     def enqueue_event(
         self,
         connection: object,
-        story_id: str,
+        story_id: str | UUID,
         message_type: str,
         payload: Mapping[str, Any],
         *,
@@ -118,15 +126,19 @@ class StoryOutbox:
             )
         )
 
-    def status(self, connection: object, story_id: str) -> SaveStatus | None:
+    def status(self, connection: object, story_id: str | UUID) -> SaveStatus | None:
         """What has become of the story's last save. None for an unknown story."""
         return complete(self._outbox.status(connection, story_id))
+
+    def problems(self, connection: object) -> list[StoryProblem]:
+        """Each story's last save and last event, if it is refused, parked or held back."""
+        return complete(self._outbox.problems(connection))
 
     def adopt(self, connection: object, snapshot: MessageLike) -> bool:
         """Continues a story from the bus's last snapshot. False if the table is as far already."""
         return complete(self._outbox.adopt(connection, snapshot))
 
-    def forget(self, connection: object, story_id: str) -> bool:
+    def forget(self, connection: object, story_id: str | UUID) -> bool:
         """Makes the story's next save a first one. False for an unknown story."""
         return complete(self._outbox.forget(connection, story_id))
 
@@ -134,27 +146,37 @@ class StoryOutbox:
 class _Save(NamedTuple):
     snapshot: Message
     outcome: Literal["pending", "delivered", "refused", "parked", "in_doubt"]
-    rule: str | None
-    detail: str | None
+    refusal: str | None
+    refusal_detail: str | None
+
+    @property
+    def is_adopted(self) -> bool:
+        return self.refusal == "delivered"
+
+    @property
+    def needs_successor(self) -> bool:
+        """The bus warns of a refusal until it accepts a snapshot, even an unchanged one."""
+        has_replaced_save = self.is_adopted and self.refusal_detail is not None
+        return has_replaced_save or self.outcome in ("refused", "in_doubt")
 
 
 class _StoryRows:
     """The rows of one story."""
 
-    def __init__(self, database: Database, target: str, story_id: str) -> None:
+    def __init__(self, database: Database, target: str, story_id: str | UUID) -> None:
         self.database = database
         self.key = target, story_key(story_id)
 
     async def read(self, sql: str) -> _Save | None:
         for row in await self.database.query(sql, *self.key):
-            snapshot, *rest = row.values() if isinstance(row, Mapping) else row
+            snapshot, *rest = values_of(row)
             return _Save(Message(snapshot), *rest)
         return None
 
-    async def insert(self, snapshot: Message) -> None:
+    async def insert(self, snapshot: Message, sql: str = _INSERT, *more: str) -> None:
         key = uuid_key("message_id", snapshot.message_id)
         text = snapshot.body.decode()
-        await self.database.query(_INSERT, *self.key, _number(snapshot), key, text)
+        await self.database.query(sql, *self.key, _number(snapshot), key, text, *more)
 
     async def delete(self, first: int = 0, last: int = _HIGHEST_NUMBER) -> None:
         await self.database.query(_DELETE, *self.key, first, last)
@@ -165,9 +187,14 @@ class AsyncStoryOutbox:
 
     _runtime = ASYNCIO
 
-    def __init__(self, system: som.OriginatingSystem, *, target: str = "bus") -> None:
+    def __init__(
+        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = False
+    ) -> None:
         self._system = system
         self._target = target
+        self._validate = validate
+        if validate:
+            require_validator()
 
     async def create_table(self, connection: object) -> None:
         await create_tables(self._runtime, connection, {"storybus_stories": _CREATE})
@@ -187,29 +214,33 @@ class AsyncStoryOutbox:
                 base = await rows.read(_LAST_UNREFUSED)
                 # Events may have joined a story whose first snapshot was refused.
                 correlation_id = last.snapshot.correlation_id
-            message = snapshot_from_state(
+                topic = topic if topic is not None else last.snapshot.envelope["topic"]
+            message = following_snapshot(
                 base.snapshot if base else None,
                 state,
                 system=self._system,
                 cause=cause,
                 topic=topic,
                 correlation_id=correlation_id,
+                validate=self._validate,
             )
-            if not message and base and base.outcome == "in_doubt":
-                message = base.snapshot.next_snapshot({}, system=self._system, cause=cause)
             if base is not last:
                 await rows.delete(first=_number(base.snapshot) + 1 if base else 0)
             if base and base.outcome == "delivered":
                 await rows.delete(last=_number(base.snapshot) - 1)
-            if message:
-                await rows.insert(message)
-                await write_to_outbox(rows.database, message, self._target)
+            may_skip = last and not last.needs_successor
+            if base and may_skip and is_same_state(base.snapshot.payload, message.payload):
+                return None
+            await rows.insert(message)
+            await write_to_outbox(rows.database, message, self._target)
+            if base and base.is_adopted:
+                _warn_of_removals(base.snapshot, state)
             return message
 
     async def enqueue_event(
         self,
         connection: object,
-        story_id: str,
+        story_id: str | UUID,
         message_type: str,
         payload: Mapping[str, Any],
         *,
@@ -233,18 +264,19 @@ class AsyncStoryOutbox:
                 correlation_id=last.snapshot.correlation_id,
                 topic=topic,
             )
+            if self._validate:
+                check_built(message)
             await write_to_outbox(rows.database, message, self._target)
+            await rows.database.query(_NOTE_EVENT, *rows.key, message.message_id)
             return message
 
-    async def status(self, connection: object, story_id: str) -> SaveStatus | None:
+    async def status(self, connection: object, story_id: str | UUID) -> SaveStatus | None:
         async with joined_or_committed(self._runtime, connection) as database:
-            last = await _StoryRows(database, self._target, story_id).read(_LAST)
-        if not last:
-            return None
-        if last.outcome == "delivered":
-            return SaveStatus("delivered", last.snapshot, None, None)
-        state = "refused" if last.outcome == "in_doubt" else last.outcome
-        return SaveStatus(state, last.snapshot, last.rule, last.detail)
+            return await read_status(database, self._target, story_id)
+
+    async def problems(self, connection: object) -> list[StoryProblem]:
+        async with joined_or_committed(self._runtime, connection) as database:
+            return await read_problems(database, self._target)
 
     async def adopt(self, connection: object, snapshot: MessageLike) -> bool:
         message = as_message(snapshot)
@@ -254,29 +286,41 @@ class AsyncStoryOutbox:
             base = await rows.read(_LAST_UNREFUSED)
             if base and _number(base.snapshot) >= number:
                 return False
+            last = await rows.read(_LAST)
+            is_settled = not last or (last.outcome == "delivered" and not last.needs_successor)
             await rows.delete()
-            await rows.insert(message)
+            detail = "" if is_settled else "it has replaced an undelivered save"
+            await rows.insert(message, _ADOPT, detail)
             return True
 
-    async def forget(self, connection: object, story_id: str) -> bool:
+    async def forget(self, connection: object, story_id: str | UUID) -> bool:
         async with self._locked(connection, story_id) as rows:
             is_known = await rows.read(_LAST) is not None
-            await rows.delete(first=-1)
+            await rows.delete(first=EVENT_ROW)
             return is_known
 
     @asynccontextmanager
-    async def _locked(self, connection: object, story_id: str) -> AsyncIterator[_StoryRows]:
+    async def _locked(self, connection: object, story_id: str | UUID) -> AsyncIterator[_StoryRows]:
         """The database's lock does not hold back tasks that share the transaction."""
         database = database_of(self._runtime, connection)
         rows = _StoryRows(database, self._target, story_id)
-        async with exclusive(database):
-            await database.require_transaction()
+        async with exclusive_transaction(database):
             await database.query(_LOCK, *rows.key)
             yield rows
 
 
 class _BlockingStoryOutbox(AsyncStoryOutbox):
     _runtime = BLOCKING
+
+
+def _warn_of_removals(adopted: Message, state: som.StoryState) -> None:
+    if removed := removed_entries(adopted.payload, state):
+        log.warning(
+            "storybus: the save removes %s from the adopted story %s: a save replaces the whole"
+            " story, so merge the other system's parts into your state",
+            ", ".join(removed),
+            quoted(story_id_of(state)),
+        )
 
 
 def _number(snapshot: Message) -> int:

@@ -13,8 +13,8 @@ from typing import Any, get_args
 from . import som
 from ._errors import InvalidMessage, StoryConflict
 from ._message import Message, next_stamps, snapshot_after
+from ._validation import MOST_BYTES, check_built
 
-_MOST_BYTES = 240_000
 # The namespace of the correlation ids that all libraries derive from story ids.
 _STORIES = uuid.UUID("5c0b7f6e-3f0a-4d5b-9a57-73746f727921")
 _STAMPS = ("sequence_number", "updated_at")
@@ -40,6 +40,8 @@ _EMPTY: dict[str, object] = {
     "story_owner": "",
     "tags": [],
 }
+# The lists whose entries an adopted story must not lose unnoticed, by what an entry is.
+_WATCHED_LISTS = {"gate": "editorial_gates", "flag": "compliance", "asset": "assets"}
 
 _Members = dict[str, Any]
 
@@ -52,19 +54,47 @@ def snapshot_from_state(
     cause: Message | None = None,
     topic: str | None = None,
     correlation_id: str | uuid.UUID | None = None,
+    validate: bool = False,
 ) -> Message | None:
     """The snapshot that takes a story from `last` to `state`, or None if nothing has changed.
 
     `last` is None for a new story, and only then do `topic` and `correlation_id` count. Raises
     StoryConflict for what the story's order forbids. It reads only the clock, and stores nothing.
     """
+    message = following_snapshot(
+        last,
+        state,
+        system=system,
+        cause=cause,
+        topic=topic,
+        correlation_id=correlation_id,
+        validate=validate,
+    )
+    return None if last and is_same_state(last.payload, message.payload) else message
+
+
+def following_snapshot(
+    last: Message | None,
+    state: som.StoryState,
+    *,
+    system: som.OriginatingSystem,
+    cause: Message | None,
+    topic: str | None,
+    correlation_id: str | uuid.UUID | None,
+    validate: bool,
+) -> Message:
+    """`snapshot_from_state`, even for an unchanged state."""
     story_id = story_id_of(state)
+    if last and (last.story is None or last.story.get("story_id") != story_id):
+        raise InvalidMessage("the last message is no snapshot of this story: give its own")
     payload = {name: it for name, it in state.items() if it is not None and name not in _STAMPS}
     if payload.get("story_type") != "ACTIVE":
         payload.pop("lifecycle", None)
-    if last is None:
-        _check(payload, is_later_version=False)
-        message = Message.create(
+
+    def build() -> Message:
+        if last:
+            return snapshot_after(last, payload | next_stamps(last.story), system, cause)
+        return Message.create(
             "story.context",
             payload | next_stamps(None),
             system=system,
@@ -72,18 +102,23 @@ def snapshot_from_state(
             correlation_id=correlation_id or uuid.uuid5(_STORIES, story_id),
             topic=topic,
         )
-    else:
-        story = last.story
-        if story is None or story.get("story_id") != story_id:
-            raise InvalidMessage("the last message is no snapshot of this story: give its own")
-        _check(payload, is_later_version=not last.envelope["som_version"].startswith("1.0."))
+
+    version = last.envelope["som_version"] if last else "1.0.0"
+    try:
+        _check(payload, is_later_version=not version.startswith("1.0."))
+    except InvalidMessage:
+        # The validator also names the rule and the path.
+        if validate:
+            check_built(build())
+        raise
+    if last:
         _follow(last.payload, payload)
-        message = snapshot_after(last, payload | next_stamps(story), system, cause)
-        if _is_same_state(last.payload, message.payload):
-            return None
-    if len(message.body) > _MOST_BYTES:
+    message = build()
+    if validate:
+        check_built(message)
+    if len(message.body) > MOST_BYTES:
         raise InvalidMessage(
-            f"the snapshot has {len(message.body)} bytes, and a bus takes at most {_MOST_BYTES}:"
+            f"the snapshot has {len(message.body)} bytes, and a bus takes at most {MOST_BYTES}:"
             " put references into it, not content"
         )
     return message
@@ -91,9 +126,37 @@ def snapshot_from_state(
 
 def story_id_of(state: object) -> str:
     story_id = state.get("story_id") if isinstance(state, Mapping) else None
-    if not isinstance(story_id, str):
-        raise InvalidMessage("the state must be a mapping whose story_id is a string")
-    return story_id
+    if not isinstance(story_id, str | uuid.UUID):
+        raise InvalidMessage("the state must be a mapping whose story_id is a string or a UUID")
+    return _id_text(story_id)
+
+
+def removed_entries(story: _Members, state: Mapping[str, Any]) -> list[str]:
+    """Names the gates, flags and assets of a snapshot's payload that the state lacks."""
+
+    def entries(members: Mapping[str, Any], name: str) -> list[Mapping[str, Any]]:
+        found = members.get(name)
+        is_list = isinstance(found, list | tuple)
+        return [it for it in found or () if isinstance(it, Mapping)] if is_list else []
+
+    removed = []
+    for kind, name in _WATCHED_LISTS.items():
+        kept = {_id_text(it.get(f"{kind}_id")) for it in entries(state, name)}
+        for entry in entries(story, name):
+            entry_id = _id_text(entry.get(f"{kind}_id"))
+            if entry_id not in kept and entry.get("status") != "INVALIDATED":
+                removed.append(f"the {kind} {quoted(entry_id)}")
+    return removed
+
+
+def quoted(text: str) -> str:
+    """An id for a log."""
+    return json.dumps(text[:200], ensure_ascii=False)
+
+
+def _id_text(value: object) -> str:
+    """An id as JSON has it. `str` would give the name of an enumeration's member."""
+    return value if isinstance(value, str) else str(value)
 
 
 def _check(payload: _Members, *, is_later_version: bool) -> None:
@@ -123,8 +186,10 @@ def _check(payload: _Members, *, is_later_version: bool) -> None:
 
 
 def _is_asset(asset: object) -> bool:
-    return isinstance(asset, Mapping) and all(
-        isinstance(asset.get(name), str) for name in ("asset_id", "asset_type")
+    return (
+        isinstance(asset, Mapping)
+        and isinstance(asset.get("asset_id"), str | uuid.UUID)
+        and isinstance(asset.get("asset_type"), str)
     )
 
 
@@ -167,11 +232,11 @@ def _asset_types(payload: _Members) -> dict[str, set[str]]:
     """SOM lets an id stand more than once."""
     types: dict[str, set[str]] = {}
     for asset in payload.get("assets", []):
-        types.setdefault(asset["asset_id"], set()).add(asset["asset_type"])
+        types.setdefault(_id_text(asset["asset_id"]), set()).add(asset["asset_type"])
     return types
 
 
-def _is_same_state(one: _Members, other: _Members) -> bool:
+def is_same_state(one: _Members, other: _Members) -> bool:
     stamps = dict.fromkeys(_STAMPS)
     states = [one | stamps, other | stamps]
     # Python takes True for 1, and JSON does not.

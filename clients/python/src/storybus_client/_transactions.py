@@ -1,8 +1,10 @@
 """How the inbox and the story outbox share a connection with the program."""
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from contextvars import ContextVar
+from typing import Any
+from uuid import uuid4
 
 from ._drivers import Database, connected
 from ._runtime import Future, Runtime
@@ -14,9 +16,14 @@ _IS_PROVIDED = (
     "SELECT 1 WHERE to_regclass(?) IS NOT NULL"
     " AND NOT has_schema_privilege(current_schema(), 'CREATE')"
 )
+# A local setting ends with its transaction.
+_NAME_TRANSACTION = (
+    "SELECT set_config('storybus.turn',"
+    " COALESCE(NULLIF(current_setting('storybus.turn', true), ''), ?), true) AS name"
+)
 
 # The connections on which a call runs, and those on which it runs around the present code.
-_in_use: dict[tuple[object, int], Future[None]] = {}
+_in_use: dict[tuple[object, object], Future[None]] = {}
 _enclosing: ContextVar[tuple[Future[None], ...]] = ContextVar("storybus_enclosing", default=())
 
 
@@ -44,11 +51,35 @@ async def joined_or_committed(
                 yield database
 
 
-@asynccontextmanager
-async def exclusive(database: Database) -> AsyncIterator[bool]:
+def exclusive(database: Database) -> AbstractAsyncContextManager[bool]:
     """Lets threads or tasks that share a connection take turns. True inside the own turn."""
-    runtime = database.runtime
-    key, own = (runtime.owner(), id(database.connection)), runtime.future()
+    return _turn(database.runtime, id(database.connection))
+
+
+@asynccontextmanager
+async def exclusive_transaction(database: Database) -> AsyncIterator[None]:
+    """Lets the story outbox's calls in an open transaction take turns, through any adapter."""
+    async with exclusive(database):
+        await database.require_transaction()
+        if not database.is_adapted:
+            yield
+            return
+        async with _turn(database.runtime, await _name_transaction(database)):
+            yield
+
+
+async def _name_transaction(database: Database) -> Any:
+    if database.is_sqlite:
+        # SQLite has one writer, so a call with the write lock never waits for another transaction.
+        await database.query("DELETE FROM storybus_stories WHERE 0")
+        return "sqlite"
+    [row] = await database.query(_NAME_TRANSACTION, str(uuid4()))
+    return row["name"] if isinstance(row, Mapping) else row[0]
+
+
+@asynccontextmanager
+async def _turn(runtime: Runtime, name: object) -> AsyncIterator[bool]:
+    key, own = (runtime.owner(), name), runtime.future()
     if _in_use.get(key) in _enclosing.get():
         yield True
         return

@@ -31,7 +31,7 @@ mod plans;
 pub(crate) mod resends;
 mod state;
 pub(crate) mod step;
-pub(crate) mod story_refusals;
+pub(crate) mod story_tables;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
@@ -58,11 +58,13 @@ pub use evidence::{EvidenceRecord, PartnerResponse};
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
 pub(crate) use place::Own;
 pub use state::State;
+pub use story_tables::Purged;
 
 use crate::message::{Key, Message, Target};
 use address::Address;
 use place::Place;
 use resends::{BusRecord, LostPage};
+use story_tables::{StoryPosition, StoryTable};
 
 /// How long a bus remembers a key: what may have arrived longer ago is resent only with an operator's confirmation, and nothing that is final is
 /// purged earlier.
@@ -347,13 +349,46 @@ impl Outbox {
     /// Deletes what has been delivered or refused for longer than `older`, and at least for [`MEMORY`]: until then a key that comes again is recognised.
     /// It goes in short transactions. How many were deleted.
     pub async fn purge(&self, older: Duration) -> Result<u64, OutboxError> {
+        let purged = self.purge_with_warnings(older).await?;
+        for warning in &purged.warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(purged.messages)
+    }
+
+    /// Like [`purge`](Self::purge), but it returns its warnings instead of logging them.
+    ///
+    /// Both also delete the old snapshots of [saved stories](crate::stories). They keep all refused messages if they may not write
+    /// the refusals into the stories' table.
+    pub async fn purge_with_warnings(&self, older: Duration) -> Result<Purged, OutboxError> {
         let older = older.max(MEMORY);
-        at_desk!(self, conn => story_refusals::keep(conn))?;
-        let mut purged = 0;
-        for state in [State::Delivered, State::Refused] {
+        let mut purged = Purged::default();
+        let mut states: &[State] = &[State::Delivered, State::Refused];
+        for table in at_desk!(self, conn => story_tables::find(conn))? {
+            let name = &table.name;
+            match at_desk!(self, conn => table.keep_refusals(conn)) {
+                Ok(true) => {}
+                Ok(false) | Err(OutboxError::Forbidden(_)) => {
+                    states = &[State::Delivered];
+                    purged.warnings.push(format!(
+                        "refused messages are kept, since this role may not change all rows of {name}: grant it USAGE on \
+                         the schema, and SELECT, UPDATE and DELETE on the table"
+                    ));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            }
+            match self.delete_old_snapshots(&table).await {
+                Err(OutboxError::Forbidden(_)) => purged.warnings.push(format!(
+                    "old snapshots are kept, since this role may not delete from {name}: grant it DELETE"
+                )),
+                result => result?,
+            }
+        }
+        for &state in states {
             loop {
                 let now = at_desk!(self, conn => operator::purge(conn, state, older, self.offset()))?;
-                purged += now;
+                purged.messages += now;
                 if now < operator::purged_at_once() {
                     break;
                 }
@@ -361,6 +396,14 @@ impl Outbox {
         }
         at_desk!(self, conn => resends::purge_epochs(conn))?;
         Ok(purged)
+    }
+
+    async fn delete_old_snapshots(&self, table: &StoryTable) -> Result<(), OutboxError> {
+        let mut after = StoryPosition::default();
+        while let Some(last) = at_desk!(self, conn => table.delete_old_snapshots(conn, &after))? {
+            after = last;
+        }
+        Ok(())
     }
 
     /// Ends the connection in good order.

@@ -4,14 +4,24 @@ use crate::envelope::InvalidEnvelope;
 use crate::message::Invalid;
 use crate::outbox::{EnqueueError, Trouble};
 
-/// Nothing was enqueued. After [`Invalid`](Self::Invalid) and [`Conflict`](Self::Conflict) the
-/// transaction can go on.
+/// Nothing was enqueued. After [`Invalid`](Self::Invalid), [`Violation`](Self::Violation) and
+/// [`Conflict`](Self::Conflict) the transaction can go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SaveError {
     /// The state or the message cannot be used. The text names the member.
     #[error("{0}")]
     Invalid(String),
+    /// Validation has found that a bus would refuse the message.
+    #[error("{rule}{}{path}: {text}", if path.is_empty() { "" } else { " at " })]
+    Violation {
+        /// The id of the rule.
+        rule: String,
+        /// The JSON Pointer to the member, or empty for the whole message.
+        path: String,
+        /// What is wrong.
+        text: String,
+    },
     /// The story's order forbids this.
     #[error("{text}")]
     Conflict {

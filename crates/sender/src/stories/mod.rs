@@ -22,6 +22,9 @@
 mod error;
 mod rows;
 mod state;
+mod status;
+#[cfg(feature = "validate")]
+mod validate;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -29,43 +32,46 @@ use storybus_protocol::rule;
 
 pub use error::SaveError;
 pub use state::{SaveOptions, snapshot_from_state};
+pub use status::{ProblemKind, SaveStatus, StoryProblem};
+#[cfg(feature = "validate")]
+pub use validate::validate;
 
 use crate::envelope::{Built, Draft};
 use crate::message::Target;
 use crate::outbox::{Conn, State, enqueue};
 use crate::ports::{SystemClock, SystemRandom};
-use rows::{LOCK_ROW, SaveOutcome, StoryRows};
-use state::{HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState};
-
-/// What has become of a story's last save.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SaveStatus {
-    /// The state of its message in the outbox.
-    pub state: State,
-    /// Its envelope.
-    pub snapshot: Vec<u8>,
-    /// Why it is not delivered: the id of a rule.
-    pub rule: Option<String>,
-    /// The same as a text for people.
-    pub detail: Option<String>,
-}
+use rows::{EVENT_ROW, Origin, SaveOutcome, SavedSnapshot, StoryRows};
+use state::{HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState, Validator, quoted};
 
 /// Turns a story's present state into its next snapshot, in the program's own transaction.
 ///
 /// Each `conn` is a connection or a transaction (`&mut *tx`), as for [`enqueue`]. Only
-/// [`create_table`](Self::create_table) and [`status`](Self::status) work outside of a transaction.
+/// [`create_table`](Self::create_table), [`status`](Self::status) and [`problems`](Self::problems) work
+/// outside of a transaction.
 #[derive(Debug, Clone)]
 pub struct StoryOutbox {
     target: Target,
     system: Value,
+    validator: Option<Validator>,
 }
 
 impl StoryOutbox {
     /// `system` is the `originating_system` of each message, with `system_id` and `system_type`.
     #[must_use]
     pub fn new(target: Target, system: Value) -> Self {
-        Self { target, system }
+        Self {
+            target,
+            system,
+            validator: None,
+        }
+    }
+
+    /// Checks each snapshot and event with [`validate()`] before it is enqueued.
+    #[cfg(feature = "validate")]
+    #[must_use]
+    pub fn with_validation(mut self) -> Self {
+        self.validator = Some(validate);
+        self
     }
 
     /// Creates the table if it is missing.
@@ -73,7 +79,8 @@ impl StoryOutbox {
         rows::create_table(conn.into()).await
     }
 
-    /// Enqueues the story's next snapshot and returns it, or `None` if nothing has changed.
+    /// Enqueues the story's next snapshot and returns it, or `None` if nothing has changed. After a
+    /// refusal it always enqueues one.
     ///
     /// `state` is the payload of a `story.context` without `sequence_number` and `updated_at`.
     pub async fn save<'c>(
@@ -96,14 +103,29 @@ impl StoryOutbox {
         let mut rows = StoryRows::new(conn.reborrow(), &self.target, state.story_id());
         rows.lock().await?;
         let mut base = rows.last().await?;
+        let needs_successor = base.as_ref().is_some_and(SavedSnapshot::needs_successor);
         let refused = base.take_if(|last| last.outcome == SaveOutcome::Known(State::Refused));
         if let Some(refused) = &refused {
             base = rows.last_unrefused().await?;
             // Events may have joined a story whose first snapshot was refused.
             options.correlation_id = Some(refused.snapshot.correlation_id.clone());
+            options
+                .topic
+                .get_or_insert_with(|| refused.snapshot.topic.clone());
         }
+        let adopted = base.as_ref().filter(|base| base.origin != Origin::Saved);
+        let removed = adopted
+            .map(|base| state.removed_from(&base.snapshot))
+            .unwrap_or_default();
         let last = base.as_ref().map(|base| &base.snapshot);
-        let next = state.into_snapshot(last, &self.system, &options, &SystemClock, &SystemRandom)?;
+        let next = state.into_snapshot(
+            last,
+            &self.system,
+            &options,
+            self.validator,
+            &SystemClock,
+            &SystemRandom,
+        )?;
         let last_number = last.map(ParsedSnapshot::number).transpose()?;
         if refused.is_some() {
             rows.delete(last_number.map_or(0, |it| it + 1)..=HIGHEST_NUMBER)
@@ -111,17 +133,29 @@ impl StoryOutbox {
         }
         let last_number = last_number.unwrap_or_default();
         if let Some(base) = &base
-            && base.outcome != SaveOutcome::InDoubt
+            && !needs_successor
             && base.snapshot.has_state_of(&next)?
         {
             return Ok(None);
         }
-        let is_delivered = base.is_some_and(|base| base.outcome == SaveOutcome::Known(State::Delivered));
+        let is_delivered = base
+            .as_ref()
+            .is_some_and(|base| base.outcome == SaveOutcome::Known(State::Delivered));
         let first_kept = if is_delivered { last_number } else { 0 };
         let message = next.clone().into_message(self.target.clone())?;
         rows.insert(last_number + 1, message.key.as_str(), &next.bytes, first_kept)
             .await?;
         enqueue(rows.conn, &message).await?;
+        if let Some(last) = last
+            && !removed.is_empty()
+        {
+            tracing::warn!(
+                "the save removes {} from the adopted story {}: a save replaces the whole story, so merge the \
+                 other system's parts into your state",
+                removed.join(", "),
+                quoted(last.story_id())
+            );
+        }
         Ok(Some(next))
     }
 
@@ -149,7 +183,12 @@ impl StoryOutbox {
             .originating_system(&self.system)
             .correlation_id(last.snapshot.correlation_id)
             .build(&SystemClock, &SystemRandom)?;
-        enqueue(rows.conn, &built.clone().into_message(self.target.clone())?).await?;
+        if let Some(validate) = self.validator {
+            validate(&built.bytes)?;
+        }
+        let message = built.clone().into_message(self.target.clone())?;
+        enqueue(rows.conn.reborrow(), &message).await?;
+        rows.note_event(message.key.as_str()).await?;
         Ok(built)
     }
 
@@ -159,15 +198,13 @@ impl StoryOutbox {
         conn: impl Into<Conn<'c>>,
         story_id: &str,
     ) -> Result<Option<SaveStatus>, SaveError> {
-        let mut conn = conn.into();
-        // Otherwise the query would commit a transaction that the caller has begun by a statement.
-        #[cfg(feature = "postgres")]
-        if let Some(mut own) = conn.begin_if_outside().await? {
-            let status = self.read_status(Conn::from(&mut *own), story_id).await;
-            own.rollback().await?;
-            return status;
-        }
-        self.read_status(conn.reborrow(), story_id).await
+        status::status(conn.into(), &self.target, story_id).await
+    }
+
+    /// Lists each story's last save and last event, if it is refused, is parked, or waits for a parked
+    /// message.
+    pub async fn problems<'c>(&self, conn: impl Into<Conn<'c>>) -> Result<Vec<StoryProblem>, SaveError> {
+        status::problems(conn.into(), &self.target).await
     }
 
     /// Continues a story from the envelope of the bus's last snapshot. False if the table is as far
@@ -183,9 +220,14 @@ impl StoryOutbox {
         {
             return Ok(false);
         }
+        let origin = match rows.last().await? {
+            Some(last) if last.outcome != SaveOutcome::Known(State::Delivered) || last.needs_successor() => {
+                Origin::AdoptedOverUndelivered
+            }
+            _ => Origin::Adopted,
+        };
         rows.delete(0..=HIGHEST_NUMBER).await?;
-        rows.insert(number, &snapshot.message_id.to_string(), envelope, 0)
-            .await?;
+        rows.insert_adopted(&snapshot, envelope, origin).await?;
         Ok(true)
     }
 
@@ -195,23 +237,7 @@ impl StoryOutbox {
         let mut rows = StoryRows::new(conn.reborrow(), &self.target, story_id);
         rows.lock().await?;
         let is_known = rows.last().await?.is_some();
-        rows.delete(LOCK_ROW..=HIGHEST_NUMBER).await?;
+        rows.delete(EVENT_ROW..=HIGHEST_NUMBER).await?;
         Ok(is_known)
-    }
-
-    async fn read_status(&self, conn: Conn<'_>, story_id: &str) -> Result<Option<SaveStatus>, SaveError> {
-        let Some(last) = StoryRows::new(conn, &self.target, story_id).last().await? else {
-            return Ok(None);
-        };
-        let state = match last.outcome {
-            SaveOutcome::Known(state) => state,
-            SaveOutcome::InDoubt => State::Refused,
-        };
-        Ok(Some(SaveStatus {
-            state,
-            snapshot: last.envelope,
-            rule: last.rule.filter(|_| state != State::Delivered),
-            detail: last.detail.filter(|_| state != State::Delivered),
-        }))
     }
 }

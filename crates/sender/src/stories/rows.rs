@@ -2,6 +2,9 @@
 //!
 //! It has a story's last delivered snapshot, and each later save. A new snapshot follows the newest of
 //! them that the bus may have. So a refused one demands nothing of the next.
+//!
+//! The row of an adopted snapshot has `delivered` as its `refusal`. If it has replaced an undelivered
+//! save, its `refusal_detail` says so.
 
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
@@ -11,11 +14,13 @@ use super::state::ParsedSnapshot;
 use crate::keys::story_key;
 use crate::message::Target;
 use crate::outbox::extension::{Arg, Sql};
-use crate::outbox::story_refusals::OUTCOME;
+use crate::outbox::story_tables::OUTCOME;
 use crate::outbox::{Conn, State};
 
 /// The number of the row that saves lock. It has no snapshot.
-pub(super) const LOCK_ROW: i64 = -1;
+const LOCK_ROW: i64 = -1;
+/// The number of the row with the id of the story's last event. It has no snapshot either.
+pub(super) const EVENT_ROW: i64 = -2;
 
 macro_rules! create {
     () => {
@@ -53,6 +58,19 @@ static DELETE_AND_INSERT: LazyLock<Sql> = LazyLock::new(|| {
 const INSERT_ROW: &str =
     "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot)
     VALUES ($1, $2, $3, $4, $5)";
+static ADOPT: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(
+        "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id, snapshot, refusal,
+            refusal_detail) VALUES ($1, $2, $3, $4, $5, 'delivered', NULLIF($6, ''))",
+    )
+});
+static NOTE_EVENT: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::new(&format!(
+        "INSERT INTO storybus_stories (target, story_id, sequence_number, message_id)
+         VALUES ($1, $2, {EVENT_ROW}, $3) ON CONFLICT (target, story_id, sequence_number) DO UPDATE
+         SET message_id = excluded.message_id, refusal = NULL, refusal_rule = NULL, refusal_detail = NULL"
+    ))
+});
 static DELETE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(
         "DELETE FROM storybus_stories WHERE target = $1 AND story_id = $2 AND sequence_number BETWEEN $3 AND $4",
@@ -61,8 +79,7 @@ static DELETE: LazyLock<Sql> = LazyLock::new(|| {
 
 fn newest_save(condition: &str) -> Sql {
     Sql::new(&format!(
-        "SELECT s.snapshot, {OUTCOME}, COALESCE(o.last_rule, s.refusal_rule),
-            COALESCE(o.last_detail, s.refusal_detail)
+        "SELECT s.snapshot, {OUTCOME}, s.refusal, s.refusal_detail
          FROM storybus_stories AS s LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id
          WHERE s.target = $1 AND s.story_id = $2 AND s.sequence_number >= 0 {condition}
          ORDER BY s.sequence_number DESC LIMIT 1"
@@ -82,12 +99,36 @@ pub(super) enum SaveOutcome {
     InDoubt,
 }
 
+impl SaveOutcome {
+    pub(super) fn parse(outcome: &str) -> Self {
+        State::parse(outcome).map_or(Self::InDoubt, Self::Known)
+    }
+}
+
+/// How a snapshot came into the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Saved,
+    Adopted,
+    /// It was adopted in place of a save that the bus has refused, or may still refuse.
+    AdoptedOverUndelivered,
+}
+
 pub(super) struct SavedSnapshot {
-    pub(super) envelope: Vec<u8>,
     pub(super) snapshot: ParsedSnapshot,
     pub(super) outcome: SaveOutcome,
-    pub(super) rule: Option<String>,
-    pub(super) detail: Option<String>,
+    pub(super) origin: Origin,
+}
+
+impl SavedSnapshot {
+    /// Whether the next save sends even an unchanged state. The bus warns of a refusal until it accepts
+    /// a snapshot.
+    pub(super) fn needs_successor(&self) -> bool {
+        matches!(
+            self.outcome,
+            SaveOutcome::Known(State::Refused) | SaveOutcome::InDoubt
+        ) || self.origin == Origin::AdoptedOverUndelivered
+    }
 }
 
 /// The rows of one story.
@@ -141,6 +182,32 @@ impl<'a> StoryRows<'a> {
         self.change(&INSERT, &row).await
     }
 
+    /// Adds the bus's snapshot to a story without saves.
+    pub(super) async fn insert_adopted(
+        &mut self,
+        snapshot: &ParsedSnapshot,
+        envelope: &[u8],
+        origin: Origin,
+    ) -> Result<(), SaveError> {
+        let text = str::from_utf8(envelope).map_err(|_| invalid("the message is not UTF-8"))?;
+        let detail = match origin {
+            Origin::AdoptedOverUndelivered => "it has replaced an undelivered save",
+            Origin::Adopted | Origin::Saved => "",
+        };
+        let id = snapshot.message_id.to_string();
+        let row = [
+            Arg::Int(snapshot.number()?),
+            Arg::Text(&id),
+            Arg::Text(text),
+            Arg::Text(detail),
+        ];
+        self.change(&ADOPT, &row).await
+    }
+
+    pub(super) async fn note_event(&mut self, message_id: &str) -> Result<(), SaveError> {
+        self.change(&NOTE_EVENT, &[Arg::Text(message_id)]).await
+    }
+
     pub(super) async fn delete(&mut self, numbers: RangeInclusive<i64>) -> Result<(), SaveError> {
         self.change(&DELETE, &[Arg::Int(*numbers.start()), Arg::Int(*numbers.end())])
             .await
@@ -170,13 +237,15 @@ impl<'a> StoryRows<'a> {
         let Some(row) = self.conn.row(sql, &key).await? else {
             return Ok(None);
         };
-        let envelope = row.text(0)?.into_bytes();
+        let origin = match (row.text_or_null(2)?.as_deref(), row.text_or_null(3)?) {
+            (Some("delivered"), Some(_)) => Origin::AdoptedOverUndelivered,
+            (Some("delivered"), None) => Origin::Adopted,
+            _ => Origin::Saved,
+        };
         Ok(Some(SavedSnapshot {
-            snapshot: ParsedSnapshot::parse(&envelope)?,
-            envelope,
-            outcome: State::parse(&row.text(1)?).map_or(SaveOutcome::InDoubt, SaveOutcome::Known),
-            rule: row.text_or_null(2)?,
-            detail: row.text_or_null(3)?,
+            snapshot: ParsedSnapshot::parse(row.text(0)?.as_bytes())?,
+            outcome: SaveOutcome::parse(&row.text(1)?),
+            origin,
         }))
     }
 }

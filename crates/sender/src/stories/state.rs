@@ -3,7 +3,7 @@
 //! The last snapshot may be pending and invalid. So the next one copies nothing from it that the bus
 //! could refuse, and is acceptable whether or not the bus takes the last one.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,16 @@ const ASSET_TYPES: [&str; 17] = [
     "CUSTOM",
 ];
 
+/// The lists whose entries an adopted story must not lose unnoticed: what an entry is, its list, its id.
+const WATCHED_LISTS: [(&str, &str, &str); 3] = [
+    ("gate", "editorial_gates", "gate_id"),
+    ("flag", "compliance", "flag_id"),
+    ("asset", "assets", "asset_id"),
+];
+
 type Members = Map<String, Value>;
+/// Checks an envelope as a bus does.
+pub(super) type Validator = fn(&[u8]) -> Result<(), SaveError>;
 
 /// What a snapshot's envelope has besides the defaults.
 #[derive(Debug, Clone, Default)]
@@ -78,7 +87,7 @@ pub fn snapshot_from_state(
 ) -> Result<Option<Built>, SaveError> {
     let last = last.map(ParsedSnapshot::parse).transpose()?;
     let state = StoryState::from_serializable(state)?;
-    let next = state.into_snapshot(last.as_ref(), system, options, clock, random)?;
+    let next = state.into_snapshot(last.as_ref(), system, options, None, clock, random)?;
     match last {
         Some(last) if last.has_state_of(&next)? => Ok(None),
         _ => Ok(Some(next)),
@@ -92,7 +101,7 @@ pub(super) struct ParsedSnapshot {
     pub(super) correlation_id: String,
     som_version: String,
     message_type: String,
-    topic: String,
+    pub(super) topic: String,
     payload: Members,
 }
 
@@ -144,26 +153,11 @@ impl StoryState {
             return Err(invalid("the state must be an object whose story_id is a string"));
         };
         members.retain(|name, value| !value.is_null() && !STAMPS.contains(&name.as_str()));
-        for name in REQUIRED {
-            if !members.get(name).is_some_and(Value::is_string) {
-                return Err(invalid(format!(
-                    "{name} must be a string: give the story's whole state"
-                )));
-            }
+        if !members.get("story_id").is_some_and(Value::is_string) {
+            return Err(invalid("story_id must be a string: give the story's whole state"));
         }
         if text(&members, "story_type") != "ACTIVE" {
             members.remove("lifecycle");
-        } else if !members.contains_key("lifecycle") {
-            return Err(invalid(
-                "an ACTIVE story needs lifecycle, with phase and phase_entered_at",
-            ));
-        }
-        let is_asset = |it: &Value| it["asset_id"].is_string() && it["asset_type"].is_string();
-        let are_assets = |it: &Value| it.as_array().is_some_and(|assets| assets.iter().all(is_asset));
-        if !members.get("assets").is_none_or(are_assets) {
-            return Err(invalid(
-                "assets must be a list, with asset_id and asset_type as strings",
-            ));
         }
         Ok(Self(members))
     }
@@ -172,7 +166,52 @@ impl StoryState {
         text(&self.0, "story_id")
     }
 
+    /// Names the gates, flags and assets of a snapshot that this state lacks.
+    pub(super) fn removed_from(&self, last: &ParsedSnapshot) -> Vec<String> {
+        let mut removed = Vec::new();
+        for (kind, list, id) in WATCHED_LISTS {
+            let kept: HashSet<_> = entries(&self.0, list).filter_map(|it| it[id].as_str()).collect();
+            let valid = entries(&last.payload, list).filter(|it| it["status"] != "INVALIDATED");
+            let lost = valid
+                .filter_map(|it| it[id].as_str())
+                .filter(|it| !kept.contains(it));
+            removed.extend(lost.map(|it| format!("the {kind} {}", quoted(it))));
+        }
+        removed
+    }
+
     pub(super) fn into_snapshot(
+        mut self,
+        last: Option<&ParsedSnapshot>,
+        system: &Value,
+        options: &SaveOptions,
+        validator: Option<Validator>,
+        clock: &dyn Clock,
+        random: &dyn Random,
+    ) -> Result<Built, SaveError> {
+        if last.is_some_and(|last| last.story_id() != self.story_id()) {
+            return Err(invalid(
+                "the last message is no snapshot of this story: give its own",
+            ));
+        }
+        if let Err(error) = self.check(last) {
+            // The validator also names the rule and the path.
+            if let Some(validate) = validator {
+                validate(&self.build(last, system, options, clock, random)?.bytes)?;
+            }
+            return Err(error);
+        }
+        if let Some(last) = last {
+            self.follow(&last.payload)?;
+        }
+        let built = self.build(last, system, options, clock, random)?;
+        if let Some(validate) = validator {
+            validate(&built.bytes)?;
+        }
+        Ok(built)
+    }
+
+    fn build(
         mut self,
         last: Option<&ParsedSnapshot>,
         system: &Value,
@@ -180,20 +219,11 @@ impl StoryState {
         clock: &dyn Clock,
         random: &dyn Random,
     ) -> Result<Built, SaveError> {
-        if last.is_none_or(|last| last.som_version.starts_with("1.0.")) {
-            self.check_names()?;
-        }
         let now = Millis::default().plus(clock.since_epoch());
         let mut number = 1;
         let mut time = now.to_rfc3339();
         let mut draft = Draft::new(SNAPSHOT_TYPE).originating_system(system);
         if let Some(last) = last {
-            if last.story_id() != self.story_id() {
-                return Err(invalid(
-                    "the last message is no snapshot of this story: give its own",
-                ));
-            }
-            self.follow(&last.payload)?;
             number = last.number()? + 1;
             let last_time = text(&last.payload, "updated_at");
             if ceil_millis(last_time).is_some_and(|it| (now..=now.plus(FAR_FUTURE)).contains(&Millis(it))) {
@@ -215,6 +245,33 @@ impl StoryState {
         self.0.insert("sequence_number".to_owned(), number.into());
         self.0.insert("updated_at".to_owned(), time.into());
         Ok(draft.payload(&self.0).build(clock, random)?)
+    }
+
+    /// Refuses the faults that a later snapshot would have to repeat, and the usual omissions.
+    fn check(&self, last: Option<&ParsedSnapshot>) -> Result<(), SaveError> {
+        for name in REQUIRED {
+            if !self.0.get(name).is_some_and(Value::is_string) {
+                return Err(invalid(format!(
+                    "{name} must be a string: give the story's whole state"
+                )));
+            }
+        }
+        if text(&self.0, "story_type") == "ACTIVE" && !self.0.contains_key("lifecycle") {
+            return Err(invalid(
+                "an ACTIVE story needs lifecycle, with phase and phase_entered_at",
+            ));
+        }
+        let is_asset = |it: &Value| it["asset_id"].is_string() && it["asset_type"].is_string();
+        let are_assets = |it: &Value| it.as_array().is_some_and(|assets| assets.iter().all(is_asset));
+        if !self.0.get("assets").is_none_or(are_assets) {
+            return Err(invalid(
+                "assets must be a list, with asset_id and asset_type as strings",
+            ));
+        }
+        if last.is_none_or(|last| last.som_version.starts_with("1.0.")) {
+            self.check_names()?;
+        }
+        Ok(())
     }
 
     /// Refuses the names that SOM 1.0 lacks, which a later snapshot would have to repeat.
@@ -318,12 +375,17 @@ fn asset_types(payload: &Members) -> HashMap<&str, BTreeSet<&str>> {
 
 /// Each asset's id and type.
 fn assets(payload: &Members) -> impl Iterator<Item = (&str, &str)> {
-    let assets = payload
-        .get("assets")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten();
-    assets.filter_map(|it| it["asset_id"].as_str().zip(it["asset_type"].as_str()))
+    entries(payload, "assets").filter_map(|it| it["asset_id"].as_str().zip(it["asset_type"].as_str()))
+}
+
+fn entries<'a>(payload: &'a Members, list: &str) -> std::slice::Iter<'a, Value> {
+    let entries = payload.get(list).and_then(Value::as_array);
+    entries.map_or(&[][..], Vec::as_slice).iter()
+}
+
+/// An id for a log.
+pub(super) fn quoted(id: &str) -> String {
+    format!("{:?}", id.chars().take(200).collect::<String>())
 }
 
 fn is_asset_type(kind: &str) -> bool {

@@ -21,5 +21,6 @@ mod scale;
 mod send;
 mod sender_refused;
 mod stories;
+mod story_purge;
 mod stuck;
 mod transports;

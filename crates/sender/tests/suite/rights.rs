@@ -23,7 +23,7 @@ on_both! {
 }
 
 /// The database as a role of its own sees it, which may do nothing but connect until it is granted something.
-async fn as_role(db: &Db, role: &str) -> Outbox {
+pub(crate) async fn as_role(db: &Db, role: &str) -> Outbox {
     let mut owner = db.caller().await;
     owner.run(&format!("CREATE ROLE {role} LOGIN PASSWORD 'x'")).await;
     let (_, rest) = db.url.split_once("://").expect("a URL");

@@ -1,13 +1,15 @@
 //! Saves stories. The scenarios also test the libraries for Python and TypeScript.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_protocol::time::Millis;
 use storybus_sender::envelope::{Built, Draft};
 use storybus_sender::ports::{Clock as _, SystemClock, SystemRandom};
-use storybus_sender::stories::{SaveError, SaveOptions, snapshot_from_state};
+use storybus_sender::stories::{ProblemKind, SaveError, SaveOptions, snapshot_from_state, validate};
 use storybus_sender::{StoryOutbox, Target};
+use tracing::instrument::WithSubscriber as _;
 
 use crate::support::{Caller, Db, on_both, target};
 
@@ -31,6 +33,36 @@ fn parsed(envelope: &[u8]) -> Value {
     serde_json::from_slice(envelope).expect("JSON")
 }
 
+#[expect(dead_code, reason = "the example's main")]
+#[path = "../../examples/shared_story.rs"]
+mod shared_story;
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl std::io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.lock().expect("the log").write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The result of the work, and the warnings of the story outbox.
+async fn with_warnings<T>(work: impl Future<Output = T>) -> (T, Vec<String>) {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt()
+        .with_writer(move || writer.clone())
+        .finish();
+    let result = work.with_subscriber(subscriber).await;
+    let text = String::from_utf8(log.0.lock().expect("the log").clone()).expect("text");
+    let own = text.lines().filter(|it| it.contains("storybus_sender::stories"));
+    (result, own.map(str::to_owned).collect())
+}
+
 struct Scenario<'a> {
     db: &'a Db,
     cases: &'a Value,
@@ -50,19 +82,30 @@ impl Scenario<'_> {
     /// Returns the message that the step has enqueued.
     async fn call(&mut self, step: &Value) -> Result<Option<Built>, SaveError> {
         let state = &self.cases["state"];
+        let parked = format!(
+            "SELECT key FROM sender_log WHERE target = '{}' AND state = 'parked'",
+            self.target
+        );
+        let holder = self
+            .caller
+            .texts(&parked)
+            .await
+            .pop()
+            .filter(|_| step["held"] == true);
+        let mut stories = self.stories.clone();
+        if step["validate"] == true {
+            stories = stories.with_validation();
+        }
         let conn = self.caller.conn();
         if let Some(members) = step.get("save") {
             let option = |name| step["options"][name].as_str().map(str::to_owned);
             let mut options = SaveOptions::default();
             options.topic = option("topic");
             options.correlation_id = option("correlation_id");
-            return self
-                .stories
-                .save_with(conn, &merged(state, members), options)
-                .await;
+            return stories.save_with(conn, &merged(state, members), options).await;
         } else if let Some(kind) = step["event"].as_str() {
-            let event = Draft::new(kind).payload(&json!({}));
-            return self.stories.enqueue_event(conn, "harbour", event).await.map(Some);
+            let event = Draft::new(kind).payload(step.get("with").unwrap_or(&json!({})));
+            return stories.enqueue_event(conn, "harbour", event).await.map(Some);
         } else if let Some(members) = step.get("adopt") {
             let mut envelope = self.cases["adopted"].clone();
             envelope["payload"] = merged(&merged(&envelope["payload"], state), members);
@@ -81,6 +124,13 @@ impl Scenario<'_> {
                 .await?
                 .map_or(json!([null, null, null]), |it| {
                     assert_eq!(it.detail.is_some(), it.rule.is_some());
+                    assert_eq!(it.held_by, holder);
+                    if let Some(key) = &holder {
+                        assert_eq!(
+                            it.detail,
+                            Some(format!("it waits for the parked message {key}: why"))
+                        );
+                    }
                     json!([
                         it.state.to_string(),
                         parsed(&it.snapshot)["payload"]["sequence_number"],
@@ -88,6 +138,16 @@ impl Scenario<'_> {
                     ])
                 });
             assert_eq!(found, json!([expected, step["number"], step["rule"]]), "{step}");
+        } else if let Some(expected) = step.get("problems") {
+            let problems = stories.problems(conn).await?.into_iter().map(|it| {
+                let kind = if it.kind == ProblemKind::Save {
+                    "save"
+                } else {
+                    "event"
+                };
+                json!([it.story_id, kind, it.state, it.rule])
+            });
+            assert_eq!(problems.collect::<Value>(), *expected);
         } else if let Some(rows) = step.get("rows") {
             assert_eq!(
                 self.count("storybus_stories", "snapshot IS NOT NULL").await,
@@ -98,8 +158,13 @@ impl Scenario<'_> {
                 let set = self.cases["outcomes"][outcome.as_str().expect("a name")]
                     .as_str()
                     .expect("SQL");
+                let turn = if outcome == "parked and holding" {
+                    "'first'"
+                } else {
+                    "NULL"
+                };
                 let settle = format!(
-                    "UPDATE sender_log SET {set}, turn = NULL, finished_at = 1, last_detail = 'why'
+                    "UPDATE sender_log SET {set}, turn = {turn}, finished_at = 1, last_detail = 'why'
                      WHERE id = (SELECT min(id) FROM sender_log WHERE target = '{}' AND state = 'pending')",
                     self.target
                 );
@@ -117,7 +182,14 @@ impl Scenario<'_> {
         }
         let before = self.count("sender_log", "1 = 1").await;
         self.caller.begin().await;
-        let result = self.call(step).await;
+        let (result, warnings) = with_warnings(self.call(step)).await;
+        match step["warns"].as_str() {
+            Some(text) => assert!(
+                warnings.len() == 1 && warnings[0].contains(text),
+                "{step}: {warnings:?}"
+            ),
+            None => assert!(warnings.is_empty(), "{step}: {warnings:?}"),
+        }
         let enqueued = self.count("sender_log", "1 = 1").await - before;
         assert_eq!(enqueued, i64::from(matches!(result, Ok(Some(_)))), "{step}");
         self.caller
@@ -156,7 +228,11 @@ impl Scenario<'_> {
             }
             Err(error) => {
                 let rule = match &error {
-                    SaveError::Conflict { rule, .. } => rule,
+                    SaveError::Conflict { rule, .. } => *rule,
+                    SaveError::Violation { rule, path, .. } => {
+                        assert_eq!(*path, step["path"], "{step}");
+                        rule
+                    }
                     SaveError::Invalid(_) => "invalid",
                     _ => "another error",
                 };
@@ -201,6 +277,31 @@ on_both! {
         assert!(stories.status(caller.conn(), "harbour").await.expect("read").is_some());
         caller.run("ROLLBACK").await;
         assert_eq!(caller.int("SELECT count(*) FROM storybus_stories").await, 0);
+    }
+
+    async fn the_example_keeps_the_parts_of_another_system(db) {
+        let cases = cases();
+        let stories = StoryOutbox::new(target(), system()).with_validation();
+        let asset = |id| json!({"asset_id": id, "asset_type": "STILL", "status": "READY"});
+        let theirs = json!({
+            "editorial_gates": [{"gate_id": "legal-1", "gate_type": "LEGAL", "status": "PENDING"}],
+            "priority": {"level": "HIGH"},
+            "assets": [asset("photo-1"), asset("ncs-1")],
+        });
+        let mut snapshot = cases["adopted"].clone();
+        snapshot["payload"] = merged(&merged(&snapshot["payload"], &cases["state"]), &theirs);
+        snapshot["payload"]["sequence_number"] = json!(7);
+        let own = merged(&cases["state"], &json!({"headline": "New", "assets": [asset("ncs-1"), asset("ncs-2")]}));
+        let mut caller = db.caller().await;
+        stories.create_table(caller.conn()).await.expect("created");
+        caller.begin().await;
+        let snapshot = snapshot.to_string();
+        let saving = shared_story::save_shared(&stories, caller.conn(), Some(snapshot.as_bytes()), own);
+        let (saved, warnings) = with_warnings(saving).await;
+        let payload = &parsed(&saved.expect("saved").expect("changed").bytes)["payload"];
+        let expected = json!({"headline": "New", "assets": [asset("photo-1"), asset("ncs-1"), asset("ncs-2")]});
+        assert_eq!(merged(&merged(payload, &theirs), &expected), *payload);
+        assert!(warnings.is_empty(), "{warnings:?}");
     }
 
     async fn concurrent_saves_of_a_new_story_get_a_number_each(db) {
@@ -263,6 +364,29 @@ fn the_pure_step_keeps_a_time_that_is_ahead_and_refuses_too_much() {
         ] {
             assert!(matches!(step(&last, members), Err(SaveError::Invalid(_))));
         }
+    }
+}
+
+#[test]
+fn validation_refuses_what_a_bus_cannot_read_or_carry() {
+    let note = merged(
+        &cases()["adopted"],
+        &json!({"message_type": "desk.note", "payload": {"a": 0}}),
+    );
+    let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
+    for (value, expected) in [
+        (nested(126), None),
+        (nested(127), Some("message.too_deep")),
+        (r#"1,"a":2"#.to_owned(), Some("message.duplicate_member")),
+        (r#""\ud83d""#.to_owned(), Some("message.not_json")),
+        (json!("x".repeat(240_000)).to_string(), Some("message.too_large")),
+    ] {
+        let text = note.to_string().replace(r#""a":0"#, &format!(r#""a":{value}"#));
+        let rule = validate(text.as_bytes()).err().map(|it| it.to_string());
+        assert_eq!(
+            rule.as_deref().and_then(|it| it.split([' ', ':']).next()),
+            expected
+        );
     }
 }
 

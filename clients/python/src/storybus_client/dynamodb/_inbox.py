@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any
+from uuid import UUID
 
 from .._errors import ConfigError
 from .._keys import report_outdated, report_skipped_replay, snapshot_version, story_key, uuid_key
@@ -69,6 +70,6 @@ class DynamoInbox:
             return False
         return True
 
-    def reset_story(self, story_id: str) -> bool:
+    def reset_story(self, story_id: str | UUID) -> bool:
         """Takes the story's next snapshot as a first one. False if the story is unknown."""
         return self._table.delete(key(f"story#{story_key(story_id)}", self._consumer))

@@ -99,15 +99,18 @@ pub(super) async fn purge(older_than: Span, outbox: &Outbox, json: bool) -> Resu
         )));
     }
     let purged = outbox
-        .purge(older_than.duration())
+        .purge_with_warnings(older_than.duration())
         .await
         .map_err(|error| failed(outbox, &error))?;
+    for warning in &purged.warnings {
+        output::note(warning);
+    }
     if json {
-        output::value(&json!({"purged": purged}))?;
+        output::value(&json!({"purged": purged.messages}))?;
     } else {
         output::text(&format!(
             "{} deleted\n",
-            output::count(purged, "message", "messages")
+            output::count(purged.messages, "message", "messages")
         ))?;
     }
     Ok(exit::DONE)
