@@ -214,7 +214,8 @@ class Newsroom:
         if story.state:
             self.planning.drain()
             # A restore can have lost the whole story, and its producer may not have been called.
-            if story.producer is self.wire and self.bus.was_restored and not self.bus.knows(story.id):
+            may_be_lost = story.producer is self.wire and self.bus.was_restored
+            if may_be_lost and not self.bus.knows(story.id):
                 self.note("placeholders", story)
                 self.wire.send_again(story.state | {"headline": "To be erased"}, story.topic)
             self.note("erasures", story)

@@ -167,7 +167,7 @@ class Vendor:
 
 
 class Recorder:
-    """A consumer that nothing disturbs, and that reads only at the end: it shows the bus's order."""
+    """An undisturbed consumer that reads only at the end. It shows the order of the bus."""
 
     NAME = "recorder"
 
