@@ -2359,6 +2359,57 @@ Resources:
       TreatMissingData: notBreaching
       AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
 
+  ConsumersWithDeadLetters:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-dead-letters
+      AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive or delete them.
+      Namespace: StoryBus
+      MetricName: ConsumersWithDeadLetters
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      DatapointsToAlarm: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  ConsumersWithNewDeadLetters:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-new-dead-letters
+      AlarmDescription: A message has become a dead letter in the last ten minutes. This fires even while older ones keep `dead-letters` firing.
+      Namespace: StoryBus
+      MetricName: ConsumersWithNewDeadLetters
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 2
+      DatapointsToAlarm: 1
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  ConsumersStalled:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-consumer-stalled
+      AlarmDescription: A message keeps failing, a push endpoint is down or gone, or messages wait for a consumer with a long visibility timeout. `storybus status` and the log of `setup` name the consumer.
+      Namespace: StoryBus
+      MetricName: ConsumersStalled
+      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 3
+      DatapointsToAlarm: 2
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
   JobsStuck:
     Type: AWS::CloudWatch::Alarm
     Properties:

@@ -60,7 +60,7 @@ def megabytes(pid: int) -> float:
     return int(status.partition("RssAnon:")[2].split()[0]) / 1000
 
 
-def fill(producer: Client, example: str, stories: int) -> None:
+def fill(producer: Client, example: str, stories: int, prefix: str = "s") -> None:
     """Publishes one snapshot of each story."""
     message = json.loads(example)
     for first in range(0, stories, BATCH):
@@ -68,7 +68,7 @@ def fill(producer: Client, example: str, stories: int) -> None:
         for n in range(first, min(first + BATCH, stories)):
             message |= {"message_id": str(uuid.uuid4()), "correlation_id": str(uuid.uuid4())}
             notes = {"com.example.notes": os.urandom(500).hex()}
-            message["payload"] |= {"story_id": f"s{n}", "extensions": notes}
+            message["payload"] |= {"story_id": f"{prefix}{n}", "extensions": notes}
             lines.append(json.dumps(message))
         results = producer.call("POST", "jwt/messages:batch", "\n".join(lines))["results"]
         if any(result["status"] != 202 for result in results):

@@ -17,7 +17,8 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     RedrivePreview Registration ReplayPreview RuleCounts RulePath Secret Story StoryMessage
     StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
     NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory
-    StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder"""
+    StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder ArchivedMessage
+    DeadLetterOrder"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {
     **{name: name for name in SAME_NAME.split()},
@@ -33,6 +34,7 @@ NAMES = {
 PAGED_LISTS = {
     **{f"{name}List": (f"{name.lower()}s", name) for name in [*SETTINGS, "Job"]},
     "ActivityList": ("activity", "Activity"),
+    "ArchivedMessageList": ("messages", "ArchivedMessage"),
     "AuditList": ("entries", "AuditEntry"),
     "DeadLetterGroupList": ("groups", "DeadLetterGroup"),
     "DeadLetterList": ("messages", "DeadLetter"),
@@ -148,6 +150,10 @@ def generate(types: Json) -> Json:
             members["next"] = {"description": "Present if there may be more.", "type": "string"}
         add(name, source, {"type": "object", "required": [member], "properties": members})
 
+    schemas["ArchivedMessageList"]["properties"]["incomplete"] = {
+        "description": "Present if the page leaves out messages that are damaged or were trimmed.",
+        "type": "boolean",
+    }
     # One class reads every kind of job.
     job, erasure = schemas["Job"], convert(types, types["Erasure"], "Erasure")
     job["properties"] = erasure["properties"] | job["properties"]

@@ -1,6 +1,7 @@
 """What the bus assumes about AWS without a record of the real service."""
 
 import contextlib
+import functools
 import json
 import time
 import urllib.error
@@ -28,6 +29,16 @@ def wait_for_metric(sandbox: Sandbox, namespace: str, metric: str, **dimensions:
         return any(point["Sum"] for point in answer["Datapoints"])
 
     wait_for(f"the metric {metric}", is_counted, 20 if sandbox.endpoint else 900)
+
+
+def wait_for_alarm_metric(sandbox: Sandbox, metric: str) -> None:
+    wait_for_metric(sandbox, "StoryBus", metric, Deployment=sandbox.name, Function="setup")
+
+
+def sweep(sandbox: Sandbox) -> None:
+    function, event = f"{sandbox.name}-setup", b'{"sweep": true}'
+    answer = sandbox.aws("lambda").invoke(FunctionName=function, Payload=event)
+    check("FunctionError" not in answer, answer["Payload"].read().decode())
 
 
 def trial_queue(sandbox: Sandbox) -> str:
@@ -116,11 +127,85 @@ def push(sandbox: Sandbox) -> None:
     workspace.operator.call("DELETE", workspace.consumer_path)
 
 
+def push_concurrency(sandbox: Sandbox) -> str:
+    """Lambda changes a consumer's instances, and the bus knows how many it has granted."""
+    workspace = TrialWorkspace(sandbox, push_url=f"{sandbox.base_url}no-such-route")
+
+    def granted(wanted: int) -> int:
+        limit = workspace.health()["push"].get("concurrency_limit")
+        return int(limit["granted"]) if limit else wanted
+
+    def is_applied(wanted: int) -> bool:
+        listed = sandbox.aws("lambda").list_event_source_mappings(
+            FunctionName=f"{sandbox.name}-push"
+        )
+        own = [m for m in listed["EventSourceMappings"] if workspace.consumer.id in str(m)]
+        if [mapping["State"] for mapping in own] != ["Enabled"]:
+            return False
+        if own[0]["ScalingConfig"]["MaximumConcurrency"] == granted(wanted):
+            return True
+        # Lambda was busy with the change before.
+        sweep(sandbox)
+        return False
+
+    for wanted in (3, 16):
+        workspace.operator.call("PATCH", workspace.consumer_path, {"push_concurrency": wanted})
+        wait_for(f"the mapping for {wanted}", functools.partial(is_applied, wanted), 600)
+    instances = granted(16)
+    workspace.operator.call("DELETE", workspace.consumer_path)
+    limits = sandbox.aws("lambda").get_account_settings()["AccountLimit"]
+    fits = limits["UnreservedConcurrentExecutions"] // 5 >= 16 + 5
+    is_chosen = sandbox.parameters.get("PushConcurrency", "0") != "0"
+    check(instances == 16 or is_chosen or not fits, "the bus cannot read the account's limits")
+    return f"it granted {instances} of 16"
+
+
+def failing_push(sandbox: Sandbox) -> str:
+    """A push that keeps failing gets a hint, and reaches the metric of `consumer-stalled`."""
+    workspace = TrialWorkspace(sandbox, push_url=f"{sandbox.base_url}no-such-route")
+    workspace.publish()
+    began = time.monotonic()
+    wait_for("the hint", lambda: "push_stalled" in workspace.health()["problems"], 600)
+    sweep(sandbox)
+    wait_for_alarm_metric(sandbox, "ConsumersStalled")
+    # The emulator measures no ages.
+    if not sandbox.endpoint:
+        wait_for("six minutes", lambda: time.monotonic() - began >= 360, 400)
+    age = workspace.health()["queue"].get("oldest_age_seconds")
+    workspace.operator.call("DELETE", workspace.consumer_path)
+    check(sandbox.endpoint or age is not None, "the bus cannot read the age from CloudWatch")
+    measured = "no age" if age is None else f"an age of {age} s"
+    return f"after {time.monotonic() - began:.0f} s of failures, CloudWatch had {measured}"
+
+
+def freed_story(sandbox: Sandbox) -> None:
+    """A message that is given up frees its story, and reaches the metric of `dead-letters`."""
+    workspace = TrialWorkspace(sandbox)
+    workspace.publish()
+    failing = wait_for("the message", workspace.receive)
+    message_id = failing[0]["envelope"]["message_id"]
+    workspace.publish()
+    workspace.consumer.call("POST", f"/messages/{message_id}/dead-letter")
+    workspace.settle("nack", failing)
+    later = wait_for("the next message", workspace.receive)
+    check(later[0]["envelope"]["message_id"] != message_id, "the message came again")
+    sweep(sandbox)
+    wait_for_alarm_metric(sandbox, "ConsumersWithDeadLetters")
+
+
+def refused_kill(sandbox: Sandbox) -> None:
+    """The log line of a refused kill reaches the activity, and marks its story."""
+    workspace = TrialWorkspace(sandbox)
+    workspace.publish_snapshot(1)
+    with contextlib.suppress(StepError):
+        workspace.publish_snapshot(2, story_type="KILLED", no_such_member=True)
+    marked = f"{workspace.path}/stories?mark=kill_refused"
+    wait_for("the story's mark", lambda: workspace.operator.call("GET", marked)["stories"], 600)
+
+
 def probe(sandbox: Sandbox) -> None:
     """A sweep succeeds, and its probe reaches the metric of the alarm `stopped`."""
-    function, event = f"{sandbox.name}-setup", b'{"sweep": true}'
-    answer = sandbox.aws("lambda").invoke(FunctionName=function, Payload=event)
-    check("FunctionError" not in answer, answer["Payload"].read().decode())
+    sweep(sandbox)
     wait_for_metric(sandbox, "StoryBus", "Probes", Deployment=sandbox.name, Function="archive")
 
 
@@ -226,5 +311,6 @@ def deletion_policies(sandbox: Sandbox) -> None:
 
 ALL = (
     *(challenge, first_message, dead_letter, filters, push, probe),
+    *(push_concurrency, failing_push, freed_story, refused_kill),
     *(drop_metric, closed_topic, key_removal, own_key, protected_keys, deletion_policies),
 )

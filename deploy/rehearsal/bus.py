@@ -52,6 +52,7 @@ class TrialWorkspace:
     def __init__(self, sandbox: Sandbox, **settings: object) -> None:
         self.story, self.operator = str(uuid.uuid4()), operator(sandbox)
         tenant = self.operator.call("POST", "", {"name": self.story})["tenant"]
+        self.path = f"/{tenant}"
         grants = {"name": "producer", "system_ids": [self.story], "message_types": ["*"]}
         producer = self.operator.call("POST", f"/{tenant}/producers", grants)
         self.producer = BusClient(sandbox, producer, "jwt/messages")
@@ -59,8 +60,8 @@ class TrialWorkspace:
         self.consumer_path = f"/{tenant}/consumers/{consumer['client_id']}"
         self.consumer = BusClient(sandbox, consumer, f"tenants{self.consumer_path}")
 
-    def publish(self, topic: str = "som.rehearsal") -> None:
-        envelope = {
+    def envelope(self, topic: str = "som.rehearsal") -> Json:
+        return {
             "som_version": "1.0.0",
             "message_id": str(uuid.uuid4()),
             "correlation_id": self.story,
@@ -70,7 +71,22 @@ class TrialWorkspace:
             "originating_system": {"system_id": self.story, "system_type": "ncs"},
             "payload": {},
         }
-        self.producer.call("POST", "", envelope)
+
+    def publish(self, topic: str = "som.rehearsal") -> None:
+        self.producer.call("POST", "", self.envelope(topic))
+
+    def publish_snapshot(self, number: int, **members: object) -> None:
+        payload = {
+            **dict.fromkeys(("story_id", "slug", "headline"), self.story),
+            "story_type": "PLANNED",
+            "sequence_number": number,
+            "updated_at": "2026-01-01T00:00:00Z",
+        }
+        snapshot = {"message_type": "story.context", "payload": payload | members}
+        self.producer.call("POST", "", self.envelope("som.story.context") | snapshot)
+
+    def health(self) -> Json:
+        return dict(self.consumer.call("GET", "/health"))
 
     def receive(self, query: str = "wait=1") -> list[Json]:
         return list(self.consumer.call("GET", f"/messages?{query}")["messages"])

@@ -10,7 +10,10 @@ from typing import Any
 from .patching import Function, Json, service, wrap
 
 # Those that drills and the rehearsal read. The emulator keeps every value in memory.
-EXTRACTED = ("Probes", "TopicsDropping", "Deliveries", "ProducersRefused")
+EXTRACTED = (
+    *("Probes", "TopicsDropping", "Deliveries", "ProducersRefused"),
+    *("ConsumersStalled", "ConsumersWithDeadLetters", "ConsumersWithNewDeadLetters"),
+)
 
 
 def emit_logs(inner: Function, function: Json, request: str, text: str, *a: Any, **k: Any) -> Any:

@@ -11,7 +11,7 @@
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
-  health      a refused producer and slow consumers show in `status` and in the alarms
+  health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms
   late-retry  a retry that the topic has forgotten is not delivered again
   retention   a receive lasts 12 hours at most, and messages and dead letters 14 days
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping

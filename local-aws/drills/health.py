@@ -1,15 +1,20 @@
-"""A producer that is refused and consumers that fall behind show in `status` and in the alarms."""
+"""Refused producers, slow consumers, dead letters and failing pushes reach `status` and alarms."""
 
 import base64
+import functools
 import gzip
 import json
 import subprocess
+import threading
 import time
 import urllib.error
 import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from .bus import Client, Workspace, unique_name
 from .checks import check, wait_for
+from .push import Endpoint
 from .stack import Json, Stack, local
 
 RULE = "story-context.additionalProperties"
@@ -101,15 +106,92 @@ def slow_consumers(stack: Stack, workspace: Workspace) -> None:
     pulling, _, pushed, _ = (f"admin/tenants/{workspace.id}/consumers/{id}" for id in ages)
     workspace.operator.patch(pushed, {"push_url": None})
     name = f"{stack.name}-{next(iter(ages))}-oldest-message"
-    for change, rule in [
+    rules: list[tuple[Json, tuple[int, int]]] = [
         ({"paused": False}, (300, 2)),
         ({"paused": True}, (3600, 1)),
         ({"paused": False, "disabled": True}, (3600, 1)),
         ({"disabled": False}, (300, 2)),
-    ]:
+        ({"visibility_seconds": 900}, (1800, 2)),
+        ({"visibility_seconds": 60}, (300, 2)),
+    ]
+    for change, rule in rules:
         workspace.operator.patch(pulling, change)
         (alarm,) = stack.aws("cloudwatch").describe_alarms(AlarmNames=[name])["MetricAlarms"]
         check((alarm["Threshold"], alarm["EvaluationPeriods"]) == rule, f"after {change}: {alarm}")
+
+
+def moves_alarm(stack: Stack, alarm: str) -> bool:
+    """Whether a sweep adds to the metric that this alarm of the stack watches."""
+    described = stack.aws("cloudwatch").describe_alarms(AlarmNames=[f"{stack.name}-{alarm}"])
+    (found,) = described["MetricAlarms"]
+    dimensions = {dimension["Name"]: dimension["Value"] for dimension in found["Dimensions"]}
+
+    def total() -> int:
+        return stack.total(found["Namespace"], found["MetricName"], **dimensions)
+
+    before = total()
+    stack.sweep()
+    return total() > before
+
+
+def one_message(stack: Stack) -> None:
+    """An operator finds the message that holds back a story, gives it up, and resends it."""
+    workspace = Workspace(stack)
+    consumer = workspace.connect("consumers", max_receives=20)
+    path = f"consumers/{consumer.id}"
+    own = f"tenants/{workspace.id}/{path}"
+    failing, kill = workspace.publish(2)
+    for _ in range(2):
+        (message,) = consumer.call(f"{own}/messages?max=1&wait=20")["messages"]
+        consumer.call(f"{own}/nack", {"receipt_handles": [message["receipt_handle"]]})
+
+    def listed() -> list[Json]:
+        page = workspace.admin("messages?from=2001-01-01T00:00:00Z")
+        return [message["envelope"] for message in page["messages"]]
+
+    wait_for("the list of messages", lambda: listed() == [failing, kill])
+    (delivery,) = workspace.admin(f"messages/{kill['message_id']}")["consumers"][0]["deliveries"]
+    check(delivery.get("waits_behind") == failing["message_id"], f"the trace says {delivery}")
+
+    consumer.call(f"{own}/messages/{failing['message_id']}/dead-letter", data=b"{}")
+    check(workspace.drain(consumer) == [kill], "the story did not go on")
+    for alarm in ("dead-letters", "new-dead-letters"):
+        wait_for(f"the metric of {alarm}", functools.partial(moves_alarm, stack, alarm), 60)
+
+    # SQS must not take the second copy for a duplicate of the first.
+    for _ in range(2):
+        workspace.admin(f"{path}/replays", {"message_ids": [kill["message_id"]]})
+        wait_for("the resent message", lambda: workspace.drain(consumer) == [kill])
+
+
+class RefusesFirst(Endpoint):
+    """Answers 500 to the first message of a story, and takes all others."""
+
+    def answer(self, body: bytes, headers: dict[str, str]) -> int:
+        envelope = json.loads(body)
+        if envelope["payload"]["n"] == 0:
+            return 500
+        self.handled.append(envelope)
+        return 204
+
+
+@contextmanager
+def failing_push(stack: Stack) -> Iterator[None]:
+    """One push fails while the caller does something else, and another story arrives."""
+    with RefusesFirst() as endpoint:
+        threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+        workspace = Workspace(stack)
+        url = f"http://127.0.0.1:{endpoint.server_port}/hook"
+        consumer = workspace.connect("consumers", push_url=url, max_receives=100)
+        path = f"consumers/{consumer.id}"
+        workspace.publish(2, is_one_story=False)
+        wait_for("the other story", lambda: endpoint.handled)
+        yield
+        health = f"{path}/health"
+        wait_for("the hint", lambda: "push_stalled" in workspace.admin(health)["problems"])
+        wait_for("the alarm's metric", lambda: moves_alarm(stack, "consumer-stalled"), 60)
+        workspace.operator.patch(f"admin/tenants/{workspace.id}/{path}", {"push_url": None})
+        endpoint.shutdown()
 
 
 def reader_role(stack: Stack) -> str:
@@ -121,6 +203,8 @@ def reader_role(stack: Stack) -> str:
 
 def run(stack: Stack) -> str:
     workspace = Workspace(stack)
-    refused_producer(stack, workspace)
-    slow_consumers(stack, workspace)
-    return "a refused producer, a refused snapshot and three slow consumers are named"
+    with failing_push(stack):
+        refused_producer(stack, workspace)
+        slow_consumers(stack, workspace)
+        one_message(stack)
+    return "refusals, slow consumers, a dead letter and a failing push are named"

@@ -21,9 +21,14 @@ async function tour(person, room, look) {
     const payload = { audit_id: randomUUID(), action, target, actor: { actor_id: room.system, actor_type: "user" }, reason: room.system, recorded_at: from };
     assert((await room.publish({ ...room.message("1-planned"), message_id: randomUUID(), message_type: "system.audit", payload })).accepted);
   }
-  // The newest snapshot is refused, which marks the story and the producer.
+  // A kill is refused, which marks the story and the producer.
   const corrected = room.message("4-corrected");
-  assert(!(await room.publish({ ...corrected, message_id: randomUUID(), payload: { ...corrected.payload, story_type: "KILED" } })).accepted);
+  assert(!(await room.publish({ ...corrected, message_id: randomUUID(), payload: { ...corrected.payload, story_type: "KILLED" } })).accepted);
+  // The first snapshot is in flight at this consumer, and the last one waits behind it.
+  const slow = await room.manage("consumers", { name: "playout" });
+  await room.manage(`consumers/${slow.client_id}/replays`, { message_ids: [old, message] });
+  await eventually(async () => (await room.manage(`consumers/${slow.client_id}/queue`)).visible === 2);
+  await bus.call(slow, `tenants/${room.id}/consumers/${slow.client_id}/messages?max=1&visibility=600`);
   await person.page.goto(bus.console);
   await look("sign-in");
   await person.page.goto(`${bus.console}sign-in?ticket=unused`);
@@ -46,6 +51,7 @@ async function tour(person, room, look) {
     "consumer-delete": { id }, "producer-delete": producer, "operator-delete": operator, "workspace-delete": {},
     "consumer-secret-new": { id }, "consumer-secret-delete": { id, secret },
     "story-erase": { id: "ferry-strike-2026" }, "push-attempts": { id: pushed.client_id, m: old },
+    resend: { id, m: message }, "dead-letter": { id: slow.client_id, m: old },
     "not-found": {}, replay: { id },
   };
   for (const [name, query] of Object.entries(pages)) {
@@ -54,6 +60,10 @@ async function tour(person, room, look) {
   }
   await person.use("Preview");
   await look("replay-preview");
+  await person.page.goto(room.page("message", { id: old }));
+  await look("message-in-flight");
+  await person.page.goto(room.page("stories", { mark: "kill_refused" }));
+  await look("stories-marked");
   const erasure = await room.manage("stories/ferry-strike-2026", undefined, "DELETE");
   await eventually(async () => (await room.manage(`jobs/${erasure.job_id}`)).finished_at);
   await person.page.goto(room.page("job", { id: erasure.job_id }));

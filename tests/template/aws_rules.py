@@ -83,9 +83,29 @@ def write_faults(template: Json) -> Iterator[str]:
                 yield f"{role}: may {'not ' if is_denied else ''}write {key}"
 
 
+def alert_faults(template: Json) -> Iterator[str]:
+    """Each alert of one machine has an alarm on AWS, or the manual says why it has none."""
+    rules = (CRATES.parent / "packaging/monitoring/alerts.yml").read_text()
+    alerts = set(re.findall(r"- alert: (\w+)", rules))
+    manual = (CRATES.parent / "docs/monitoring.md").read_text()
+    rows = dict(re.findall(r"^\| `(Storybus\w+)` \| (.*) \|$", manual, re.M))
+    of_stack = of_type(template, "AWS::CloudWatch::Alarm").values()
+    alarms = {alarm["AlarmName"]["Sub"].removeprefix("${AWS::StackName}-") for alarm in of_stack}
+    alarms.add("CONSUMER-oldest-message")
+    for alert in sorted(alerts ^ set(rows)):
+        yield f"{alert}: must be both in alerts.yml and in the table of docs/monitoring.md"
+    for alert, row in rows.items():
+        if re.fullmatch(r"None\. \w.{20,}", row):
+            continue
+        for name in row.replace("`", "").split(", "):
+            if not fnmatch.filter(alarms, name.replace("…", "*")):
+                yield f"{alert}: {name!r} is no alarm; name one, or write `None.` and the reason"
+
+
 def faults(template: Json) -> Iterator[str]:
     yield from route_faults(template)
     yield from write_faults(template)
+    yield from alert_faults(template)
     # https://github.com/aws-solutions-library-samples/qnabot-on-aws/issues/81
     for name, dashboard in of_type(template, "AWS::CloudWatch::Dashboard").items():
         if "AWS::Region" not in str(dashboard["DashboardName"]):

@@ -6,6 +6,9 @@ use http::{Response, StatusCode};
 use serde::{Serialize, Serializer};
 use storybus_core::domain::refusal::Refusal;
 
+/// The media type of JSON Lines.
+pub(crate) const JSON_LINES: &str = "application/x-ndjson";
+
 /// What a handler returns.
 pub(crate) type Answer = Result<Response<Bytes>, Refusal>;
 
@@ -84,6 +87,15 @@ pub(crate) fn messages<V: Serialize>(
     messages: impl IntoIterator<Item = (V, Bytes)>,
     next: Option<&str>,
 ) -> Answer {
+    messages_with(messages, next, None)
+}
+
+/// The same, with one more member that is `true`.
+pub(crate) fn messages_with<V: Serialize>(
+    messages: impl IntoIterator<Item = (V, Bytes)>,
+    next: Option<&str>,
+    flag: Option<&'static str>,
+) -> Answer {
     let messages: Vec<(V, Bytes)> = messages.into_iter().collect();
     let length: usize = messages
         .iter()
@@ -95,18 +107,42 @@ pub(crate) fn messages<V: Serialize>(
         if n > 0 {
             text.push(b',');
         }
-        write(&mut text, &message)?;
-        text.truncate(text.len() - b"null}".len());
-        text.extend_from_slice(&envelope);
-        text.push(b'}');
+        write_message(&mut text, &message, &envelope)?;
     }
     text.push(b']');
     if let Some(next) = next {
         text.extend_from_slice(b",\"next\":");
         write(&mut text, &next)?;
     }
+    if let Some(flag) = flag {
+        text.extend_from_slice(format!(",\"{flag}\":true").as_bytes());
+    }
     text.push(b'}');
     Ok(written(StatusCode::OK, text))
+}
+
+/// The same messages as JSON Lines.
+pub(crate) fn message_lines<V: Serialize>(messages: impl IntoIterator<Item = (V, Bytes)>) -> Answer {
+    let mut text = Vec::new();
+    for (message, envelope) in messages {
+        // JSON has a raw line break only between its tokens.
+        let mut line = Vec::from(envelope);
+        line.retain(|byte| !matches!(byte, b'\n' | b'\r'));
+        write_message(&mut text, &message, &line)?;
+        text.push(b'\n');
+    }
+    let mut response = written(StatusCode::OK, text);
+    let media_type = HeaderValue::from_static(JSON_LINES);
+    response.headers_mut().insert(CONTENT_TYPE, media_type);
+    Ok(response)
+}
+
+fn write_message(text: &mut Vec<u8>, message: &impl Serialize, envelope: &[u8]) -> Result<(), Refusal> {
+    write(text, message)?;
+    text.truncate(text.len() - b"null}".len());
+    text.extend_from_slice(envelope);
+    text.push(b'}');
+    Ok(())
 }
 
 fn write(text: &mut Vec<u8>, value: &impl Serialize) -> Result<(), Refusal> {

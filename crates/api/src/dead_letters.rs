@@ -1,4 +1,4 @@
-//! Lists, counts and deletes dead letters.
+//! Lists, counts, adds and deletes dead letters.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -12,7 +12,7 @@ use storybus_protocol::admin::{Cause, DeadLetter};
 use storybus_protocol::id::MessageId;
 
 use crate::answer::{Answer, json, list, messages};
-use crate::extract::{Call, Outcome, Query, authorized, optional_object};
+use crate::extract::{Call, Outcome, Query, authorized, no_members, optional_object};
 use crate::members::refuse_all;
 
 /// The most groups of an answer. A reason may have 4,000 bytes.
@@ -133,4 +133,13 @@ pub(crate) async fn delete(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
         answer["next"] = next.into();
     }
     json(StatusCode::OK, &answer)
+}
+
+/// `POST …/messages/{message_id}/dead-letter`.
+pub(crate) async fn add(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    let [tenant, consumer, message] = call.path();
+    no_members(call)?;
+    let order = principal.message_dead_letter(tenant, consumer, message).await?;
+    json(StatusCode::ACCEPTED, &order)
 }

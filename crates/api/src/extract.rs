@@ -281,12 +281,17 @@ impl<'q> Query<'q> {
         }
     }
 
-    /// A parameter's value.
-    pub(crate) fn text(&mut self, name: &str) -> Option<String> {
-        let mut found = self.raw.split('&').filter_map(|pair| {
+    /// The values with this name, still encoded.
+    fn values<'n>(&self, name: &'n str) -> impl Iterator<Item = &'q str> + use<'q, 'n> {
+        self.raw.split('&').filter_map(move |pair| {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             (decode(key, true).as_deref() == Some(name)).then_some(value)
-        });
+        })
+    }
+
+    /// A parameter's value.
+    pub(crate) fn text(&mut self, name: &str) -> Option<String> {
+        let mut found = self.values(name);
         let value = found.next()?;
         if found.next().is_some() {
             self.fault(name, "is given more than once");
@@ -297,6 +302,15 @@ impl<'q> Query<'q> {
             self.fault(name, "is not percent-encoded UTF-8");
         }
         decoded
+    }
+
+    /// The values of a parameter that may be repeated. `None` if it is absent.
+    pub(crate) fn list(&mut self, name: &str) -> Option<Vec<String>> {
+        let values: Option<Vec<_>> = self.values(name).map(|value| decode(value, true)).collect();
+        if values.is_none() {
+            self.fault(name, "is not percent-encoded UTF-8");
+        }
+        values.filter(|values| !values.is_empty())
     }
 
     /// A parameter that must be there.

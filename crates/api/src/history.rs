@@ -131,6 +131,8 @@ fn delivery(stop: WayStop) -> Delivery {
         at: stop.at,
         reason,
         redelivery: stop.redelivery,
+        excluded_by: stop.excluded_by.map(|reason| reason.setting().to_owned()),
+        waits_behind: stop.waits_behind,
     }
 }
 

@@ -121,9 +121,12 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
             message_types,
             story_ids,
             correlation_ids,
+            chosen,
             ..
         } => {
             shown.kind = JobKind::Replay;
+            shown.missing = (chosen.is_some() && job.state == JobState::Done).then_some(job.unmet);
+            shown.message_ids = chosen.map(|chosen| chosen.message_ids);
             (shown.from, shown.to) = (Some(from), Some(to));
             shown.message_types = Some(message_types.into_iter().map(String::from).collect());
             shown.story_ids = Some(story_ids);

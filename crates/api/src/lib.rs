@@ -23,8 +23,8 @@
 //! - Only the methods of the table exist. `HEAD` does not, because a receive without an answer
 //!   would still hide messages. `OPTIONS` does not, because no browser calls the bus from another
 //!   origin.
-//! - Unknown query parameters are ignored. Known ones are refused if they are repeated or out of
-//!   range. Unknown members of a body are refused.
+//! - Unknown query parameters are ignored. Known ones are refused if they are out of range, or
+//!   repeated without being a list. Unknown members of a body are refused.
 //! - Only the token route reads `Content-Type`. A `Content-Encoding` other than `identity` is
 //!   refused.
 //! - Caches may keep the JWKS and nothing else.
@@ -33,6 +33,7 @@
 
 mod admin;
 mod answer;
+mod archive;
 mod batch;
 mod dead_letters;
 mod documents;
@@ -209,6 +210,8 @@ static TABLE: &[Route] = table! {
     GET "/tenants/{tenant}/activity" => history::activity_list, ViewActivity;
     GET "/tenants/{tenant}/consumers/{consumer}/skills" => pull::skills;
     GET "/tenants/{tenant}/consumers/{consumer}/queue" => admin::queue_get, ViewQueue;
+    GET "/tenants/{tenant}/consumers/{consumer}/health" => health::get, ViewQueue;
+    POST "/tenants/{tenant}/consumers/{consumer}/messages/{message_id}/dead-letter" => dead_letters::add, Redeliver;
     GET "/tenants/{tenant}/consumers/{consumer}/dead-letters" => dead_letters::list_page, ReadQueue;
     POST "/tenants/{tenant}/consumers/{consumer}/redrives" => jobs::redrive, Redeliver;
     POST "/tenants/{tenant}/consumers/{consumer}/redrive-previews" => jobs::redrive_preview, ViewQueue;
@@ -246,6 +249,7 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}/consumers/{consumer}/queue" => admin::queue_get, ViewQueue;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/health" => health::get, ViewQueue;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/purge" => admin::queue_purge, ControlQueue;
+    POST "/admin/tenants/{tenant}/consumers/{consumer}/messages/{message_id}/dead-letter" => dead_letters::add, Redeliver;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/dead-letters" => dead_letters::list_page, ReadQueue;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/dead-letter-groups" => dead_letters::group_list, ViewQueue;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/dead-letter-deletions" => dead_letters::delete, ControlQueue;
@@ -281,6 +285,7 @@ static TABLE: &[Route] = table! {
     POST "/admin/tenants/{tenant}/stories/{story}/handover" => stories::hand_over, RepairStory;
     GET "/admin/tenants/{tenant}/story-history" => stories::story_history, ViewWorkspace;
     GET "/admin/tenants/{tenant}/story-status" => story_status::get, ViewWorkspace;
+    GET "/admin/tenants/{tenant}/messages" => archive::list_page, ReadStory;
     GET "/admin/tenants/{tenant}/messages/{message}" => history::message_trace, TraceMessage;
     GET "/admin/tenants/{tenant}/messages/{message}/envelope" => history::envelope, ReadMessage;
     GET "/admin/tenants/{tenant}/messages/{message}/difference" => history::difference, ReadStory;

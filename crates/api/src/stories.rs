@@ -3,7 +3,7 @@
 use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::archived::Head;
-use storybus_core::ops::history::TitledStory;
+use storybus_core::ops::history::{MarkedStory, StoryFilter, StoryTrouble, TitledStory};
 use storybus_core::ports::stories::NamedStory;
 use storybus_protocol::admin::{
     Change, HandoverMembers, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset, StoryTimeline,
@@ -24,6 +24,14 @@ fn titled(TitledStory { named, title }: TitledStory) -> Story {
     }
 }
 
+fn marked(found: MarkedStory) -> Story {
+    Story {
+        marks: found.marks.iter().map(|mark| mark.name().to_owned()).collect(),
+        refused_snapshot: found.refused,
+        ..titled(found.story)
+    }
+}
+
 fn story(named: NamedStory) -> Story {
     let state = &named.story.state;
     Story {
@@ -39,6 +47,8 @@ fn story(named: NamedStory) -> Story {
         owner: state.owner().cloned(),
         reset: state.is_reset(),
         story_id: named.story_id,
+        marks: Vec::new(),
+        refused_snapshot: None,
     }
 }
 
@@ -55,7 +65,7 @@ pub(crate) fn story_message(head: Head) -> StoryMessage {
     }
 }
 
-/// `GET …/stories`: the newest story first.
+/// `GET …/stories?search=&mark=`: the newest story first.
 pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let principal = authorized(bus, call, outcome).await?;
     let [tenant] = call.path();
@@ -65,7 +75,17 @@ pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
         query.limit(),
         query.text("search").unwrap_or_default(),
     );
+    let names = StoryTrouble::FILTERS.map(StoryTrouble::name).join(", ");
+    let mark = query.parsed("mark", &format!("one of {names}"), StoryTrouble::filter_named);
     query.finish()?;
+    if let Some(mark) = mark {
+        let mut filter = StoryFilter::default();
+        filter.search = &search;
+        let found = principal
+            .marked_stories(tenant, mark, &filter, after.as_deref(), limit)
+            .await?;
+        return list("stories", found.entries.into_iter().map(marked), found.next);
+    }
     let found = principal
         .story_search(tenant, &search, after.as_deref(), limit)
         .await?;

@@ -122,7 +122,12 @@ pub const QUEUES: Grants = &[
     ),
     (
         On::BusTable,
-        &["dynamodb:GetItem", "dynamodb:Query", "dynamodb:PutItem"],
+        &[
+            "dynamodb:GetItem",
+            "dynamodb:BatchGetItem",
+            "dynamodb:Query",
+            "dynamodb:PutItem",
+        ],
     ),
 ];
 /// How full a queue is.
@@ -132,7 +137,7 @@ pub const QUEUES_COUNT: Grants = &[
 ];
 /// The age of a queue's oldest message.
 pub const QUEUE_AGE: Grants = &[(On::Everything, &["cloudwatch:GetMetricStatistics"])];
-/// A purge, and where a message is.
+/// A purge, an order to make a message a dead letter, and where a message is.
 pub const QUEUE_CONTROL: Grants = &[
     (On::ConsumerQueues, &["sqs:GetQueueAttributes", "sqs:PurgeQueue"]),
     (
@@ -151,6 +156,8 @@ pub const DEAD_LETTERS_READ: Grants = &[
     (On::BusTable, &["dynamodb:GetItem", "dynamodb:Query"]),
     (On::BusList, &["dynamodb:Query"]),
 ];
+/// The newest dead letter of a queue.
+pub const DEAD_LETTERS_NEWEST: Grants = &[(On::BusTable, &["dynamodb:Query"])];
 /// Dead letters in the hands of a job.
 pub const DEAD_LETTERS_TAKE: Grants = &[(
     On::BusTable,
@@ -270,6 +277,14 @@ pub const STORY_REPLACE: Grants = &[(
 
 /// Reading the head of one story.
 pub const STORY_ONE: Grants = &[(On::BusTable, &["dynamodb:GetItem"])];
+
+/// Who published the snapshots of a story, and when.
+pub const STORY_PUBLISHERS: Grants = &[
+    (On::BusTable, &["dynamodb:GetItem"]),
+    (On::ArchiveTable, &["dynamodb:BatchGetItem"]),
+    (On::ArchiveByMessage, &["dynamodb:Query"]),
+    (On::ArchiveByStory, &["dynamodb:Query"]),
+];
 
 /// The stories, to be looked at.
 pub const STORIES: Grants = &[

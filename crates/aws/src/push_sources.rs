@@ -4,12 +4,13 @@
 //! sweep repairs what failed. <https://docs.aws.amazon.com/lambda/latest/api/API_CreateEventSourceMapping.html>
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_core::domain::connection::Push;
 use storybus_core::ops::push::PushMapping;
-use storybus_core::ports::{Connections, StoreError};
+use storybus_core::ports::{Clock, Connections, StoreError};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
 use crate::Aws;
@@ -121,8 +122,14 @@ impl PushSources {
         }
     }
 
-    /// Lets the function receive from a consumer's queue, with as many instances as it may have.
-    pub(crate) async fn attach(&self, consumer: &ConnectionId, push: &Push) -> Result<(), StoreError> {
+    /// Lets the function receive from a consumer's queue, with as many instances as it may have, and
+    /// records their number.
+    pub(crate) async fn attach(
+        &self,
+        consumer: &ConnectionId,
+        push: &Push,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<(), StoreError> {
         let queue = self.queue_arn(consumer);
         let total = if needs_budget(push) {
             self.instances_for_push().await
@@ -141,7 +148,7 @@ impl PushSources {
                 "ScalingConfig": {"MaximumConcurrency": settings.instances},
             });
             let answer = match present {
-                Some(mapping) if mapping.is_enabled_with(settings) => return Ok(()),
+                Some(mapping) if mapping.is_enabled_with(settings) => return Ok(settings),
                 Some(mapping) => {
                     let path = format!("{PATH}/{}", mapping.uuid);
                     self.lambda.ask("PUT", &path, Some(body)).await
@@ -152,9 +159,22 @@ impl PushSources {
                     self.lambda.ask("POST", PATH, Some(body)).await
                 }
             };
-            answer.map(drop)
+            answer.map(|_| settings)
         };
-        self.aws.caller.write(attach).await
+        let settings = self.aws.caller.write(attach).await?;
+        self.record(consumer, push, settings, clock).await;
+        Ok(())
+    }
+
+    async fn record(
+        &self,
+        consumer: &ConnectionId,
+        push: &Push,
+        settings: PushMapping,
+        clock: &Arc<dyn Clock>,
+    ) {
+        let memos = self.aws.memos(Arc::clone(clock));
+        settings.record(&memos, consumer, push, clock.now()).await;
     }
 
     /// The function's reservation, or else its share of the account. Zero if Lambda does not say, as
@@ -195,7 +215,11 @@ impl PushSources {
     /// # Errors
     ///
     /// A repair failed; the others were made.
-    pub async fn reconcile(&self, registry: &dyn Connections) -> Result<usize, StoreError> {
+    pub async fn reconcile(
+        &self,
+        registry: &dyn Connections,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<usize, StoreError> {
         let mappings = self.aws.caller.read(|| self.list(None)).await?;
         let mut pushed = Vec::new();
         for item in self.aws.range(Range::of(keys::WORKSPACES)).await? {
@@ -221,7 +245,9 @@ impl PushSources {
         for (consumer, push) in pushed {
             let present = unclaimed.remove(&self.queue_arn(&consumer));
             let settings = budget.fit(&consumer, &push, present);
-            if !present.is_some_and(|mapping| mapping.is_enabled_with(settings)) {
+            if present.is_some_and(|mapping| mapping.is_enabled_with(settings)) {
+                self.record(&consumer, &push, settings, clock).await;
+            } else {
                 wrong.push(consumer);
             }
         }
@@ -232,7 +258,7 @@ impl PushSources {
         );
         let mut result = Ok(wrong.len());
         for consumer in wrong {
-            if let Err(error) = self.repair(registry, &consumer).await {
+            if let Err(error) = self.repair(registry, &consumer, clock).await {
                 tracing::error!(%consumer, %error, "cannot repair the event source mapping of a consumer");
                 result = Err(error);
             }
@@ -241,10 +267,15 @@ impl PushSources {
     }
 
     /// Reads the consumer again, because an operator may have changed it since the lists were read.
-    async fn repair(&self, registry: &dyn Connections, consumer: &ConnectionId) -> Result<(), StoreError> {
+    async fn repair(
+        &self,
+        registry: &dyn Connections,
+        consumer: &ConnectionId,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<(), StoreError> {
         let stored = registry.get(consumer).await?;
         match stored.as_ref().and_then(|stored| stored.push()) {
-            Some(push) if !self.aws.is_closing().await? => self.attach(consumer, push).await,
+            Some(push) if !self.aws.is_closing().await? => self.attach(consumer, push, clock).await,
             _ => self.detach(consumer).await,
         }
     }

@@ -2,6 +2,7 @@
 //! error of the bus is about.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::ops::Deref;
 use std::sync::OnceLock;
 
@@ -44,7 +45,9 @@ fn alternatives(command: &Command, argument: &Arg) -> String {
     let choices = (command.get_groups())
         .filter(|group| group.is_required_set() && group.get_args().any(|id| id == argument.get_id()));
     let ids = Vec::from_iter(choices.flat_map(clap::ArgGroup::get_args));
-    let replaces = |other: &Arg| ids.contains(&other.get_id()) && other.get_action().takes_values();
+    // A list, such as `--message`, cannot stand for a single value.
+    let is_alike = |other: &Arg| discriminant(other.get_action()) == discriminant(argument.get_action());
+    let replaces = |other: &Arg| ids.contains(&other.get_id()) && is_alike(other);
     let flags = (command.get_arguments())
         .filter(|other| *other == argument || replaces(other))
         .filter_map(|other| Some(format!("--{}", other.get_long()?)));

@@ -122,6 +122,10 @@ fn notice(v: &Visit) -> Option<String> {
         "giving-up" => {
             "The message moves to the dead letters within seconds, on AWS within a minute.".to_owned()
         }
+        "given-up" => "The message is a dead letter, and its story goes on.".to_owned(),
+        "give-up-ordered" => {
+            "The message becomes a dead letter when the queue next hands it out, unless it is acknowledged first.".to_owned()
+        }
         "on-resume" => "This happens when the consumer is resumed.".to_owned(),
         "discarded" => format!("Deleted {}.", count("dead letter")),
         _ => return None,

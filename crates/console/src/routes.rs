@@ -10,8 +10,8 @@ use storybus_protocol::rule;
 use crate::link::Link;
 use crate::pages::{
     account, activity, audit, client_forms, clients, compare, consumer, dead_letters, jobs, message,
-    overview, push_secrets, pushes, replay, restore, search, secrets, stories, story, story_actions,
-    try_message, workspaces,
+    message_actions, overview, push_secrets, pushes, replay, restore, search, secrets, stories, story,
+    story_actions, try_message, workspaces,
 };
 use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
@@ -74,6 +74,8 @@ static TABLE: &[Route] = table! {
         "dead-letters-delete" => dead_letters::delete, ControlQueue;
         "redrive" => dead_letters::redrive, Redeliver;
         "replay" => replay::show, Redeliver;
+        "resend" => message_actions::resend, Redeliver;
+        "dead-letter" => message_actions::dead_letter, Redeliver;
         "consumer-form" => client_forms::consumer, ManageWorkspace;
         "consumer-delete" => clients::delete, ManageWorkspace;
         "consumer-secret-new" => secrets::create, ManageWorkspace;

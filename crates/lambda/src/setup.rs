@@ -28,6 +28,8 @@ use crate::wiring;
 const START: &str = "Custom::Start";
 /// How long a sweep may sample the depth of queues.
 const SAMPLING: Duration = Duration::from_secs(30);
+/// A dead letter is new for two sweeps, so that one of them may fail.
+const NEW_DEAD_LETTER: Duration = Duration::from_secs(600);
 /// How much of the function's time is left for the answer.
 const MARGIN: Duration = Duration::from_secs(30);
 /// Without its answer the stack rolls back. All tries fit into [`MARGIN`].
@@ -145,7 +147,7 @@ impl Setup {
         let repaired = self
             .aws
             .push_sources()
-            .reconcile(&*self.bus.ports().connections)
+            .reconcile(&*self.bus.ports().connections, &self.clock)
             .await;
         if let Err(error) = &repaired {
             tracing::error!(%error, "cannot repair the event source mappings of push consumers");
@@ -166,11 +168,16 @@ impl Setup {
         self.report_orphans().await.and(keys).and(watched).and(purged)
     }
 
-    /// Samples queues and traffic, and reports the producers whose refusals persist.
+    /// Samples queues and traffic, and reports what must call an operator. A metric costs money only in
+    /// the hours in which it has a value, so none is written while all is well.
     async fn sample(&self) {
         // The core has logged a failure.
-        let refused = self.bus.sample_queues(SAMPLING).await.unwrap_or_default();
-        for health in &refused {
+        let alerts = self
+            .bus
+            .sample_and_find_alerts(SAMPLING)
+            .await
+            .unwrap_or_default();
+        for health in &alerts.refused_producers {
             let streak = health.refusals.as_ref();
             tracing::error!(
                 producer = %health.client_id,
@@ -178,9 +185,26 @@ impl Setup {
                 rule = streak.map(|streak| streak.rule.as_str()),
                 "a producer's messages keep being refused; `storybus activity` says why"
             );
+            self.meter.count("ProducersRefused", 1);
         }
-        if !refused.is_empty() {
-            self.meter.count("ProducersRefused", refused.len());
+        for health in &alerts.stalled_consumers {
+            tracing::error!(
+                consumer = %health.client_id,
+                problems = ?health.problems,
+                "messages wait for a consumer; `storybus status` says why"
+            );
+            self.meter.count("ConsumersStalled", 1);
+        }
+        for letters in &alerts.dead_letters {
+            tracing::error!(
+                consumer = %letters.consumer,
+                newest_at = letters.newest_at.to_rfc3339(),
+                "a consumer has dead letters; `storybus dead-letters list` says why"
+            );
+            self.meter.count("ConsumersWithDeadLetters", 1);
+            if letters.newest_at.until(self.clock.now()) < NEW_DEAD_LETTER {
+                self.meter.count("ConsumersWithNewDeadLetters", 1);
+            }
         }
     }
 

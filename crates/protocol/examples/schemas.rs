@@ -28,6 +28,7 @@ fn main() -> serde_json::Result<()> {
         NewestRestore, RestoreStatus,
         Story, StoryEvent, StoryReset, StoryOwner, HandoverMembers, Difference,
         BusHealth, ProducerHealth, StoryStatus,
+        ArchivedMessage<JsonObject>, DeadLetterOrder,
     }
     serde_json::to_writer(io::stdout(), generator.definitions())
 }

@@ -64,7 +64,8 @@ pub struct Health {
     pub last_acknowledge_at: Option<Millis>,
     /// How the depth of its queue changed in the last three hours, the oldest sample first.
     pub depth: Vec<Depth>,
-    /// The oldest message of its queue. Absent on AWS: SQS does not show waiting messages.
+    /// The oldest message of its queue. SQS does not show waiting messages, so on AWS it is one that
+    /// the consumer receives again and again, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest: Option<Oldest>,
     /// How its push endpoint answers, if it has one.

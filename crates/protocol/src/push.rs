@@ -50,6 +50,38 @@ pub struct PushStatus {
     /// Whether the bus was started without pushes. Its state is then `paused`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub switched_off: bool,
+    /// On AWS: present while Lambda has too few instances for the consumer's `push_concurrency`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub concurrency_limit: Option<ConcurrencyLimit>,
+}
+
+/// A `push_concurrency` that Lambda's quota does not allow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ConcurrencyLimit {
+    /// The consumer's setting.
+    pub requested: u32,
+    /// The instances that it has.
+    pub granted: u32,
+}
+
+impl ConcurrencyLimit {
+    /// So many instances in place of the requested ones.
+    #[must_use]
+    pub fn new(requested: u32, granted: u32) -> Self {
+        Self { requested, granted }
+    }
+}
+
+impl fmt::Display for ConcurrencyLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}, of which Lambda's quota allows {}",
+            self.requested, self.granted
+        )
+    }
 }
 
 impl PushStatus {

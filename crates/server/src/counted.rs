@@ -117,6 +117,10 @@ impl Queues for CountedQueues {
         self.inner.counts(queue).await
     }
 
+    async fn live_counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
+        self.inner.live_counts(queue).await
+    }
+
     async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
         self.inner.depth(queue).await
     }

@@ -34,7 +34,8 @@ impl Aws {
     }
 }
 
-fn put(key: &str, value: &str, expires_at: Millis) -> Action {
+/// The write of a memo.
+pub(crate) fn put(key: &str, value: &str, expires_at: Millis) -> Action {
     let mut item = keys::memo(key);
     item.insert("memo".to_owned(), s(value));
     item.insert("expires_at".to_owned(), expiry(expires_at));

@@ -4,7 +4,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use aws_sdk_cloudwatch::types::{ComparisonOperator, Dimension, Statistic};
-use storybus_core::domain::connection::Connection;
+use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::ops::health::ALARM_AGE;
 use storybus_core::ports::StoreError;
 use storybus_protocol::id::ConnectionId;
 
@@ -14,9 +15,7 @@ use super::topic::gone_is_done;
 use crate::Aws;
 use crate::call::Failed;
 
-/// A message that waits so long has a consumer that is stalled or behind.
-const TOO_OLD: Duration = Duration::from_secs(300);
-/// The same for a consumer that an operator has paused or disabled.
+/// How long a message may wait for a consumer that an operator has paused or disabled.
 const TOO_OLD_WHEN_OFF: Duration = Duration::from_secs(3600);
 /// The most alarms that CloudWatch lists or deletes with one call.
 const MOST_DELETED: u8 = 100;
@@ -37,9 +36,10 @@ struct Alarm {
 fn alarms(aws: &Aws, consumer: &Connection) -> [Alarm; 2] {
     let config = &aws.config;
     let [age, undelivered] = config.alarm_names(&consumer.id);
-    let (too_old, periods) = match consumer.is_switched_off() {
-        true => (TOO_OLD_WHEN_OFF, 1),
-        false => (TOO_OLD, 2),
+    // The metric does not tell a message that waits from one that is being worked on.
+    let (too_old, periods) = match &consumer.role {
+        Role::Consumer(role) if !consumer.is_switched_off() => (ALARM_AGE.max(role.working_time()), 2),
+        _ => (TOO_OLD_WHEN_OFF, 1),
     };
     [
         Alarm {

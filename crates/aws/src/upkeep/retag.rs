@@ -49,6 +49,9 @@ struct Progress {
     /// Releases up to 0.5 let a message wait for an hour before the alarm rang.
     #[serde(default)]
     has_quick_alarms: bool,
+    /// Release 0.6 rang the alarm after five minutes, whatever the visibility timeout was.
+    #[serde(default)]
+    alarms_follow_visibility: bool,
 }
 
 impl Aws {
@@ -91,7 +94,8 @@ impl Aws {
             progress.alarm_topic != aws.config.alarm_topic,
             progress.kms_key != kms_key,
         );
-        let is_upgraded = !progress.escapes_filters || !progress.has_quick_alarms;
+        let is_upgraded =
+            !progress.escapes_filters || !progress.has_quick_alarms || !progress.alarms_follow_visibility;
         if tags != progress.tags || new_topic || new_key || is_upgraded {
             let former = progress.former.into_iter().chain(progress.tags.0.into_keys());
             progress = Progress {
@@ -102,6 +106,7 @@ impl Aws {
                 stale_settings: progress.stale_settings || new_topic || is_upgraded,
                 escapes_filters: true,
                 has_quick_alarms: true,
+                alarms_follow_visibility: true,
                 stale_key: progress.stale_key || new_key,
                 ..Progress::default()
             };

@@ -41,8 +41,8 @@ fn the_skipped_behaviours_are_counted() {
         ("Forward", 1),
         ("Purges", 1),
         ("Reopen", 20),
-        ("Time", 77),
-        ("Traces", 7),
+        ("Time", 78),
+        ("Traces", 9),
         ("Turns", 1),
     ];
     assert_eq!(

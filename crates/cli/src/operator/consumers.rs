@@ -180,7 +180,7 @@ impl Settings {
             Some("") => output::note(
                 "there is no endpoint and no signing secret now; messages that failed often can become dead letters at the next pull",
             ),
-            Some(_) => push::point_to_secret(api, consumer),
+            Some(_) => push::point_to_secret(consumer, &api.carried),
             None => {}
         }
         for (flag, given) in [
@@ -214,8 +214,9 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             if json {
                 return output::answer(found.json());
             }
-            let endpoint = push::fields(&api, &found)?;
-            output::fields(&[fields(&found, &api.names::<Tenant>()), endpoint].concat())
+            let mut fields = fields(&found, &api.names::<Tenant>());
+            push::add_fields(&api, &found, &mut fields)?;
+            output::fields(&fields)
         }
         ConsumersVerb::Create {
             name,
@@ -238,6 +239,9 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
                 fields(new, &ids_only)
             })?;
             settings.check(&api, name);
+            if settings.push_concurrency.is_some() {
+                push::note_concurrency_limit(&api, created.tenant.as_str(), created.id());
+            }
             if *from_latest {
                 replay_latest(&api, &created)?;
             }
@@ -262,6 +266,9 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
                 resources::note_similar_name(&api, &*changed);
             }
             settings.check(&api, consumer);
+            if settings.push_concurrency.is_some() {
+                push::note_concurrency_limit(&api, changed.tenant.as_str(), changed.id());
+            }
             Ok(())
         }
         ConsumersVerb::Delete { consumer, yes } => {
@@ -395,7 +402,7 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
     fields.extend((!push_headers.is_empty()).then(|| ("headers", Cell::list(push_headers, ""))));
     fields.extend(push_concurrency.map(|most| {
         (
-            "at a time",
+            push::AT_A_TIME,
             Cell::new(output::count(most.into(), "request", "requests")),
         )
     }));

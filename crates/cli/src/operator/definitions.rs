@@ -1,5 +1,6 @@
 //! `storybus apply` and `storybus export`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,11 +11,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use storybus_core::ops::admin::push_settings;
 use storybus_core::ops::admin::without_key;
-use storybus_definitions::{self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format};
+use storybus_definitions::{
+    self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format, Kind,
+};
 use storybus_protocol::rule;
 
 use super::api::{Api, unless};
-use super::flags::Common;
+use super::flags::{Common, Paging};
+use super::push;
 use super::registry::{CHECK, NOT_FIXED};
 use crate::exit::{self, Failure};
 use crate::output::json::{Document, plain};
@@ -121,9 +125,49 @@ pub(super) fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         base_url: args.common.bus.url()?,
         changes: Vec::new(),
     };
-    match run(&mut api, &definitions, &mut report) {
+    let applied = run(&mut api, &definitions, &mut report);
+    if !args.dry_run {
+        note_endpoints(&api, &args.common, &report.changes);
+    }
+    match applied {
         Ok(()) => report.end(),
         Err(failure) => Err(report.failed(failure)),
+    }
+}
+
+/// Says what `consumers create` says of a new endpoint. A file has no signing secret, so a consumer that
+/// moves to another bus gets a new one.
+fn note_endpoints(api: &Api, common: &Common, changes: &[Change]) {
+    let mut workspaces = BTreeMap::new();
+    for change in changes.iter().filter(|change| change.kind == Kind::Consumer) {
+        let is_new = change.action == Action::Create;
+        let gets_endpoint = is_new
+            || change
+                .settings
+                .get("push_url")
+                .is_some_and(|url| url.from.is_null());
+        let gets_concurrency = is_new || change.settings.contains_key("push_concurrency");
+        let (Some(workspace), Some(id), true) =
+            (&change.tenant, &change.id, gets_endpoint || gets_concurrency)
+        else {
+            continue;
+        };
+        // The changes are made, so a failure to read only costs the note.
+        let consumers = workspaces.entry(workspace).or_insert_with(|| {
+            let all = api.list(api.operator.consumers(workspace), &Paging::ALL);
+            all.map(|list| list.entries).unwrap_or_default()
+        });
+        let found = consumers.iter().find(|it| it.client_id.as_str() == id);
+        let Some(consumer) = found.filter(|it| it.push_url.is_some()) else {
+            continue;
+        };
+        if gets_endpoint {
+            output::note(&format!("{} has a new signing secret", change.describe()));
+            push::point_to_secret(id, &common.carried(Some(workspace)));
+        }
+        if gets_concurrency && consumer.push_concurrency.is_some() {
+            push::note_concurrency_limit(api, workspace, id);
+        }
     }
 }
 

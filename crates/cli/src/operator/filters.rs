@@ -1,5 +1,6 @@
 //! Warnings about filters that look right and match nothing.
 
+use storybus_core::ops::admin::probably_meant_type;
 use storybus_protocol::admin::Producer;
 
 use super::api::Api;
@@ -8,11 +9,17 @@ use crate::example::som_types;
 use crate::output;
 use crate::output::json::plain;
 
-/// Warns about message types that no message can have.
+/// Warns about message types that no message can have, or that look like a slip.
 pub(super) fn check_types(patterns: &[String]) {
     for pattern in flags::list(patterns) {
         if let Some(why) = never_published(pattern) {
             output::note(&format!("--type {} matches nothing: {why}", plain(pattern)));
+        } else if let Some(meant) = probably_meant_type(pattern) {
+            output::note(&format!(
+                "--type {} matches nothing of SOM 1.0: you probably mean {}",
+                plain(pattern),
+                output::quoted(&meant)
+            ));
         }
     }
 }

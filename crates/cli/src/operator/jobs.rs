@@ -281,8 +281,14 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
         return Ok(exit::NOTHING_MOVED);
     }
     if let missing @ 1.. = entries(&job.missing).len() as u64 {
+        let why = match job.kind {
+            JobKind::Redrive => {
+                "not a dead letter (any more), or part of another redrive; storybus replay --message delivers an acknowledged one again"
+            }
+            JobKind::Replay => "not in the archive, or left out by the request or the consumer's filter",
+        };
         output::note(&format!(
-            "{} not a dead letter (any more), or part of another redrive",
+            "{} {why}",
             output::count(missing, "message is", "messages are")
         ));
     }
@@ -299,6 +305,9 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
             "the bus keeps no snapshot that matches the request and the consumer's filter".to_owned()
         }
         JobKind::Redrive if job.scanned > 0 => "all selected dead letters are outdated snapshots".to_owned(),
+        JobKind::Replay if !entries(&job.message_ids).is_empty() => format!(
+            "the request or the consumer's filter leaves these messages out: storybus consumers show {consumer}{carried}"
+        ),
         JobKind::Replay => format!(
             "no message of this time range matches the request and the consumer's filter: storybus consumers show {consumer}{carried}{}",
             if entries(&job.story_ids).is_empty() {
@@ -311,7 +320,12 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
             format!("{consumer} has no dead letters, or another redrive has them")
         }
         JobKind::Redrive => format!(
-            "none of these messages is a dead letter of {consumer} (any more), or another redrive has them: storybus dead-letters list {consumer}{carried}"
+            "none of these messages is a dead letter of {consumer} (any more), or another redrive has them: storybus dead-letters list {consumer}{carried}\n\
+             To deliver an acknowledged message again: storybus replay {consumer} --message {}{carried}",
+            match entries(&job.message_ids) {
+                [only] => only.to_string(),
+                _ => "ID".to_owned(),
+            }
         ),
     };
     format!("no message was moved: {why}")

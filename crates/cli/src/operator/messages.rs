@@ -1,15 +1,16 @@
-//! `storybus message`: the trace of one message.
+//! `storybus message`: the trace of one message, and freeing its story.
 
 use clap::Subcommand;
 use storybus_client::OwnMessages;
-use storybus_protocol::admin::{DeliveryState, MessageTrace, Producer};
+use storybus_core::ops::history::NotRoutedBecause;
+use storybus_protocol::admin::{Delivery, DeliveryState, MessageTrace, Producer};
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
-use super::activity;
 use super::api::Api;
 use super::flags::Noun;
+use super::{activity, message_list};
 use crate::exit::Failure;
 use crate::output::json::plain;
 use crate::output::refusals::refused;
@@ -20,6 +21,7 @@ pub enum MessageVerb {
     /// Show the state of a message on the bus and at each consumer
     #[command(
         after_help = "At a consumer a message is waiting, in flight, acknowledged or a dead letter. For a rejected message the rejections are shown.
+It says which part of a filter left the message out, and which message it waits behind; on AWS once that one has failed.
 A producer that runs the command sees the state of its own messages of the last 7 days, without the consumers.
 
 Example:
@@ -29,23 +31,79 @@ Example:
         /// Message ID
         message_id: String,
     },
+    /// Print the archived messages of a time range as JSON Lines, for grep and jq
+    #[command(after_help = message_list::HELP)]
+    List(message_list::ListArgs),
+    /// Move a message that keeps failing to a consumer's dead letters, so that its story goes on
+    #[command(
+        after_help = "The consumer must have received the message, and not settled it. On one machine the story goes on at the next receive. On AWS it
+does when the message's delay or visibility timeout has ended. A redrive returns the message, but behind the later ones of its story.
+It is refused for a consumer that reads SQS itself.
+
+Example:
+  storybus message dead-letter rundown 0199b3d0-1111-7000-8000-00000000abcd"
+    )]
+    #[command(allow_missing_positional = true)]
+    DeadLetter {
+        /// Consumer ID or name; a consumer that runs the command leaves it out
+        consumer: Option<String>,
+        /// Message ID
+        message_id: String,
+    },
 }
 
 pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
-    let MessageVerb::Show { message_id } = &noun.verb;
+    match &noun.verb {
+        MessageVerb::Show { message_id } => show(&api, message_id, json),
+        MessageVerb::List(args) => message_list::run(&api, args),
+        MessageVerb::DeadLetter { consumer, message_id } => {
+            dead_letter(&api, consumer.as_deref(), message_id, json)
+        }
+    }
+}
+
+fn dead_letter(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Result<(), Failure> {
+    check_id(message_id)?;
+    let queue = api.queue_of(consumer)?;
+    let order = api.call(queue.dead_letter_message(message_id))?;
+    if json {
+        return output::answer(order.json());
+    }
+    output::text(match order.done {
+        true => "the message is a dead letter, and its story goes on\n",
+        false => {
+            "the message becomes a dead letter when the queue next hands it out, unless it is acknowledged first\n"
+        }
+    })?;
+    output::next(&[(
+        format!(
+            "storybus redrive {} --message {message_id}{}",
+            queue.id(),
+            api.carried
+        ),
+        "deliver it again, once the consumer is fixed",
+    )])
+}
+
+fn check_id(message_id: &str) -> Result<(), Failure> {
     if message_id.parse::<MessageId>().is_err() {
         return Err(Failure::unusable(format!(
             "{:?} is not a message ID, which is a UUID of 36 characters; storybus activity and storybus stories show list them",
             plain(message_id)
         )));
     }
+    Ok(())
+}
+
+fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
+    check_id(message_id)?;
     if let Some(own) = &api.producer {
-        return show_own(&api, &own.own_messages(), message_id, json);
+        return show_own(api, &own.own_messages(), message_id, json);
     }
     let request = api.operator.message_trace(api.workspace_id()?, message_id);
     let Some(trace) = api.optional(request, &[rule::MESSAGE_NOT_FOUND])? else {
-        return Err(unknown(&api, message_id)?);
+        return Err(unknown(api, message_id)?);
     };
     if json {
         return output::answer(trace.json());
@@ -96,7 +154,7 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
                 Cell::value(&delivery.receive_count),
                 Cell::time(delivery.at),
                 Cell::value(&delivery.redelivery),
-                Cell::value(&delivery.reason),
+                Cell::value(&reason(delivery)),
             ]);
         }
     }
@@ -104,15 +162,54 @@ pub(super) fn run(noun: &Noun<MessageVerb>) -> Result<(), Failure> {
     if handed_over {
         output::note(HANDED_OVER);
     }
-    let Some(dead) = dead else { return Ok(()) };
-    output::next(&[(
-        format!(
-            "storybus dead-letters show {dead} {}{}",
-            quoted(message_id),
-            api.carried
-        ),
-        "show the dead letter with its envelope",
-    )])
+    let dead = dead.map(|dead| {
+        (
+            format!(
+                "storybus dead-letters show {dead} {}{}",
+                quoted(message_id),
+                api.carried
+            ),
+            "show the dead letter with its envelope",
+        )
+    });
+    let steps = Vec::from_iter(dead.into_iter().chain(free_step(&trace, &api.carried)));
+    if steps.is_empty() {
+        return Ok(());
+    }
+    output::next(&steps)
+}
+
+fn reason(delivery: &Delivery) -> Option<String> {
+    if let Some(setting) = &delivery.excluded_by {
+        return Some(match NotRoutedBecause::of_setting(setting) {
+            Some(known) => known.explanation().to_owned(),
+            None => format!("left out by {setting}"),
+        });
+    }
+    let behind = delivery.waits_behind.map(|first| format!("waits behind {first}"));
+    behind.or_else(|| delivery.reason.clone())
+}
+
+/// The next step where the message is held back, or has failed and holds back others.
+fn free_step(trace: &MessageTrace, carried: &str) -> Option<(String, &'static str)> {
+    for consumer in &trace.consumers {
+        for delivery in &consumer.deliveries {
+            if let Some(first) = delivery.waits_behind {
+                let command = format!("storybus message show {first}{carried}");
+                return Some((command, "show the message that is ahead"));
+            }
+            let is_queued = matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight);
+            if is_queued && delivery.receive_count > Some(0) {
+                let (consumer, id) = (&consumer.client_id, trace.message_id);
+                let command = format!("storybus message dead-letter {consumer} {id}{carried}");
+                return Some((
+                    command,
+                    "if it keeps failing, give it up, so that its story goes on",
+                ));
+            }
+        }
+    }
+    None
 }
 
 fn show_own(api: &Api, own: &OwnMessages, message_id: &str, json: bool) -> Result<(), Failure> {

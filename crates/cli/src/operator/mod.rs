@@ -21,6 +21,7 @@ mod explain;
 mod filters;
 mod flags;
 mod jobs;
+mod message_list;
 mod messages;
 mod names;
 mod operators;
@@ -35,6 +36,7 @@ mod registry;
 mod resources;
 mod restores;
 mod secrets;
+mod selection;
 mod setup;
 mod setup_file;
 mod status;
@@ -85,7 +87,7 @@ pub enum Verb {
     /// List recently accepted and rejected messages
     #[command(after_help = activity::HELP)]
     Activity(activity::ActivityArgs),
-    /// Trace a message to each consumer
+    /// Trace a message, free its story, or print archived messages
     Message(Noun<messages::MessageVerb>),
     /// List, show, repair or erase stories
     Stories(Noun<stories::StoriesVerb>),

@@ -15,16 +15,35 @@ use crate::output::json::plain;
 use crate::output::{self, Cell, Fields, Table, Tone, secret};
 use crate::{private_file, text_file};
 
-/// The fields about the endpoint of a consumer that has one.
-pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> {
+/// The label of the field that shows `push_concurrency`.
+pub(super) const AT_A_TIME: &str = "at a time";
+
+/// Says after a write if Lambda has too few instances for the consumer. A failure to ask is no failure
+/// of the write.
+pub(super) fn note_concurrency_limit(api: &Api, workspace: &str, consumer: &str) {
+    let health = api.call(api.operator.health(workspace, consumer)).ok();
+    if let Some(limit) = health.and_then(|health| health.push.as_ref()?.concurrency_limit) {
+        output::note(&format!(
+            "push_concurrency of {consumer} is {limit}: raise the account's concurrency, or the stack's PushConcurrency if it is set"
+        ));
+    }
+}
+
+/// Adds the fields about the endpoint of a consumer that has one.
+pub(super) fn add_fields(api: &Api, consumer: &Consumer, fields: &mut Fields) -> Result<(), Failure> {
     if consumer.push_url.is_none() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let health = api.call(api.operator.health(consumer.tenant.as_str(), consumer.id()))?;
     let word = health.text_at("/push/state").unwrap_or_default();
     let Some(status) = health.into_inner().push else {
-        return Ok(Vec::new());
+        return Ok(());
     };
+    if let Some(limit) = status.concurrency_limit {
+        for (_, cell) in fields.iter_mut().filter(|(label, _)| *label == AT_A_TIME) {
+            *cell = Cell::new(limit.to_string()).toned(Tone::Warn);
+        }
+    }
     let tone = match status.state {
         PushState::Active => Tone::Good,
         PushState::Retrying | PushState::Throttled => Tone::Warn,
@@ -37,13 +56,13 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
         true => "not used: this bus was started without pushes".to_owned(),
         false => word,
     };
-    let mut fields = vec![
+    fields.extend([
         ("endpoint", Cell::new(state).toned(tone)),
         (
             "last answer",
             Cell::new(plain(last.as_deref().unwrap_or("none yet"))),
         ),
-    ];
+    ]);
     fields.extend(status.last_failure.map(|last| {
         let text = format!("{last}, at {}, message {}", last.at.to_rfc3339(), last.message_id);
         ("last failure", Cell::new(plain(&text)))
@@ -53,7 +72,7 @@ pub(super) fn fields(api: &Api, consumer: &Consumer) -> Result<Fields, Failure> 
             .next_attempt_at
             .map(|at| ("next attempt", Cell::new(at.to_rfc3339()))),
     );
-    Ok(fields)
+    Ok(())
 }
 
 /// The text of the file that a flag names. `Some(None)` if its value is empty, which removes the setting.
@@ -71,11 +90,10 @@ pub(super) fn read_setting(flag: &str, file: Option<&str>) -> Result<Option<Opti
 }
 
 /// Says where the signing secret is, after an endpoint was set.
-pub(super) fn point_to_secret(api: &Api, consumer: &str) {
+pub(super) fn point_to_secret(consumer: &str, carried: &str) {
     output::note(&format!(
-        "the endpoint needs the signing secret (whsec_…), not the client secret: storybus secrets list {} --push{}",
+        "the endpoint needs the signing secret (whsec_…), not the client secret: storybus secrets list {} --push{carried}",
         output::quoted(&plain(consumer)),
-        api.carried
     ));
 }
 

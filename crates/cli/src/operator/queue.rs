@@ -68,7 +68,7 @@ pub(super) struct Hint {
 /// The problems that the bus sees in a consumer, the most urgent first.
 pub(super) fn hints(
     api: &Api,
-    consumer: &Consumer,
+    access: &QueueAccess<'_>,
     queue: &Queue,
     carried: &str,
 ) -> Result<Vec<Hint>, Failure> {
@@ -78,13 +78,15 @@ pub(super) fn hints(
         command: None,
         purpose,
     };
-    let request = api.operator.health(consumer.tenant.as_str(), consumer.id());
-    let Some(health) = api.optional(request, &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND])? else {
+    let Some(health) = api.optional(
+        access.health(),
+        &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND],
+    )?
+    else {
         let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
         return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
     };
-    let known =
-        (health.problems.iter()).map(|problem| hint(*problem, queue, &health, consumer.id(), carried));
+    let known = (health.problems.iter()).map(|problem| hint(*problem, queue, &health, access, carried));
     let newer = health.unknown_problems().into_iter().map(|name| {
         let why = format!("{name}: the bus is newer than this program, which does not know this problem");
         unknown(why, "Upgrade this program, or open the console")
@@ -109,7 +111,9 @@ pub(super) fn hints(
     Ok(hints)
 }
 
-fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &str) -> Hint {
+fn hint(problem: Problem, queue: &Queue, health: &Health, access: &QueueAccess<'_>, carried: &str) -> Hint {
+    let id = access.id();
+    let is_own = matches!(access, QueueAccess::Own(..));
     let oldest = (queue.oldest_age_seconds)
         .map(|age| format!("oldest {}: ", output::span(age)))
         .unwrap_or_default();
@@ -118,6 +122,7 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
         health.push.as_ref(),
         health.diagnosis(problem, now).to_lowercase(),
     );
+    let limit = push.and_then(|push| push.concurrency_limit);
     let (code, why, command, purpose) = match problem {
         Problem::Disabled => (
             "disabled",
@@ -149,12 +154,24 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
             None,
             "Check that its client is running: it has to poll the bus",
         ),
-        Problem::NotAcknowledging => (
-            "not_acknowledging",
-            format!("{diagnosis}, {oldest}receives and does not acknowledge"),
-            Some(format!("consumers show {id}")),
-            "show its visibility timeout and its limit of receives",
-        ),
+        Problem::NotAcknowledging => {
+            let (command, purpose) = match health.oldest.filter(|oldest| oldest.receive_count > 1) {
+                Some(oldest) if is_own => (
+                    format!("message dead-letter {}", oldest.message_id),
+                    "give up the message that keeps failing, so that its story goes on",
+                ),
+                Some(oldest) => (
+                    format!("message show {}", oldest.message_id),
+                    "show the message that keeps failing, and how to free its story",
+                ),
+                None => (
+                    format!("consumers show {id}"),
+                    "show its visibility timeout and its limit of receives",
+                ),
+            };
+            let why = format!("{diagnosis}, {oldest}receives and does not acknowledge");
+            ("not_acknowledging", why, Some(command), purpose)
+        }
         Problem::PushGone => (
             "push_gone",
             "its endpoint answered 410 Gone".to_owned(),
@@ -164,8 +181,9 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
         Problem::PushStalled => (
             "push_stalled",
             format!(
-                "{diagnosis}, {oldest}{}",
-                push.map_or("its endpoint is slow", PushStatus::why_stalled)
+                "{diagnosis}, {oldest}{}{}",
+                push.map_or("its endpoint is slow", PushStatus::why_stalled),
+                limit.map_or_else(String::new, |limit| format!(" (push_concurrency is {limit})"))
             ),
             (!push.is_some_and(|push| push.switched_off)).then(|| format!("push attempts {id}")),
             match push.is_some_and(|push| push.switched_off) {
@@ -181,6 +199,20 @@ fn hint(problem: Problem, queue: &Queue, health: &Health, id: &str, carried: &st
             "list them with their causes",
         ),
     };
+    // A consumer cannot run the commands that read or change its settings.
+    let is_for_operators =
+        |command: &String| command.starts_with("consumers ") || command.starts_with("secrets ");
+    if is_own && command.as_ref().is_some_and(is_for_operators) {
+        return Hint {
+            code,
+            why,
+            command: None,
+            purpose: match problem {
+                Problem::NotAcknowledging => "Read the log of its client",
+                _ => "Ask an operator of the bus",
+            },
+        };
+    }
     Hint {
         code,
         why,
@@ -239,11 +271,10 @@ fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
         ("oldest", oldest_age(&queue)),
     ];
     fields.extend(queue.queue_url.as_ref().map(|url| ("queue", Cell::value(url))));
-    let Some(found) = found else {
-        return output::fields(&fields);
-    };
-    fields.insert(1, ("state", state(found.disabled, found.paused)));
-    let hints = hints(api, found, &queue, &api.carried)?;
+    if let Some(found) = found {
+        fields.insert(1, ("state", state(found.disabled, found.paused)));
+    }
+    let hints = hints(api, &access, &queue, &api.carried)?;
     for hint in &hints {
         fields.push(("hint", Cell::new(&hint.why).toned(Tone::Warn)));
     }

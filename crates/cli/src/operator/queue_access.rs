@@ -2,7 +2,10 @@
 
 use serde_json::value::RawValue;
 use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
-use storybus_protocol::admin::{Consumer, DeadLetter, Job, RedriveMembers, RedrivePreview, ReplayMembers};
+use storybus_protocol::admin::{
+    Consumer, DeadLetter, DeadLetterOrder, Job, RedriveMembers, RedrivePreview, ReplayMembers,
+};
+use storybus_protocol::health::Health;
 
 use super::any_job::AnyJob;
 use super::api::Api;
@@ -67,6 +70,24 @@ impl QueueAccess<'_> {
         match self {
             Self::Operator(operator, it) => operator.dead_letters(it.tenant.as_str(), it.id()),
             Self::Own(own, _) => own.dead_letters(),
+        }
+    }
+
+    pub(super) async fn health(&self) -> Result<Document<Health>, Error> {
+        match self {
+            Self::Operator(operator, it) => operator.health(it.tenant.as_str(), it.id()).await,
+            Self::Own(own, _) => own.health().await,
+        }
+    }
+
+    pub(super) async fn dead_letter_message(&self, id: &str) -> Result<Document<DeadLetterOrder>, Error> {
+        match self {
+            Self::Operator(operator, it) => {
+                operator
+                    .dead_letter_message(it.tenant.as_str(), it.id(), id)
+                    .await
+            }
+            Self::Own(own, _) => own.dead_letter_message(id).await,
         }
     }
 

@@ -2,15 +2,15 @@
 
 use clap::{ArgGroup, Args};
 use storybus_client::{Document, Error};
-use storybus_protocol::admin::{Job, RedriveMembers, RedrivePreview, ReplayMembers};
+use storybus_protocol::admin::{INBOX_NOTE, Job, RedriveMembers, RedrivePreview};
 use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Common;
+use super::jobs;
 use super::resources::{self, entries};
-use super::{filters, jobs};
+use super::selection::SelectionArgs;
 use crate::exit::{self, Failure};
-use crate::output::times::{self, Span, Time};
 use crate::output::{self, Cell, Fields};
 
 /// A `to` in the future means now, by the bus's own clock.
@@ -43,6 +43,7 @@ job was created: check storybus jobs list.
 Examples:
   storybus replay rundown --latest --wait
   storybus replay rundown --last 1h --wait
+  storybus replay rundown --message 0199b3d0-1111-7000-8000-00000000abcd --wait
   storybus replay rundown --from 10:30 --to 11:00 --type 'story.*'
   storybus replay rundown --from \"2d ago\" --story 2026-0911-harbour --with-events";
 
@@ -71,37 +72,18 @@ pub struct RedriveArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("begin").required(true).args(["from", "last", "latest"])))]
+#[command(group(ArgGroup::new("begin").required(true).args(["message_ids", "from", "last", "latest"]).multiple(true)))]
 pub struct ReplayArgs {
     /// Consumer ID or name; a consumer that runs the command leaves it out
     consumer: Option<String>,
-    /// Start of the time range (UTC)
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    from: Option<Time>,
-    /// End of the time range (UTC) [default: now]
-    #[arg(long, value_name = "TIME", conflicts_with = "last")]
-    to: Option<Time>,
-    /// Time range up to now, such as 90m or 1h30m
-    #[arg(long, value_name = "SPAN", allow_hyphen_values = true)]
-    last: Option<Span>,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// The last snapshot of each story, instead of a time range
-    #[arg(long, conflicts_with_all = ["to", "message_types"])]
+    #[arg(long, conflicts_with_all = ["from", "to", "last", "message_types", "with_events", "message_ids"])]
     latest: bool,
     /// With --latest: leave out killed, spiked and archived stories
-    #[arg(long, conflicts_with_all = ["from", "last"])]
+    #[arg(long, conflicts_with_all = ["from", "last", "message_ids"])]
     skip_ended: bool,
-    /// Only these message types: exact types, family.* or *. Repeatable, or a,b
-    #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
-    message_types: Vec<String>,
-    /// Only these stories (payload.story_id). Repeatable
-    #[arg(long = "story", value_name = "STORY_ID")]
-    story_ids: Vec<String>,
-    /// With --story: also the events with the stories' correlation ids, such as links and decisions
-    #[arg(long, requires = "story_ids", conflicts_with = "latest")]
-    with_events: bool,
-    /// Only these correlation ids. Repeatable, or a,b
-    #[arg(long = "correlation", value_name = "ID", value_delimiter = ',')]
-    correlation_ids: Vec<String>,
     /// Wait until the job has finished
     #[arg(long)]
     wait: bool,
@@ -162,22 +144,22 @@ fn preview_fields(preview: &RedrivePreview) -> Fields {
 }
 
 pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
-    let mut selection = ReplayMembers {
-        from: None,
-        to: None,
-        message_types: chosen(&args.message_types),
-        story_ids: chosen(&args.story_ids),
-        with_events: args.with_events.then_some(true),
-        correlation_ids: chosen(&args.correlation_ids),
-        latest: args.latest.then_some(true),
-        skip_ended: args.skip_ended.then_some(true),
-        _non_exhaustive: (),
-    };
-    let notes = if args.latest {
-        Vec::new()
-    } else {
-        set_range(args, &mut selection)?
-    };
+    let mut selection = args.selection.members()?;
+    selection.latest = args.latest.then_some(true);
+    selection.skip_ended = args.skip_ended.then_some(true);
+    let mut notes = Vec::new();
+    if let Some(from) = &selection.from {
+        let to = selection.to.as_deref().unwrap_or("now");
+        notes.push(format!("replaying messages published from {from} to {to}"));
+        selection.to.get_or_insert_with(|| NOW.to_owned());
+    }
+    if !args.latest {
+        notes.push(format!(
+            "{BEHIND} Messages that the consumer already processed are delivered again."
+        ));
+        notes.push(INBOX_NOTE.to_owned());
+        notes.extend(args.selection.warnings());
+    }
     let api = Api::new(&args.common)?;
     let queue = api.queue_of(args.consumer.as_deref())?;
     start(
@@ -187,45 +169,6 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
         args.wait,
         args.common.json,
     )
-}
-
-fn chosen(list: &[String]) -> Option<Vec<String>> {
-    Some(entries(list)).filter(|list| !list.is_empty())
-}
-
-/// Returns the notes that say how the times were read.
-fn set_range(args: &ReplayArgs, selection: &mut ReplayMembers) -> Result<Vec<String>, Failure> {
-    let now = times::now();
-    if let Some(why) = args.from.as_ref().and_then(|from| from.not_begun(now)) {
-        return Err(Failure::unusable(format!("--from {why}")));
-    }
-    let from = match (&args.from, args.last) {
-        (Some(from), _) => from.rfc3339(now),
-        (None, Some(last)) => last.before(now),
-        (None, None) => return Err(Failure::unusable("no time range: give --from or --last")),
-    };
-    filters::check_types(&args.message_types);
-    let to = args.to.as_ref().map(|to| to.rfc3339(now));
-    let mut notes = vec![
-        format!(
-            "replaying messages published from {from} to {}",
-            to.as_deref().unwrap_or("now")
-        ),
-        format!("{BEHIND} Messages that the consumer already processed are delivered again."),
-    ];
-    if !args.story_ids.is_empty() && !args.with_events {
-        notes.push(
-            "links and decisions name no story, so they are left out: --with-events includes them".to_owned(),
-        );
-    }
-    if args.to.as_ref().is_some_and(|to| to.is_after(now)) {
-        notes.push(format!(
-            "--to is in the future: times are UTC, and it is now {} UTC. Messages published from now on are not included",
-            times::clock(now)
-        ));
-    }
-    (selection.from, selection.to) = (Some(from), Some(to.unwrap_or_else(|| NOW.to_owned())));
-    Ok(notes)
 }
 
 /// Starts a job. The notes are printed only if the bus accepts it.

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_client::{Document, Named as _};
+use storybus_core::ops::history::StoryTrouble;
 use storybus_protocol::admin::{Consumer, Queue, Tenant};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::rule;
@@ -12,6 +13,7 @@ use super::api::Api;
 use super::flags::{Common, Paging};
 use super::names::Names;
 use super::queue::{self, Hint};
+use super::queue_access::QueueAccess;
 use super::resources::state;
 use super::restores::OpenRestores;
 use crate::exit::Failure;
@@ -22,20 +24,25 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus dead-letters list CONSUMER           list the messages that it could not process
   storybus dead-letters show CONSUMER MESSAGE   show a message
   storybus message show MESSAGE                 trace it to all consumers
+  storybus message dead-letter CONSUMER MESSAGE give up a message that holds back its story
   storybus redrive CONSUMER --message MESSAGE   move it back to the queue, once the consumer is fixed
   storybus replay CONSUMER --last 1h            deliver messages from the archive again
 
-Below the consumers it names each producer that is silent, or was refused since its last accepted message, a TLS certificate
-that expires soon, the age of the last backup, and what is left to do after a restore.
+Below the consumers it names each producer that is silent, or was refused since its last accepted message, each live story whose
+kill was refused, a TLS certificate that expires soon, the age of the last backup, and what is left to do after a restore.
 
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
 oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
-silent, refusals?: {count, first_at, last_at, rule}, hints}], \"hints\": [], \"restores\": [], \"last_backup_at\"}. A consumer's code is disabled, paused, no_secret,
-not_reading, not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's
-is refused or silent, and that of the bus certificate_expiring, backup_overdue or restore_open.
+silent, refusals?: {count, first_at, last_at, rule}, hints}], \"stories\": [{tenant, tenant_name, story_id, refused_snapshot,
+hints}], \"hints\": [], \"restores\": [], \"last_backup_at\"}. A consumer's code is disabled, paused, no_secret, not_reading,
+not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's is refused or
+silent, a story's is kill_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
 
 Example:
   storybus status -w \"Harbour News\"";
+
+/// The most stories that are named for a workspace, the newest refusals first.
+const MAX_REFUSED_KILLS: usize = 100;
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
@@ -69,6 +76,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     let mut documents = Vec::new();
     let mut seen = 0_u64;
     let mut producers = TroubledProducers::new();
+    let mut stories = RefusedKills::new();
     for workspace in &workspaces {
         let id = workspace.id();
         let carried = if workspaces.len() > 1 {
@@ -77,6 +85,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             api.carried.clone()
         };
         producers.add_workspace(&api, workspace, &carried)?;
+        stories.add_workspace(&api, workspace, &carried)?;
         for consumer in api.list(api.operator.consumers(id), &Paging::ALL)? {
             seen += 1;
             let request = api.operator.queue(id, consumer.id());
@@ -84,7 +93,8 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
                 // Deleted since it was listed.
                 continue;
             };
-            let hints = queue::hints(&api, &consumer, &queue, &carried)?;
+            let access = QueueAccess::Operator(&api.operator, Box::new(Consumer::clone(&consumer)));
+            let hints = queue::hints(&api, &access, &queue, &carried)?;
             if args.hints && hints.is_empty() {
                 continue;
             }
@@ -111,6 +121,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         return output::value(&json!({
             "consumers": documents,
             "producers": producers.documents,
+            "stories": stories.documents,
             "hints": hint_documents(&bus_hints),
             "restores": restores.documents(),
             "last_backup_at": bus.last_backup_at.map(Millis::to_rfc3339),
@@ -128,6 +139,10 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     if !producers.documents.is_empty() {
         output::text("\n")?;
         producers.table.print("")?;
+    }
+    if !stories.documents.is_empty() {
+        output::text("\n")?;
+        stories.table.print("")?;
     }
     let mut fields = Vec::new();
     if let Some(at) = bus.last_backup_at.filter(|_| !args.hints) {
@@ -187,6 +202,67 @@ impl TroubledProducers {
             document.insert("tenant_name".to_owned(), json!(workspace.name));
             document.insert("hints".to_owned(), hint_documents(&hints));
             self.documents.push(document.into());
+        }
+        Ok(())
+    }
+}
+
+/// The live stories whose kill was refused, for people and for programs.
+struct RefusedKills {
+    table: Table,
+    documents: Vec<Value>,
+}
+
+impl RefusedKills {
+    fn new() -> Self {
+        Self {
+            table: Table::new(&["WORKSPACE", "STORY", "REFUSED", "HINT"]),
+            documents: Vec::new(),
+        }
+    }
+
+    fn add_workspace(
+        &mut self,
+        api: &Api,
+        workspace: &Document<Tenant>,
+        carried: &str,
+    ) -> Result<(), Failure> {
+        // An older bus ignores the mark and lists every story, so the list must end.
+        let stories = api
+            .operator
+            .stories(workspace.id())
+            .mark(StoryTrouble::KillRefused.name());
+        let found = api.optional(
+            stories.limit(MAX_REFUSED_KILLS).all(),
+            &[rule::TENANT_NOT_FOUND, rule::ROUTE_NOT_FOUND],
+        )?;
+        for story in found.into_iter().flatten() {
+            let (Some(id), Some(refused)) = (&story.story_id, &story.refused_snapshot) else {
+                continue;
+            };
+            let what = refused.ending_in_words().unwrap_or("end");
+            let hints = [Hint {
+                code: "kill_refused",
+                why: format!(
+                    "its {what} was refused by {}, and it is still live",
+                    quoted(&refused.rule)
+                ),
+                command: Some(format!("storybus stories show {}{carried}", quoted(id))),
+                purpose: "show who sent it",
+            }];
+            self.table.row(vec![
+                Cell::value(&workspace.name),
+                Cell::value(id),
+                Cell::time(refused.at),
+                hint_cell(&hints),
+            ]);
+            self.documents.push(json!({
+                "tenant": workspace.tenant,
+                "tenant_name": workspace.name,
+                "story_id": id,
+                "refused_snapshot": refused,
+                "hints": hint_documents(&hints),
+            }));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! `storybus stories`.
 
 use clap::Subcommand;
+use storybus_core::ops::history::StoryTrouble;
 use storybus_protocol::admin::{Producer, TimelineStory};
 use storybus_protocol::rule;
 
@@ -13,8 +14,13 @@ use crate::output::{self, Cell, Fields, Table, Yes};
 #[derive(Debug, Subcommand)]
 pub enum StoriesVerb {
     /// List the stories of the workspace, newest first
-    #[command(after_help = "Example:\n  storybus stories list --limit 20")]
+    #[command(
+        after_help = "Examples:\n  storybus stories list --limit 20\n  storybus stories list --mark kill_refused"
+    )]
     List {
+        /// Only stories with this mark; refused includes kill_refused
+        #[arg(long, value_parser = StoryTrouble::FILTERS.map(StoryTrouble::name))]
+        mark: Option<String>,
         #[command(flatten)]
         paging: Paging,
     },
@@ -75,7 +81,7 @@ pub enum StoriesVerb {
 pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        StoriesVerb::List { paging } => list(&api, paging, json),
+        StoriesVerb::List { mark, paging } => list(&api, mark.as_deref(), paging, json),
         StoriesVerb::Show { story_id, paging } => show(&api, story_id, paging, json),
         StoriesVerb::Snapshot { story_id } => story_actions::snapshot(&api, story_id),
         StoriesVerb::Reset { story_id, yes } => story_actions::reset(&api, story_id, yes.yes, json),
@@ -89,12 +95,26 @@ pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
     }
 }
 
-fn list(api: &Api, paging: &Paging, json: bool) -> Result<(), Failure> {
-    let all = api.list(api.operator.stories(api.workspace_id()?), paging)?;
+fn list(api: &Api, mark: Option<&str>, paging: &Paging, json: bool) -> Result<(), Failure> {
+    let mut pager = api.operator.stories(api.workspace_id()?);
+    if let Some(mark) = mark {
+        pager = pager.mark(mark);
+    }
+    let all = api.list(pager, paging)?;
+    if mark.is_some()
+        && all
+            .entries
+            .iter()
+            .any(|it| it.marks.is_empty() && it.refused_snapshot.is_none())
+    {
+        return Err(Failure::unusable(
+            "this bus is older than this program, and cannot filter by a mark",
+        ));
+    }
     if json {
         return output::answer(&all.json());
     }
-    let mut table = Table::new(&[
+    let mut head = vec![
         "STORY",
         "TYPE",
         "SEQUENCE",
@@ -102,9 +122,11 @@ fn list(api: &Api, paging: &Paging, json: bool) -> Result<(), Failure> {
         "BEGUN",
         "CORRELATION",
         "HEAD",
-    ]);
+    ];
+    head.extend(mark.map(|_| "MARKS"));
+    let mut table = Table::new(&head);
     for story in &all.entries {
-        table.row(vec![
+        let mut row = vec![
             Cell::value(&story.story_id),
             Cell::value(&story.story_type),
             Cell::value(&story.sequence_number),
@@ -112,9 +134,11 @@ fn list(api: &Api, paging: &Paging, json: bool) -> Result<(), Failure> {
             Cell::time(story.begun_at),
             Cell::value(&story.correlation_id),
             Cell::value(&story.head),
-        ]);
+        ];
+        row.extend(mark.map(|_| Cell::list(&story.marks, "")));
+        table.row(row);
     }
-    table.print("no stories yet")?;
+    table.print(mark.map_or("no stories yet", |_| "no story has this mark"))?;
     note_more(all.next.as_deref());
     Ok(())
 }

@@ -10,8 +10,12 @@ pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
     let mut fields = vec![("headline", Cell::value(&status.headline))];
     if let Some(refused) = &status.refused_snapshot {
         let id = refused.producer_id.as_str();
+        let (what, effect) = match refused.ending_in_words() {
+            Some(ending) => (ending, "The story is still live"),
+            None => ("newest snapshot", "Consumers lack it"),
+        };
         let text = format!(
-            "its newest snapshot, from {} at {}: {}. Consumers lack it",
+            "its {what}, from {} at {}: {}. {effect}",
             producers.only(id).unwrap_or(id),
             refused.at.to_rfc3339(),
             refused.rule

@@ -2,9 +2,10 @@
 
 use http::Method;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use storybus_protocol::admin::{
-    Activity, AuditEntry, Difference, MessageTrace, RuleCounts, Story, StoryEvent, StoryMessage, StoryStatus,
-    TimelineStory,
+    Activity, ArchivedMessage, AuditEntry, Difference, MessageTrace, ReplayMembers, RuleCounts, Story,
+    StoryEvent, StoryMessage, StoryStatus, TimelineStory,
 };
 use storybus_protocol::time::Millis;
 
@@ -58,6 +59,24 @@ impl Operator {
     ) -> Result<Document<StoryStatus>, Error> {
         let path = in_workspace(workspace, &["story-status"]);
         self.get(&with_query(path, [("story_id", story_id)])).await
+    }
+
+    /// Lists the archived messages that a replay would select, with their envelopes, oldest first. Without
+    /// `to`, it lists them until now; `latest` does not apply. The audit records each page.
+    pub fn messages(
+        &self,
+        workspace: &str,
+        selection: &ReplayMembers,
+    ) -> Pager<ArchivedMessage<Box<RawValue>>> {
+        let with_events = selection.with_events.map(|wanted| wanted.to_string());
+        self.pager(in_workspace(workspace, &["messages"]), Paging::after("messages"))
+            .filter_by_each("from", Some(selection.from.as_slice()))
+            .filter_by_each("to", Some(selection.to.as_slice()))
+            .filter_by_each("message_types", selection.message_types.as_deref())
+            .filter_by_each("story_ids", selection.story_ids.as_deref())
+            .filter_by_each("with_events", Some(with_events.as_slice()))
+            .filter_by_each("correlation_ids", selection.correlation_ids.as_deref())
+            .filter_by_each("message_ids", selection.message_ids.as_deref())
     }
 
     /// Reads where a message is, for each consumer.
@@ -133,6 +152,12 @@ impl Pager<Story> {
     pub fn search(self, text: &str) -> Self {
         self.filter("search", text)
     }
+
+    /// Only stories with this mark, such as `kill_refused` or `dead_letter`. An older bus ignores this
+    /// filter, and leaves [`Story::marks`] empty.
+    pub fn mark(self, mark: &str) -> Self {
+        self.filter("mark", mark)
+    }
 }
 
 impl Pager<AuditEntry<Value>> {
@@ -146,5 +171,15 @@ impl List<StoryMessage> {
     /// The story that these messages are about.
     pub fn story(&self) -> Result<TimelineStory, Error> {
         parse(&write(&self.other_members)?)
+    }
+}
+
+impl List<ArchivedMessage<Box<RawValue>>> {
+    /// Whether this page lacks messages that are damaged, or were trimmed from the archive.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.other_members
+            .get("incomplete")
+            .is_some_and(|flag| flag.get() == "true")
     }
 }

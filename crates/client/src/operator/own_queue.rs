@@ -2,11 +2,14 @@
 
 use http::Method;
 use serde_json::value::RawValue;
-use storybus_protocol::admin::{DeadLetter, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers};
+use storybus_protocol::admin::{
+    DeadLetter, DeadLetterOrder, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers,
+};
+use storybus_protocol::health::Health;
 use storybus_protocol::push::PushAttempt;
 
 use super::queues::DEAD_LETTERS;
-use super::{Document, GATEWAY, Operator, Pager, read, write};
+use super::{Document, GATEWAY, NO_MEMBERS, Operator, Pager, read, write};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::text::percent_encoded;
@@ -40,6 +43,17 @@ impl OwnQueue {
         self.0.get("queue").await
     }
 
+    /// Reads the consumer's problems, with the evidence.
+    pub async fn health(&self) -> Result<Document<Health>, Error> {
+        self.0.get("health").await
+    }
+
+    /// Makes a message that the consumer has received and not settled a dead letter, which frees its story.
+    pub async fn dead_letter_message(&self, message_id: &str) -> Result<Document<DeadLetterOrder>, Error> {
+        let path = format!("messages/{}/dead-letter", percent_encoded(message_id));
+        read(&self.0.send_repeatable(Method::POST, &path, NO_MEMBERS).await?)
+    }
+
     /// Lists the dead letters with their envelopes, oldest first.
     pub fn dead_letters(&self) -> Pager<DeadLetter<Box<RawValue>>> {
         self.0.pager("dead-letters".to_owned(), DEAD_LETTERS)
@@ -63,7 +77,7 @@ impl OwnQueue {
         self.0.post("redrives", selection).await
     }
 
-    /// Starts a job that delivers the last snapshots, or a range of time since the consumer's creation.
+    /// Starts a job that delivers the last snapshots, or messages since the consumer's creation.
     pub async fn replay(&self, selection: &ReplayMembers) -> Result<Document<Job>, Error> {
         self.0.post("replays", selection).await
     }

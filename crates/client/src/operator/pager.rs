@@ -105,6 +105,14 @@ impl<T: DeserializeOwned> Pager<T> {
         self
     }
 
+    /// Repeats a parameter for each value.
+    pub(super) fn filter_by_each(mut self, parameter: &'static str, values: Option<&[String]>) -> Self {
+        let values = values.unwrap_or_default().iter();
+        self.filters
+            .extend(values.map(|value| (parameter, value.clone())));
+        self
+    }
+
     /// Reads the next page; `None` after the last. A page can be empty although more follow. After an
     /// error, the next call asks for the same page.
     pub async fn next_page(&mut self) -> Result<Option<List<T>>, Error> {

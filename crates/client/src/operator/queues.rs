@@ -4,13 +4,15 @@ use http::Method;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
-    DeadLetter, DeadLetterGroup, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers, RedrivePreview,
-    ReplayMembers, ReplayPreview,
+    DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers,
+    RedrivePreview, ReplayMembers, ReplayPreview,
 };
 use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
 
 use super::pager::Paging;
-use super::{DELETION, Document, Operator, Pager, in_consumer, in_workspace, read, with_query, write};
+use super::{
+    DELETION, Document, NO_MEMBERS, Operator, Pager, in_consumer, in_workspace, read, with_query, write,
+};
 use crate::error::Error;
 
 /// Dead letters come with their envelopes, so a page is short.
@@ -59,6 +61,17 @@ impl Operator {
     /// Lists a consumer's dead letters with their envelopes, oldest first.
     pub fn dead_letters(&self, workspace: &str, consumer: &str) -> Pager<DeadLetter<Box<RawValue>>> {
         self.pager(in_consumer(workspace, consumer, &["dead-letters"]), DEAD_LETTERS)
+    }
+
+    /// Makes a message that a consumer has received and not settled a dead letter, which frees its story.
+    pub async fn dead_letter_message(
+        &self,
+        workspace: &str,
+        consumer: &str,
+        message_id: &str,
+    ) -> Result<Document<DeadLetterOrder>, Error> {
+        let path = in_consumer(workspace, consumer, &["messages", message_id, "dead-letter"]);
+        read(&self.send_repeatable(Method::POST, &path, NO_MEMBERS).await?)
     }
 
     /// Counts a consumer's dead letters by cause. Each page counts a part of them, so a cause can

@@ -176,7 +176,7 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
                 "has received one message {} without acknowledging it",
                 text::count(attempted.map_or(0, |oldest| oldest.receive_count), "time")
             ),
-            "Later messages of the same story wait for it. Look for its id in the consumer's log.",
+            "Later messages of the same story wait for it. Look for its id in the consumer's log. Its page lets you move it to the dead letters.",
             open_oldest,
         ),
         Problem::NotReading if health.behind => (
@@ -241,10 +241,16 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
             };
         }
     };
+    let mut sentence = format!("{name} {cause}; {waiting}.");
+    if let Some(limit) = health.push.as_ref().and_then(|push| push.concurrency_limit)
+        && problem == Problem::PushStalled
+    {
+        sentence.push_str(&format!(" Its pushes at a time are {limit}."));
+    }
     Finding {
         label,
         class,
-        sentence: format!("{name} {cause}; {waiting}."),
+        sentence,
         advice,
         step,
     }

@@ -3,13 +3,17 @@
 use askama::Template;
 use storybus_core::domain::kill_notice::is_kill_notice_id;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::ops::history::{DeliveryState, MessageTrace, Neighbours, Title};
+use storybus_core::ops::history::{
+    ConsumerTrace, Delivery, DeliveryState, MessageTrace, Neighbours, NotRoutedBecause, Title,
+};
 use storybus_json::Document;
+use storybus_protocol::admin::INBOX_NOTE;
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::rule;
 
 use super::names::{self, Names};
 use super::reach::Reach;
+use crate::link::Link;
 use crate::outline::Outline;
 use crate::reply::{self, Answer, Content, Page};
 use crate::text;
@@ -28,6 +32,47 @@ struct Message<'a> {
     next: Option<usize>,
     /// Its delivery to all consumers in a sentence, and the class of that note.
     delivery: (String, &'static str),
+}
+
+impl Message<'_> {
+    /// The confirmation of an action on this message in a consumer's queue.
+    fn action(&self, page: &str, consumer: &ConsumerTrace) -> Link {
+        self.v
+            .to(page)
+            .id(&consumer.consumer)
+            .with("m", self.trace.message_id)
+    }
+
+    /// Not where it is a dead letter or still queued, or where the consumer's filter would leave it out.
+    fn may_resend(&self, consumer: &ConsumerTrace) -> bool {
+        let has_left = |delivery: &Delivery| match delivery.state {
+            DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::DeadLettered(_) => false,
+            DeliveryState::NotRouted => matches!(
+                delivery.excluded_by,
+                Some(NotRoutedBecause::JoinedLater | NotRoutedBecause::FormerFilter)
+            ),
+            DeliveryState::Delivered | DeliveryState::Acknowledged | DeliveryState::Gone => true,
+        };
+        self.v.may_redeliver() && self.trace.archived.is_some() && consumer.deliveries.iter().all(has_left)
+    }
+
+    /// Where it may hold back its story. SQS does not say whether it does.
+    fn may_give_up(&self, consumer: &ConsumerTrace) -> bool {
+        let may_block = |delivery: &Delivery| match delivery.state {
+            _ if delivery.waits_behind.is_some() => false,
+            DeliveryState::Waiting | DeliveryState::InFlight => delivery.receive_count > Some(0),
+            DeliveryState::Delivered => true,
+            _ => false,
+        };
+        self.v.may_redeliver() && consumer.deliveries.iter().any(may_block)
+    }
+
+    fn offers_resend(&self) -> bool {
+        self.trace
+            .consumers
+            .iter()
+            .any(|consumer| self.may_resend(consumer))
+    }
 }
 
 async fn trace(v: &Visit) -> Result<MessageTrace, Refusal> {

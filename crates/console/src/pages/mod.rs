@@ -12,6 +12,7 @@ mod diagnosis;
 mod excerpt;
 pub(crate) mod jobs;
 pub(crate) mod message;
+pub(crate) mod message_actions;
 mod names;
 pub(crate) mod overview;
 pub(crate) mod push_secrets;

@@ -3,14 +3,19 @@
 use std::cmp::Reverse;
 
 use askama::Template;
+use futures::future::try_join_all;
 use storybus_core::domain::job::Job;
+use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::history::StoryTrouble;
 use storybus_protocol::health::Problem;
+use storybus_protocol::id::WorkspaceId;
 
 use super::diagnosis::{DELIBERATE, Diagnosis};
 use super::jobs::JobTable;
 use super::restore::OpenRestores;
 use super::traffic::Producers;
+use crate::link::Link;
 use crate::reply::{Answer, Content, Page};
 use crate::text;
 use crate::visit::{PAGE, Visit};
@@ -27,6 +32,7 @@ struct Overview<'a> {
     stopped: Vec<Diagnosis>,
     fine: Vec<Diagnosis>,
     producers: Producers,
+    refused_kills: Vec<RefusedKills<'a>>,
     /// When the certificate of the bus expires, if that is soon.
     certificate_end: Option<Millis>,
     /// The time of the last backup, if the next is overdue.
@@ -38,11 +44,36 @@ struct Overview<'a> {
     next: Option<String>,
 }
 
+/// The live stories of a workspace whose kill was refused.
+struct RefusedKills<'a> {
+    workspace: &'a str,
+    count: usize,
+    list: Link,
+}
+
+async fn refused_kills<'a>(
+    v: &'a Visit,
+    workspaces: &[&'a WorkspaceId],
+) -> Result<Vec<RefusedKills<'a>>, Refusal> {
+    let counts = try_join_all(workspaces.iter().map(|id| v.principal.refused_kill_count(id))).await?;
+    let found = workspaces.iter().zip(counts).filter(|(_, count)| *count > 0);
+    let found = found.map(|(id, count)| RefusedKills {
+        workspace: v.workspace_name(id.as_str()),
+        count,
+        list: Link::to("stories")
+            .with("w", id)
+            .with("mark", StoryTrouble::KillRefused.name()),
+    });
+    Ok(found.collect())
+}
+
 impl Overview<'_> {
     /// How many things need attention.
     fn attention(&self) -> usize {
+        let stories: usize = self.refused_kills.iter().map(|it| it.count).sum();
         self.troubled.len()
             + self.producers.troubled()
+            + stories
             + usize::from(self.certificate_end.is_some())
             + usize::from(self.overdue_backup.is_some())
             + usize::from(!self.restores.is_empty())
@@ -125,6 +156,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         stopped,
         fine,
         producers: Producers::of(v, &shown).await?,
+        refused_kills: refused_kills(v, &shown).await?,
         jobs: JobTable::of(v, jobs).await,
         next,
     };

@@ -2,9 +2,9 @@
 
 use askama::Template;
 use storybus_core::domain::record::story_digest;
-use storybus_core::domain::refusal::RefusalKind;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::history::{ChangedStory, StoryFilter, StoryTrouble, Title, TitledStory};
+use storybus_core::ops::history::{ChangedStory, MarkedStory, StoryFilter, StoryTrouble, Title, TitledStory};
 
 use super::story::words;
 use crate::link::Link;
@@ -54,7 +54,7 @@ impl Row {
         Self {
             state: row.state.or(story.story_type),
             priority: story.priority,
-            marks: Vec::from_iter(story.has_open_gate.then_some(("Open gate", "warn"))),
+            marks: Vec::from_iter(story.has_open_gate.then(|| mark(StoryTrouble::OpenGate))),
             number: head.about.sequence_number.unwrap_or_default(),
             at: Some(head.published_at),
             ..row
@@ -70,6 +70,20 @@ impl Row {
             state: row.state.or(state.story_type().map(str::to_owned)),
             number: state.sequence_number().unwrap_or_default().to_owned(),
             at: named.begun_at,
+            ..row
+        }
+    }
+
+    fn marked(v: &Visit, story: MarkedStory) -> Self {
+        let row = match story.snapshot {
+            Some(snapshot) => Self::changed(v, snapshot),
+            None => Self {
+                at: None,
+                ..Self::begun(v, story.story)
+            },
+        };
+        Self {
+            marks: story.marks.into_iter().map(mark).collect(),
             ..row
         }
     }
@@ -92,6 +106,15 @@ impl List<'_> {
     fn is_chosen(&self, name: &str, value: &str) -> bool {
         self.v.query.text(name) == value
     }
+
+    /// The names and labels of the marks that the person can see.
+    fn marks(&self) -> Vec<(&'static str, &'static str)> {
+        use StoryTrouble::{Hold, OpenGate, Suppressed, Withheld};
+        let is_visible =
+            |it: &StoryTrouble| self.v.may_read() || !matches!(it, Hold | Suppressed | Withheld | OpenGate);
+        let visible = StoryTrouble::FILTERS.into_iter().filter(is_visible);
+        visible.map(|it| (it.name(), mark(it).0)).collect()
+    }
 }
 
 pub(crate) async fn list(v: &Visit) -> Answer {
@@ -106,6 +129,24 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         by_beginning: v.query.text("order") == "begun",
         is_substitute: false,
     };
+    if let Some(name) = v.query.get("mark") {
+        let wanted = StoryTrouble::filter_named(name);
+        let wanted =
+            wanted.ok_or_else(|| Refusal::request_invalid("", "the address names no mark of a story"))?;
+        let found = v
+            .principal
+            .marked_stories(v.tenant(), wanted, &filter, v.cursor(), PAGE)
+            .await?;
+        list.rows = found
+            .entries
+            .into_iter()
+            .map(|story| Row::marked(v, story))
+            .collect();
+        list.next = found.next;
+        list.is_filtered = true;
+        list.by_beginning = false;
+        return page("Stories", &list);
+    }
     if !list.by_beginning {
         match v
             .principal
@@ -150,6 +191,8 @@ pub(crate) async fn list(v: &Visit) -> Answer {
 fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {
     match trouble {
         StoryTrouble::Refused => ("Snapshot refused", "bad"),
+        StoryTrouble::KillRefused => ("Kill refused", "bad"),
+        StoryTrouble::OpenGate => ("Open gate", "warn"),
         StoryTrouble::Hold => ("Hold", "bad"),
         StoryTrouble::Suppressed => ("Suppressed", "bad"),
         StoryTrouble::Withheld => ("Withheld", "bad"),

@@ -42,12 +42,17 @@ fn is_marked(world: &World, room: &Room, story: &str) -> bool {
     let cookie = world.sign_in(&world.admin);
     let says = |page: &str, words| world.get(&cookie, page).text().contains(words);
     let path = format!("tenants/{}/story-status?story_id={story}", room.id);
-    let in_api = world.manage("GET", &path, json!({}))["refused_snapshot"].is_object();
-    assert_eq!(says("stories", "Snapshot refused"), in_api);
+    let refused = world.manage("GET", &path, json!({}))["refused_snapshot"].take();
+    let in_api = refused.is_object();
+    let (badge, note) = match refused["ending"].as_str() {
+        Some(_) => ("Kill refused", "The kill of this story was refused"),
+        None => ("Snapshot refused", "newest snapshot was refused"),
+    };
     assert_eq!(
-        says(&format!("story?id={story}"), "newest snapshot was refused"),
+        world.get(&cookie, "stories").text_of_list().contains(badge),
         in_api
     );
+    assert_eq!(says(&format!("story?id={story}"), note), in_api);
     in_api
 }
 
@@ -171,6 +176,48 @@ fn a_story_is_marked_until_one_of_its_snapshots_is_accepted() {
         pass(&world, 2);
         assert!(!is_marked(&world, &room, "desk"), "{wrong}");
     }
+}
+
+#[test]
+fn the_overview_counts_refused_kills_and_leads_to_their_stories() {
+    let world = World::new();
+    let room = world.room("desk");
+    let cookie = world.sign_in(&world.admin);
+    for story in ["ferry", "trial", "flood"] {
+        assert!(send(&world, &room, json!({"story_id": story, "headline": story})));
+    }
+    for story in ["ferry", "trial"] {
+        assert!(!send(
+            &world,
+            &room,
+            json!({"story_id": story, "story_type": "KILLED", "desk": "sport"})
+        ));
+    }
+    assert!(send(
+        &world,
+        &room,
+        json!({"story_id": "flood", "headline": "flood"})
+    ));
+    world.settle_all(&room, &room.consumer, None);
+    let overview = world.get(&cookie, "overview");
+    overview.says("2 stories are still live after a refused kill");
+    assert!(!is_green(&world));
+    let list = world
+        .get(&cookie, &overview.link("Show the stories"))
+        .text_of_list();
+    assert_eq!(
+        ["ferry", "trial", "flood"].map(|it| list.contains(it)),
+        [true, true, false]
+    );
+    for story in ["ferry", "trial"] {
+        assert!(send(
+            &world,
+            &room,
+            json!({"story_id": story, "story_type": "KILLED"})
+        ));
+    }
+    world.settle_all(&room, &room.consumer, None);
+    assert!(is_green(&world));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use crate::world::World;
 const PAGES: [&str; 4] = [
     "stories story activity rule message search consumers consumer dead-letters push-attempts producers producer jobs job",
     "compare message-download dead-letters-download try snapshot-download",
-    "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test",
+    "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test \
+     resend dead-letter",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
      push-secrets push-secret-new push-secret-delete story-erase restore-close",
@@ -19,7 +20,8 @@ const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator oper
                           operator-secret-new operator-secret-delete sign-out-everyone";
 /// A consumer's pages, and those that it has only with its own id.
 const OF_CONSUMERS: &str = "overview zone sign-out jobs job job-cancel message message-download search";
-const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay push-attempts push-retry push-dead-letter push-test";
+const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay push-attempts push-retry push-dead-letter push-test \
+                         resend dead-letter";
 const OF_PRODUCERS: &str = "overview zone sign-out activity rule message message-download search try";
 
 fn has(list: &str, page: &str) -> bool {

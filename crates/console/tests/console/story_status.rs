@@ -56,7 +56,12 @@ fn each_consumer_is_current_behind_without_a_snapshot_or_not_known() {
         .says("No snapshot: idle, late (joined later, so only from a replay).")
         .says("Behind: slow (has snapshot 1). Not known: purged.")
         .says("Current: desk. Filtered out: links.");
-    assert!(!world.get(&cookie, "stories").text().contains("Consumer behind"));
+    assert!(
+        !world
+            .get(&cookie, "stories")
+            .text_of_list()
+            .contains("Consumer behind")
+    );
 
     act(&late.id, "replays", json!({"latest": true}));
     world.finish_jobs();
@@ -271,7 +276,7 @@ fn the_list_follows_the_decisions() {
     let viewer = world.sign_in(&world.create("operators", json!({"name": "guest", "role": "viewer"})));
     world.publish(&room, world.snapshot(&room, "Trial"));
     let marks = |cookie: &str| {
-        let text = world.get(cookie, "stories").text();
+        let text = world.get(cookie, "stories").text_of_list();
         let all = ["Hold", "Suppressed", "Withheld"].into_iter();
         Vec::from_iter(all.filter(|mark| text.contains(mark))).join(" ")
     };

@@ -56,6 +56,12 @@ impl Page {
         unescape(&text.split_whitespace().collect::<Vec<_>>().join(" "))
     }
 
+    /// The same without the choices of filters, which name every mark.
+    pub(crate) fn text_of_list(&self) -> String {
+        let text = self.text();
+        text.split_once("Consumer behind Search").unwrap().1.to_owned()
+    }
+
     #[track_caller]
     pub(crate) fn says(&self, text: &str) -> &Self {
         assert!(

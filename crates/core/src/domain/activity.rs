@@ -48,6 +48,9 @@ pub struct RefusedPublish {
     /// Whether it is a snapshot that a newer one has replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_outdated: bool,
+    /// Its `payload.story_type`, if that is one of the [`ENDINGS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ending: Option<String>,
 }
 
 impl RefusedPublish {
@@ -61,6 +64,8 @@ impl RefusedPublish {
     }
 }
 
+/// The story types that end a story.
+pub const ENDINGS: [&str; 3] = ["KILLED", "SPIKED", "ARCHIVED"];
 /// The most rules of one entry.
 pub const MAX_RULES: usize = 20;
 /// The most characters of a text of an entry.

@@ -384,6 +384,16 @@ const MOST_FORMER_FILTERS: usize = 20;
 const MOST_FORMER_BYTES: usize = 32 * 1024;
 
 impl Consumer {
+    /// How long a message may be in its hands without a fault: two visibility timeouts. A push has at
+    /// most 30 seconds, whatever the timeout is, so it needs no such allowance.
+    #[must_use]
+    pub fn working_time(&self) -> Duration {
+        match self.push {
+            Some(_) => Duration::ZERO,
+            None => Duration::from_secs(2 * u64::from(self.visibility_seconds)),
+        }
+    }
+
     /// Changes the filter.
     pub fn set_filter(&mut self, filter: Filter, now: Millis) {
         if filter == self.filter {

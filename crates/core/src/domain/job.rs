@@ -48,7 +48,8 @@ pub struct Job {
     pub total: Option<u64>,
     /// The last message that was looked at. The next step continues after it.
     pub position: Option<Position>,
-    /// Of a replay: when that message was published.
+    /// Of a replay: when that message was published. With chosen messages: the time from which the next
+    /// step reads.
     pub position_at: Option<Millis>,
     /// How many steps were saved. A cancellation writes the job too, but is not a step.
     pub steps: u64,
@@ -57,7 +58,7 @@ pub struct Job {
     /// A redrive has found no more dead letters. It delivers what it has taken, and ends.
     #[serde(default)]
     pub exhausted: bool,
-    /// The chosen messages of a redrive that were not found yet.
+    /// The chosen messages that were not found yet.
     pub unmet: Vec<MessageId>,
     /// Grows with every write; an update names the one it read.
     pub version: u64,
@@ -106,11 +107,24 @@ pub enum Work {
         /// See [`Selection::event_correlations`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         event_correlations: Vec<CorrelationId>,
+        /// `None`: all of the range.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        chosen: Option<ChosenMessages>,
     },
     /// Delivers the last snapshot of each story.
     Latest(Latest),
     /// Erases a story.
     Erasure(Erasure),
+}
+
+/// The messages that a replay has chosen by their ids.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChosenMessages {
+    /// As the request has them.
+    pub message_ids: Vec<MessageId>,
+    /// When those that the archive has were published, the oldest first. The replay reads only these
+    /// milliseconds, however far apart they are.
+    pub times: Vec<Millis>,
 }
 
 /// A replay of the last snapshot of each story, with its progress.

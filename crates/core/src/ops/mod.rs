@@ -3,6 +3,7 @@
 pub mod admin;
 mod authorise;
 pub mod dead_letters;
+mod free_story;
 pub mod health;
 pub mod history;
 pub mod jobs;

@@ -97,6 +97,18 @@ pub trait Archive: Send + Sync {
         limits: PartLimits,
     ) -> Result<Part, StoreError>;
 
+    /// Like [`read`](Self::read), but it does not wait for messages that appear late.
+    async fn read_stored(
+        &self,
+        workspace: &WorkspaceId,
+        range: TimeRange,
+        after: Option<&Position>,
+        selection: &Selection,
+        limits: PartLimits,
+    ) -> Result<Part, StoreError> {
+        self.read(workspace, range, after, selection, limits).await
+    }
+
     /// All publications of a message, the oldest first: one, or two after a late retry.
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError>;
 

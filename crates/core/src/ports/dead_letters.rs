@@ -120,6 +120,20 @@ pub trait DeadLetters: Send + Sync {
         Ok((letters.iter().map(DeadLetter::head).collect(), more))
     }
 
+    /// When the newest dead letter of a queue became one.
+    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        let mut newest = None;
+        let mut after = None;
+        loop {
+            let (heads, more) = self.heads(queue, after.as_ref(), 500).await?;
+            newest = newest.max(heads.iter().map(|head| head.dead_at).max());
+            match heads.last() {
+                Some(last) if more => after = Some(last.position.clone()),
+                _ => return Ok(newest),
+            }
+        }
+    }
+
     /// Deletes the dead letters at these positions, except those that a job has taken, and returns
     /// the positions that it deleted. None is deleted unless the audit entry is written.
     async fn delete(

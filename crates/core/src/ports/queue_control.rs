@@ -1,4 +1,4 @@
-//! What operators and jobs do with the consumers' queues: redeliver, purge, trace.
+//! What operators and jobs do with the consumers' queues: redeliver, purge, dead-letter, trace.
 
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use crate::domain::trace::QueueTrace;
 
 /// The most messages of one [`redeliver`](QueueControl::redeliver).
 pub const MAX_REDELIVERIES: usize = 100;
+/// The reason of a dead letter that [`dead_letter`](QueueControl::dead_letter) has made.
+pub const MOVED_BY_HAND: &str = "moved here by hand, so that its story goes on";
 
 /// A message that a job delivers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +47,20 @@ pub enum Redelivered {
     NoQueue,
     /// Another runner has written the job; this call has delivered nothing.
     Overtaken,
+}
+
+/// What became of a message that should be a dead letter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeadLettering {
+    /// It is one now.
+    Done,
+    /// The engine cannot reach into its queues. If the message is there, it becomes one in place of
+    /// its next delivery after the first.
+    Ordered,
+    /// It waits for its first receive, and stays.
+    NotReceived,
+    /// The queue does not have it.
+    NotInQueue,
 }
 
 /// Queues, as jobs and operators use them.
@@ -77,7 +93,33 @@ pub trait QueueControl: Send + Sync {
     /// deleted or stay.
     async fn purge(&self, queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
 
-    /// The oldest message that waits or is in flight, if the engine can look into its queues.
+    /// Makes a message that was received a dead letter, without its handle. The later messages of its
+    /// group can then be received at once, even those that were hidden with it. A copy that a job
+    /// delivers later is not affected. Nothing changes unless the audit entry is written.
+    async fn dead_letter(
+        &self,
+        queue: &QueueKey,
+        message_id: MessageId,
+        audit: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError>;
+
+    /// When the oldest message that is not in flight came, if the engine can look into its queues.
+    async fn waiting_since(&self, _queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        Ok(None)
+    }
+
+    /// The first message of a group that waits or is in flight. An engine may search only the front of
+    /// a long queue. One that cannot look into its queues knows it only if it was received again.
+    async fn first_of_group(
+        &self,
+        _queue: &QueueKey,
+        _group: CorrelationId,
+    ) -> Result<Option<MessageId>, StoreError> {
+        Ok(None)
+    }
+
+    /// The oldest message that waits or is in flight. An engine that cannot look into its queues gives
+    /// one that was received again and is some minutes old.
     async fn oldest(&self, _queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
         Ok(None)
     }

@@ -78,9 +78,14 @@ pub trait Queues: Send + Sync {
     /// How full it is.
     async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError>;
 
-    /// How many messages wait or are in flight. On AWS it costs less than [`counts`](Self::counts).
+    /// The same, but an engine may leave out the dead letters, which cost much to count on AWS.
+    async fn live_counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
+        self.counts(queue).await
+    }
+
+    /// How many messages wait or are in flight.
     async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
-        let counts = self.counts(queue).await?;
+        let counts = self.live_counts(queue).await?;
         Ok(counts.visible + counts.in_flight)
     }
 }

@@ -12,6 +12,11 @@ use crate::newer::{StandIn, or_stand_in};
 use crate::schema::{TypePattern, UniqueList};
 use crate::time::{Millis, rfc3339};
 
+/// What the console and the command line say about a replay to a consumer with an inbox.
+pub const INBOX_NOTE: &str = "A consumer with an inbox skips a message that it has handled, and an older snapshot than it has. \
+    To have it handled again, let the producer save the story again, or send the event with a new id. \
+    Or give the consumer's inbox a new name, which forgets all messages.";
+
 /// A replay or a redrive, which works in the background.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -39,11 +44,12 @@ pub struct Job {
     /// How far it is, from 0 to 1.
     #[cfg_attr(feature = "schema", schemars(range(min = 0, max = 1)))]
     pub progress: f64,
-    /// Of a redrive: the chosen dead letters. Absent: all.
+    /// The messages that were chosen by their ids. Absent: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_ids: Option<Vec<MessageId>>,
-    /// Of a redrive that is done: the chosen messages that were no dead letters, or that another
-    /// redrive holds.
+    /// Once it is done: the chosen messages that it did not deliver. Of a redrive, they were not dead
+    /// letters, or another redrive holds them. Of a replay, the archive lacks them, or a filter left
+    /// them out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<Vec<MessageId>>,
     /// Of a replay: the beginning of the range, inclusive.
@@ -233,13 +239,14 @@ members! {
 }
 
 members! {
-    /// Selects archived messages to replay: a range of time, or the last snapshot of each story.
+    /// Selects archived messages to replay: a range of time, single messages, or the last snapshot of
+    /// each story.
     ReplayMembers {
-        /// The start of the range in RFC 3339, inclusive. Required without `latest`.
+        /// The start of the range in RFC 3339, inclusive. Required without `latest` and `message_ids`.
         #[schema(with = "Millis")]
         from: String,
-        /// The end of the range in RFC 3339, exclusive. Required without `latest`. A time in the
-        /// future means now.
+        /// The end of the range in RFC 3339, exclusive. Required without `latest` and `message_ids`.
+        /// A time in the future means now.
         #[schema(with = "Millis")]
         to: String,
         /// Exact types, `family.*` or `*`. Empty: all.
@@ -254,10 +261,14 @@ members! {
         /// Correlation ids. Empty: all.
         #[schema(with = "UniqueList<CorrelationId>", length(max = 100))]
         correlation_ids: Vec<String>,
-        /// Delivers the last snapshot of each story. It excludes `from`, `to` and `message_types`.
+        /// Delivers the last snapshot of each story. It excludes `from`, `to`, `message_types` and
+        /// `message_ids`.
         latest: bool,
         /// With `latest`: leaves out killed, spiked and archived stories.
         skip_ended: bool,
+        /// Only these messages, 1 to 100. They need no range.
+        #[schema(with = "UniqueList<MessageId>", length(min = 1, max = 100))]
+        message_ids: Vec<String>,
     }
 }
 

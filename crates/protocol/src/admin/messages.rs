@@ -1,4 +1,4 @@
-//! Where a message is.
+//! Archived messages, and where a message is.
 
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +83,15 @@ pub struct Delivery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<RedeliveryMark>"))]
     pub redelivery: Option<String>,
+    /// Of a message that was not routed: the setting of the consumer's filter that left it out, which
+    /// is `message_types`, `topic_prefixes` or `sources`. Or `former_filter` if the filter has changed
+    /// since, or `created_at` if the consumer is newer. Only in the trace of one message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub excluded_by: Option<String>,
+    /// The earlier message of its correlation id that the consumer must settle first. Only in the trace
+    /// of one message, and on AWS only once that message has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_behind: Option<MessageId>,
 }
 
 /// The state of a delivery.
@@ -104,6 +113,41 @@ pub enum DeliveryState {
     Gone,
     /// The consumer's filter did not match, or the consumer is newer than the message.
     NotRouted,
+}
+
+/// A message of the archive.
+///
+/// `E` is the type that envelopes are read as.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ArchivedMessage<E> {
+    /// Its id.
+    pub message_id: MessageId,
+    /// When it was published.
+    #[serde(with = "rfc3339")]
+    #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
+    pub published_at: Millis,
+    /// Who published it.
+    #[cfg_attr(feature = "schema", schemars(with = "ProducerId"))]
+    pub producer_id: ConnectionId,
+    /// The producer's bytes.
+    ///
+    /// The last member, so that the bus can append them without parsing them.
+    pub envelope: E,
+}
+
+impl<E> ArchivedMessage<E> {
+    /// The message that this producer published at this time.
+    #[must_use]
+    pub fn new(message_id: MessageId, published_at: Millis, producer_id: ConnectionId, envelope: E) -> Self {
+        Self {
+            message_id,
+            published_at,
+            producer_id,
+            envelope,
+        }
+    }
 }
 
 impl StandIn for MessageState {

@@ -149,6 +149,23 @@ pub struct DeadLettersDeleted {
     pub next: Option<String>,
 }
 
+/// The answer to a request that makes one message a dead letter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DeadLetterOrder {
+    /// Whether it is a dead letter now. If not, it becomes one when the queue next hands it out again.
+    pub done: bool,
+}
+
+impl DeadLetterOrder {
+    /// An order that is carried out, or that waits for its message.
+    #[must_use]
+    pub fn new(done: bool) -> Self {
+        Self { done }
+    }
+}
+
 impl StandIn for Cause {
     const FOR_UNKNOWN: Self = Self::Rejected;
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::members;
 use super::messages::ConsumerTrace;
+use super::story_status::RefusedSnapshot;
 use crate::id::{ConnectionId, MessageId};
 #[cfg(feature = "schema")]
 use crate::schema::ProducerId;
@@ -48,6 +49,13 @@ pub struct Story {
     /// Whether the bus takes its next snapshot as a first one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reset: bool,
+    /// In a list that is filtered by a mark: all its marks. `not_checked` means that the time was too
+    /// short to find out, so it may lack the wanted one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub marks: Vec<String>,
+    /// In such a list: the refusal that marks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_snapshot: Option<RefusedSnapshot>,
 }
 
 members! {

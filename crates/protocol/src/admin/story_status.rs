@@ -15,7 +15,8 @@ use crate::time::{Millis, rfc3339};
 pub struct StoryStatus {
     /// The headline of its last snapshot. Not for viewers.
     pub headline: Option<String>,
-    /// Present from the refusal of its newest snapshot until a snapshot is accepted.
+    /// Present from the refusal of its newest snapshot until a snapshot is accepted. A refused kill
+    /// stays until the story ends, or until its producer's next snapshot is accepted.
     pub refused_snapshot: Option<RefusedSnapshot>,
     /// Its last five refused messages, the newest first.
     pub refusals: Vec<Activity>,
@@ -30,7 +31,7 @@ pub struct StoryStatus {
     pub consumers: Vec<StoryHolder>,
 }
 
-/// The refusal of a story's newest snapshot.
+/// The refusal of a snapshot that consumers lack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -44,6 +45,9 @@ pub struct RefusedSnapshot {
     pub producer_id: ConnectionId,
     /// The first rule that it broke.
     pub rule: String,
+    /// `KILLED`, `SPIKED` or `ARCHIVED`, if the snapshot would have ended a story that is still live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ending: Option<String>,
 }
 
 impl RefusedSnapshot {
@@ -54,7 +58,19 @@ impl RefusedSnapshot {
             at,
             producer_id,
             rule,
+            ending: None,
         }
+    }
+
+    /// What the console and the command line call the snapshot, if it would have ended its story.
+    #[must_use]
+    pub fn ending_in_words(&self) -> Option<&'static str> {
+        Some(match self.ending.as_deref()? {
+            "KILLED" => "kill",
+            "SPIKED" => "spike",
+            "ARCHIVED" => "archiving",
+            _ => "end",
+        })
     }
 }
 

@@ -8,17 +8,22 @@ use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::kill_notice::is_kill_notice;
+use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
 use storybus_core::ports::{Archive as _, QueueControl, StoreError};
 use storybus_protocol::health::Oldest;
-use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use crate::inner::Inner;
 use crate::ports::archive::SqliteArchive;
-use crate::ports::queues::{purge, redeliver, trace};
+use crate::ports::audit;
+use crate::ports::queues::open::OpenQueue;
+use crate::ports::queues::{front, purge, redeliver, trace};
+use crate::reader::View;
 use crate::rows::{self, Rows as _};
+use crate::write::writer::State;
 
 /// [`QueueControl`] on SQLite.
 #[derive(Clone)]
@@ -74,6 +79,62 @@ impl QueueControl for SqliteQueueControl {
             .writer
             .call(move |tx| purge::purge(tx, &queue, &audit))
             .await
+    }
+
+    async fn dead_letter(
+        &self,
+        key: &QueueKey,
+        message_id: MessageId,
+        entry: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError> {
+        let Some(queue) = self.inner.registry.queue(key) else {
+            return Ok(DeadLettering::NotInQueue);
+        };
+        let id = queue.id();
+        let found = self
+            .inner
+            .history
+            .call(move |view| front::find(view, &queue, message_id));
+        let found = match found.await? {
+            None => return Ok(DeadLettering::NotInQueue),
+            Some(found) if found.receives == 0 => return Ok(DeadLettering::NotReceived),
+            Some(found) => found,
+        };
+        let entry = entry.clone();
+        self.inner
+            .writer
+            .beside(move |tx| audit::write(tx, &entry))
+            .await?;
+        let give_up = move |state: &mut State| match OpenQueue::new(state, id)? {
+            Some(mut queue) => queue.give_up(&found),
+            None => Ok(false),
+        };
+        Ok(match self.inner.writer.decide(give_up).await? {
+            true => DeadLettering::Done,
+            false => DeadLettering::NotInQueue,
+        })
+    }
+
+    async fn waiting_since(&self, key: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        let Some(queue) = self.inner.registry.queue(key) else {
+            return Ok(None);
+        };
+        self.inner
+            .history
+            .call(move |view| front::waiting_since(view, &queue))
+            .await
+    }
+
+    async fn first_of_group(
+        &self,
+        key: &QueueKey,
+        group: CorrelationId,
+    ) -> Result<Option<MessageId>, StoreError> {
+        let Some(queue) = self.inner.registry.queue(key) else {
+            return Ok(None);
+        };
+        let find = move |view: &View<'_>| front::first_of_group(view, &queue, *group.as_bytes());
+        self.inner.history.call(find).await
     }
 
     async fn oldest(&self, key: &QueueKey) -> Result<Option<Oldest>, StoreError> {

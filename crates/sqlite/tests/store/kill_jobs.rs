@@ -142,6 +142,7 @@ async fn prepare(store: &Store, clock: &FakeClock) -> [(QueueKey, Job); 2] {
         story_ids: Vec::new(),
         correlation_ids: Vec::new(),
         event_correlations: Vec::new(),
+        chosen: None,
     };
     for job in [&redrive, &replay] {
         let audit = sample::audit("job.create", &[], clock.now());

@@ -6,53 +6,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use storybus_core::domain::archived::Position;
-use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
+use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
-use storybus_core::ports::queues::Receive;
-use storybus_core::ports::{QueueControl, Queues, StoreError};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
+use storybus_core::ports::{QueueControl, StoreError};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_testkit::executor::run;
 
-use crate::world::{Room, World, ask};
-
-/// Queues that do not know how old their oldest message is.
-struct LikeSqs(Arc<dyn Queues>);
-
-#[async_trait]
-impl Queues for LikeSqs {
-    async fn receive(&self, queue: &QueueKey, receive: &Receive) -> Result<Vec<Delivery>, StoreError> {
-        self.0.receive(queue, receive).await
-    }
-    async fn acknowledge(&self, queue: &QueueKey, handles: &[String]) -> Result<Vec<Settled>, StoreError> {
-        self.0.acknowledge(queue, handles).await
-    }
-    async fn release(
-        &self,
-        queue: &QueueKey,
-        handles: &[String],
-        delay: Duration,
-    ) -> Result<Vec<Settled>, StoreError> {
-        self.0.release(queue, handles, delay).await
-    }
-    async fn reject(
-        &self,
-        queue: &QueueKey,
-        handles: &[String],
-        reason: &str,
-    ) -> Result<Vec<Settled>, StoreError> {
-        self.0.reject(queue, handles, reason).await
-    }
-    async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
-        Ok(QueueCounts {
-            oldest_at: None,
-            ..self.0.counts(queue).await?
-        })
-    }
-}
+use crate::world::{LikeSqs, Room, World, ask};
 
 /// Reports the ages that a test has measured, three minutes late.
 #[derive(Default)]
@@ -71,6 +35,14 @@ impl QueueControl for LikeCloudWatch {
         _: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         Ok(Redelivered::NoQueue)
+    }
+    async fn dead_letter(
+        &self,
+        _: &QueueKey,
+        _: MessageId,
+        _: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError> {
+        Ok(DeadLettering::Ordered)
     }
     async fn purge(&self, _: &QueueKey, _: &AuditEntry) -> Result<Option<u64>, StoreError> {
         Ok(None)

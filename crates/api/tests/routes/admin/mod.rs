@@ -7,6 +7,8 @@ mod health;
 mod history;
 mod jobs;
 mod lists;
+mod marks;
+mod message_list;
 mod operators;
 mod producers;
 mod races;

@@ -61,7 +61,7 @@ fn no_route_shows_a_viewer_what_a_message_says() {
         );
     }
     world.reject_all(&room, "no");
-    for (role, revealing) in [("viewer", 0), ("reader", 7)] {
+    for (role, revealing) in [("viewer", 0), ("reader", 8)] {
         let who = world.client("/v1/admin/operators", json!({"name": role, "role": role}));
         let answers = openapi().json["paths"]
             .as_object()
@@ -75,7 +75,8 @@ fn no_route_shows_a_viewer_what_a_message_says() {
                     .replace("{message}", &ids[1])
                     .replace("{story}", "story-1")
                     .replace(['{', '}'], "");
-                world.send(ask("GET", format!("/v1{path}?story_id=story-1&since={}", ids[0])).of(&who))
+                let query = format!("story_id=story-1&since={0}&message_ids={0}", ids[0]);
+                world.send(ask("GET", format!("/v1{path}?{query}")).of(&who))
             });
         assert_eq!(
             answers

@@ -1,5 +1,6 @@
 //! Push delivery: the operator's routes, and pushers against a scripted endpoint on the fake clock.
 
+mod alerts;
 mod answers;
 mod budget;
 mod outages;

@@ -4,6 +4,7 @@ mod answer;
 mod ask;
 mod document;
 mod jobs;
+mod like_aws;
 mod sample;
 mod stories;
 
@@ -20,6 +21,7 @@ use storybus_testkit::{FakeClock, FixedKeys, Memory, MemoryRates, PlainHasher, S
 pub(crate) use answer::Answer;
 pub(crate) use ask::{Ask, ask};
 pub(crate) use document::{Document, asyncapi, names, openapi};
+pub(crate) use like_aws::LikeSqs;
 pub(crate) use sample::{note, snapshot};
 pub(crate) use stories::snapshot_of;
 
@@ -145,7 +147,16 @@ impl World {
         let response = api.handle(request, context).await;
         let (parts, body) = response.into_parts();
         let outcome = parts.extensions.get::<Outcome>().expect("an outcome").clone();
-        let json = if body.is_empty() {
+        let is_lines = parts
+            .headers
+            .get("content-type")
+            .is_some_and(|it| it == "application/x-ndjson");
+        let json = if is_lines {
+            let lines = std::str::from_utf8(&body).expect("UTF-8").lines();
+            lines
+                .map(|line| serde_json::from_str::<Value>(line).expect("JSON"))
+                .collect()
+        } else if body.is_empty() {
             Value::Null
         } else {
             serde_json::from_slice(&body).expect("JSON")
@@ -159,7 +170,7 @@ impl World {
         };
         if method == "HEAD" {
             assert!(answer.body.is_empty(), "an answer to HEAD has no body");
-        } else {
+        } else if !is_lines {
             answer.check();
             answer.is_documented(method);
         }

@@ -226,6 +226,18 @@ impl Archive for DynamoArchive {
         self.part(workspace, range, after, selection, limits).await
     }
 
+    async fn read_stored(
+        &self,
+        workspace: &WorkspaceId,
+        range: TimeRange,
+        after: Option<&Position>,
+        selection: &Selection,
+        limits: PartLimits,
+    ) -> Result<Part, StoreError> {
+        let after = after.map(place_of).transpose()?;
+        self.stored_part(workspace, range, after, selection, limits).await
+    }
+
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.publications(workspace, message_id).await
     }

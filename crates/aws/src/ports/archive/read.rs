@@ -23,17 +23,40 @@ impl DynamoArchive {
         selection: &Selection,
         limits: PartLimits,
     ) -> Result<Part, StoreError> {
-        let from = range.from.max(self.begin());
-        let from = after.map_or(from, |after| from.max(after.at));
-        if from >= range.to {
+        if self.first_time(range, after) >= range.to {
             return Ok(Part::empty(true));
         }
         // what is answered after this call need not be looked at
         let whole = range.to.min(self.clock.now());
         let until = self.watermark.until(whole).await?.unwrap_or(Millis(0));
-        let (to, end) = (range.to.min(until), until >= whole);
+        let range = TimeRange {
+            to: range.to.min(until),
+            ..range
+        };
+        let mut part = self
+            .stored_part(workspace, range, after, selection, limits)
+            .await?;
+        part.end &= until >= whole;
+        Ok(part)
+    }
+
+    fn first_time(&self, range: TimeRange, after: Option<Place>) -> Millis {
+        let from = range.from.max(self.begin());
+        after.map_or(from, |after| from.max(after.at))
+    }
+
+    /// The same of what is stored now.
+    pub(super) async fn stored_part(
+        &self,
+        workspace: &WorkspaceId,
+        range: TimeRange,
+        after: Option<Place>,
+        selection: &Selection,
+        limits: PartLimits,
+    ) -> Result<Part, StoreError> {
+        let (from, to) = (self.first_time(range, after), range.to);
         if from >= to {
-            return Ok(Part::empty(end));
+            return Ok(Part::empty(true));
         }
         let between = Between {
             first: match after {
@@ -46,7 +69,6 @@ impl DynamoArchive {
         };
         let hours = (hour(from), hour(Millis(to.0 - 1)));
         let mut page = PartBuilder::new(limits);
-        page.part.end = end;
         let mut buckets = Buckets::new(&self.aws, workspace.as_str(), hours, true);
         loop {
             let partitions = buckets.next(usize::from(SHARDS)).await?;

@@ -194,7 +194,9 @@ impl DynamoConnections {
     /// Starts the pushes of a consumer that is written, if it has an endpoint. After a failure the next sweep does.
     async fn start_pushing(&self, consumer: &Connection) {
         if let Some(push) = consumer.push()
-            && let Err(error) = PushSources::new(&self.aws).attach(&consumer.id, push).await
+            && let Err(error) = PushSources::new(&self.aws)
+                .attach(&consumer.id, push, &self.clock)
+                .await
         {
             tracing::warn!(consumer = %consumer.id, %error, "a consumer's event source mapping is left to the sweeper");
         }

@@ -292,6 +292,18 @@ impl DeadLetters for DynamoDeadLetters {
         }
     }
 
+    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        let all = Range::of(keys::dead_letters(&queue.consumer));
+        let newest = self
+            .aws
+            .range(all.backwards(None::<String>).limit(1))
+            .await?
+            .pop();
+        let kept = newest.filter(|item| !item::is_over(item, self.now_seconds()));
+        // Its position has the time too, so a damaged letter counts.
+        Ok(kept.and_then(|item| item.text("sk")?.split_once('-')?.0.parse().ok().map(Millis)))
+    }
+
     async fn take(
         &self,
         queue: &QueueKey,

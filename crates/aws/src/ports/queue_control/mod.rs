@@ -15,9 +15,10 @@ use storybus_core::domain::job::Turn;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, Trace, TraceState};
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
 use storybus_core::ports::{Clock, QueueControl, StoreError};
-use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
+use storybus_protocol::health::Oldest;
+use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
 
 use crate::Aws;
 use crate::call::{Failed, Outcome};
@@ -29,6 +30,8 @@ use crate::ports::{audit, queues};
 
 /// An older value of the metric says nothing about the queue now. CloudWatch is some minutes late.
 const AGE_LOOKBACK: Duration = Duration::from_secs(5 * 60);
+/// A message that is received again and is younger than this has not failed for long.
+const FAILING_AGE: Duration = Duration::from_secs(120);
 /// How long a page waits for the metric.
 const AGE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -36,6 +39,7 @@ const AGE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct SqsQueueControl {
     aws: Aws,
+    clock: Arc<dyn Clock>,
     dead_letters: DynamoDeadLetters,
 }
 
@@ -45,7 +49,8 @@ impl Aws {
     pub fn queue_control(&self, clock: Arc<dyn Clock>) -> SqsQueueControl {
         SqsQueueControl {
             aws: self.clone(),
-            dead_letters: self.dead_letters(clock),
+            dead_letters: self.dead_letters(clock.clone()),
+            clock,
         }
     }
 }
@@ -60,6 +65,35 @@ impl QueueControl for SqsQueueControl {
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         self.send_all(queue, &turn.job, mark, messages).await
+    }
+
+    async fn dead_letter(
+        &self,
+        queue: &QueueKey,
+        message_id: MessageId,
+        entry: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError> {
+        let order = queues::place_order(queue, message_id, entry.at);
+        audit::write_with(&self.aws, vec![order], entry).await?;
+        Ok(DeadLettering::Ordered)
+    }
+
+    async fn first_of_group(
+        &self,
+        queue: &QueueKey,
+        group: CorrelationId,
+    ) -> Result<Option<MessageId>, StoreError> {
+        let repeated = self.aws.repeated(&self.clock, queue, Some(group)).await?;
+        Ok(repeated.map(|it| it.message_id))
+    }
+
+    async fn oldest(&self, queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
+        let repeated = self.aws.repeated(&self.clock, queue, None).await?;
+        let failing = repeated.filter(|it| it.enqueued_at.until(self.clock.now()) >= FAILING_AGE);
+        Ok(failing.map(|it| Oldest {
+            message_id: it.message_id,
+            receive_count: it.receive_count,
+        }))
     }
 
     async fn measured_age(&self, queue: &QueueKey, now: Millis) -> Option<Duration> {

@@ -4,8 +4,10 @@
 //! receives, retention and order are the queue's own, as `resources` makes it; [`Receive::max_receives`] is not looked at.
 
 mod handle;
+mod orders;
 mod receive;
 mod reject;
+mod repeated;
 mod screen;
 mod seal;
 mod settle;
@@ -30,6 +32,7 @@ use crate::ports::cached::Cache;
 use crate::ports::dead_letters::DynamoDeadLetters;
 use crate::{Aws, DynamoArchive};
 use handle::Handle;
+pub(crate) use orders::place_order;
 use seal::Seal;
 use settle::Asked;
 pub(crate) use settle::of_entry;
@@ -139,24 +142,26 @@ impl Queues for SqsQueues {
         Ok(asked.answers(&self.bury(queue, &consumer, &asked.handles, reason).await?))
     }
 
-    async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
+    async fn live_counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
         let (visible, in_flight) = waiting(&self.aws, queue).await?.unwrap_or_default();
-        Ok(visible + in_flight)
+        // SQS tells the age of the oldest to CloudWatch alone, minutes late.
+        Ok(QueueCounts {
+            visible,
+            in_flight,
+            ..QueueCounts::default()
+        })
     }
 
     async fn counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
         if self.consumer(queue).await?.is_none() {
             return Ok(QueueCounts::default());
         }
-        let (visible, in_flight) = waiting(&self.aws, queue).await?.unwrap_or_default();
+        let live = self.live_counts(queue).await?;
         let (dead_lettered, has_more_dead_letters) = self.dead_letters.count(&queue.consumer).await?;
         Ok(QueueCounts {
-            visible,
-            in_flight,
             dead_lettered,
             has_more_dead_letters,
-            // SQS tells it to CloudWatch alone, minutes late
-            oldest_at: None,
+            ..live
         })
     }
 }

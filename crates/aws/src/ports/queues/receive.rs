@@ -13,6 +13,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queues::{RECEIVE_ATTEMPT_LIFETIME, Receive};
 
+use super::orders::Orders;
 use super::{Handle, Seal, SqsQueues};
 use crate::arrived::Arrived;
 use crate::call::{Failed, Outcome};
@@ -87,12 +88,14 @@ impl SqsQueues {
                 if received.is_empty() {
                     return Ok(None);
                 }
-                Box::pin(self.screen(queue, received)).await.map(Some)
+                let orders = Box::pin(self.orders(queue, &received)).await?;
+                Box::pin(self.screen(queue, received, &orders)).await.map(Some)
             })
             .await;
             let Some(batch) = batch? else { break };
             (kept, spent) = (batch, spent + took);
         }
+        Box::pin(self.note_repeated(queue, &kept, receive.visibility)).await;
         let (handles, deliveries): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open) {
             return Ok(deliveries);
@@ -138,7 +141,9 @@ impl SqsQueues {
             }
         });
         let handed = handed.collect();
-        let handed = Box::pin(self.screen(&queue, handed)).await?.into_iter();
+        // The pusher has its own orders.
+        let orders = Orders::default();
+        let handed = Box::pin(self.screen(&queue, handed, &orders)).await?.into_iter();
         let handed = handed
             .map(|(handle, delivery)| (handle.sqs_message_id, delivery))
             .collect();

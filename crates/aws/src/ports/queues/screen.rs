@@ -1,11 +1,13 @@
-//! Takes erased and rejected messages out of what SQS has handed out.
+//! Takes erased, rejected and given-up messages out of what SQS has handed out.
 
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::ports::StoreError;
+use storybus_core::ports::queue_control::MOVED_BY_HAND;
 
+use super::orders::Orders;
 use super::reject::rejected_letter;
 use super::{Handle, SqsQueues};
 use crate::erasures::RecentErasures;
@@ -16,11 +18,12 @@ impl SqsQueues {
         &self,
         queue: &QueueKey,
         received: Vec<(Handle, Delivery)>,
+        orders: &Orders,
     ) -> Result<Vec<(Handle, Delivery)>, StoreError> {
         let erasures = self.cached_erasures(queue).await?;
         let mut checks = Vec::new();
         for (handle, delivery) in &received {
-            checks.push(self.is_withdrawn(queue, &erasures, handle, delivery));
+            checks.push(self.is_withdrawn(queue, &erasures, orders, handle, delivery));
         }
         let verdicts = try_join_all(checks).await?;
         let (mut kept, mut withdrawn) = (Vec::new(), Vec::new());
@@ -43,11 +46,12 @@ impl SqsQueues {
         Ok(cached.await?.unwrap_or_default())
     }
 
-    /// Whether the message is erased, or was rejected. The latter is a dead letter afterwards.
+    /// Whether the message is erased, was rejected or was given up. The last two are dead letters afterwards.
     async fn is_withdrawn(
         &self,
         queue: &QueueKey,
         erasures: &RecentErasures,
+        orders: &Orders,
         handle: &Handle,
         delivery: &Delivery,
     ) -> Result<bool, StoreError> {
@@ -57,25 +61,20 @@ impl SqsQueues {
         if handle.receive_count <= 1 {
             return Ok(is_erased);
         }
-        let Some(reason) = self
-            .dead_letters
-            .deferred_rejection(&queue.consumer, &handle.sqs_message_id)
-            .await?
-        else {
-            return Ok(is_erased);
+        let (letters, id) = (&self.dead_letters, &handle.sqs_message_id);
+        let deferred = letters.deferred_rejection(&queue.consumer, id).await?;
+        let reason = match &deferred {
+            Some(reason) => reason.as_str(),
+            None if orders.cover(handle) => MOVED_BY_HAND,
+            None => return Ok(is_erased),
         };
-        let mut letter = rejected_letter(
-            handle,
-            delivery.body.clone(),
-            delivery.attributes.clone(),
-            &reason,
-        );
+        let mut letter = rejected_letter(handle, delivery.body.clone(), delivery.attributes.clone(), reason);
         letter.receive_count -= 1;
         // This stores nothing of an erased message.
-        self.dead_letters.put(queue, &letter).await?;
-        self.dead_letters
-            .clear_deferred_reason(&queue.consumer, &handle.sqs_message_id)
-            .await?;
+        letters.put(queue, &letter).await?;
+        if deferred.is_some() {
+            letters.clear_deferred_reason(&queue.consumer, id).await?;
+        }
         Ok(true)
     }
 }

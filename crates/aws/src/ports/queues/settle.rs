@@ -65,7 +65,14 @@ impl SqsQueues {
         queue: &QueueKey,
         handles: &[Handle],
     ) -> Result<Vec<Settled>, StoreError> {
-        self.by_batches(queue, handles, Ask::Delete).await
+        let answers = self.by_batches(queue, handles, Ask::Delete).await?;
+        let done = handles
+            .iter()
+            .zip(&answers)
+            .filter(|(_, answer)| **answer == Settled::Done);
+        let deleted: Vec<_> = done.map(|(handle, _)| handle).collect();
+        Box::pin(self.note_deleted(queue, &deleted)).await;
+        Ok(answers)
     }
 
     /// Hides for so long from now, or makes visible.

@@ -98,6 +98,20 @@ impl Archive for Filed {
         archive.read(workspace, range, after, selection, limits).await
     }
 
+    async fn read_stored(
+        &self,
+        workspace: &WorkspaceId,
+        range: TimeRange,
+        after: Option<&Position>,
+        selection: &Selection,
+        limits: PartLimits,
+    ) -> Result<Part, StoreError> {
+        let archive = self.archive().await;
+        archive
+            .read_stored(workspace, range, after, selection, limits)
+            .await
+    }
+
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.archive().await.find(workspace, message_id).await
     }

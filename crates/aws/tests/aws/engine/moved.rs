@@ -16,11 +16,11 @@ use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{DeadLetters, QueueControl, Queues, StoreError};
 use storybus_protocol::health::Oldest;
-use storybus_protocol::id::{JobId, MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, JobId, MessageId, WorkspaceId};
 
 use super::filed::Filing;
 
@@ -117,6 +117,10 @@ impl Queues for Moved<SqsQueues> {
         self.port().await.counts(queue).await
     }
 
+    async fn live_counts(&self, queue: &QueueKey) -> Result<QueueCounts, StoreError> {
+        self.port().await.live_counts(queue).await
+    }
+
     async fn depth(&self, queue: &QueueKey) -> Result<u64, StoreError> {
         self.port().await.depth(queue).await
     }
@@ -127,6 +131,27 @@ impl Queues for Moved<SqsQueues> {
 impl QueueControl for Moved<SqsQueueControl> {
     async fn oldest(&self, queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {
         self.port.oldest(queue).await
+    }
+
+    async fn dead_letter(
+        &self,
+        queue: &QueueKey,
+        message_id: MessageId,
+        audit: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError> {
+        self.port.dead_letter(queue, message_id, audit).await
+    }
+
+    async fn waiting_since(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        self.port.waiting_since(queue).await
+    }
+
+    async fn first_of_group(
+        &self,
+        queue: &QueueKey,
+        group: CorrelationId,
+    ) -> Result<Option<MessageId>, StoreError> {
+        self.port.first_of_group(queue, group).await
     }
 
     fn holds_archive(&self, queue: &QueueKey) -> bool {
@@ -192,6 +217,10 @@ impl DeadLetters for Moved<DynamoDeadLetters> {
         audit: Option<&AuditEntry>,
     ) -> Result<Vec<Position>, StoreError> {
         self.port.delete(queue, positions, audit).await
+    }
+
+    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        self.port().await.newest_at(queue).await
     }
 
     async fn expired_lately(&self, queue: &QueueKey) -> Result<u64, StoreError> {

@@ -6,6 +6,7 @@ mod foreign;
 mod forged;
 mod gone;
 mod rates;
+mod repeated;
 mod requests;
 mod signing_keys;
 mod topic;

@@ -9,6 +9,7 @@ mod help;
 mod large;
 mod names;
 mod night;
+mod one_message;
 mod output;
 mod profiles;
 mod scripted;

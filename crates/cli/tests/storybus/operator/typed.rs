@@ -302,6 +302,11 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
         operator.dead_letters(w, c).message(&first).all(),
     );
     assert_eq!(letters.entries[0].envelope.get(), envelopes[0].trim());
+    assert!(
+        calls
+            .run("message_dead_letter", operator.dead_letter_message(w, c, &first))
+            .done
+    );
     let groups = calls.run("dead_letter_groups", operator.dead_letter_groups(w, c).all());
     assert_eq!(groups.entries[0].cause, Cause::Rejected);
     let all = RedriveMembers::default();
@@ -320,6 +325,8 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
         to: Some("9999-01-01T00:00:00Z".to_owned()),
         ..Default::default()
     };
+    let archived = calls.run("message_list", operator.messages(w, &range).all());
+    assert_eq!(archived.entries[0].envelope.get(), envelopes[0].trim());
     assert_eq!(
         calls
             .run("replay_preview", operator.preview_replay(w, c, &range))

@@ -57,6 +57,7 @@ pub use queue::QueueStatus;
 pub use storybus_protocol::admin::{
     ConsumerMembers, Limits, OperatorMembers, ProducerMembers, RateMembers, TenantMembers, Warning,
 };
+pub use warnings::probably_meant_type;
 
 /// How many entries a page of a list has unless asked for otherwise.
 pub const DEFAULT_PAGE: usize = 100;

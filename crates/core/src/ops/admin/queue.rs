@@ -8,7 +8,7 @@ use storybus_protocol::id::ConnectionKind;
 use super::connections::{not_found, subject};
 use super::{Actor, refused_by_registry};
 use crate::bus::Bus;
-use crate::domain::delivery::QueueKey;
+use crate::domain::delivery::{QueueCounts, QueueKey};
 use crate::domain::refusal::Refusal;
 use crate::ops::refused_by_store;
 
@@ -104,6 +104,14 @@ impl Bus {
             .counts(key)
             .await
             .map_err(|e| refused_by_store("consumer_queue", &e))?;
+        self.queue_status_with(key, counts).await
+    }
+
+    pub(crate) async fn queue_status_with(
+        &self,
+        key: &QueueKey,
+        counts: QueueCounts,
+    ) -> Result<QueueStatus, Refusal> {
         let expired = self.ports.dead_letters.expired_lately(key).await;
         let now = self.ports.clock.now();
         let measured_age = match counts.visible + counts.in_flight {

@@ -21,9 +21,40 @@ fn unmatched(
     })
 }
 
+/// The pattern that was probably meant by one that is free for types of one's own, but looks like a type
+/// of SOM: a topic, a family without its `.*`, a type without its family, or one with other separators.
+#[must_use]
+pub fn probably_meant_type(pattern: &str) -> Option<String> {
+    let is_known = |pattern: &str| match pattern.strip_suffix('*') {
+        Some(prefix) => Family::TYPES.iter().any(|known| known.starts_with(prefix)),
+        None => Family::TYPES.contains(&pattern),
+    };
+    if is_known(pattern) {
+        return None;
+    }
+    let bare = pattern.strip_prefix(TOPIC).unwrap_or(pattern);
+    let letters = |text: &str| text.replace(['.', '_'], "");
+    let alike = Family::TYPES
+        .into_iter()
+        .find(|known| letters(known) == letters(bare) || known.ends_with(&format!(".{bare}")));
+    let candidates = [
+        Some(bare.to_owned()),
+        Some(format!("{bare}.*")),
+        alike.map(str::to_owned),
+    ];
+    candidates
+        .into_iter()
+        .flatten()
+        .find(|candidate| is_known(candidate))
+}
+
 /// Of message types: SOM 1.0 keeps the namespaces of its types to itself.
 pub(super) fn of_types(values: Option<&Vec<String>>) -> impl Iterator<Item = Warning> {
     unmatched("/message_types", values, |pattern| {
+        if Family::reserved_namespace(pattern).is_none() {
+            let meant = probably_meant_type(pattern)?;
+            return Some(format!("SOM 1.0 has no such type; you probably mean `{meant}`"));
+        }
         let namespace = Family::reserved_namespace(pattern)?;
         let matches = |known: &&str| match pattern.strip_suffix('*') {
             Some(prefix) => known.starts_with(prefix),

@@ -13,10 +13,21 @@ use crate::ops::push::EndpointState;
 
 /// A consumer that runs takes a waiting message within this time.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The same while it works on other messages. Its visibility timeout allows it time for those, and does
+/// not excuse the wait of others.
+const PATIENCE_WHILE_BUSY: Duration = Duration::from_secs(120);
 /// For a consumer that reads SQS directly there are only samples, five minutes apart.
 const PATIENCE_BY_SAMPLES: Duration = Duration::from_secs(600);
 /// CloudWatch measures once a minute, and a consumer may ask only once a minute.
 const PATIENCE_BY_METRIC: Duration = Duration::from_secs(180);
+
+/// What the engine knows of the first messages of a queue.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Front {
+    pub(super) oldest: Option<Oldest>,
+    /// When the oldest message came that is not in flight.
+    pub(super) waiting_since: Option<Millis>,
+}
 
 pub(super) struct ConsumerDiagnosis {
     /// The most urgent first.
@@ -29,7 +40,7 @@ pub(super) fn consumer(
     connection: &Connection,
     consumer: &Consumer,
     queue: &QueueStatus,
-    oldest: Option<Oldest>,
+    front: Front,
     evidence: &Evidence,
     push: Option<(&EndpointState, &PushStatus)>,
     now: Millis,
@@ -55,7 +66,8 @@ pub(super) fn consumer(
             ),
             None => (
                 pull_problem(connection, consumer, queue, evidence, reads_sqs, now)
-                    .map(|stall| cause(stall, consumer, oldest, evidence, now)),
+                    .or_else(|| problem_while_busy(queue, front, evidence, reads_sqs, now))
+                    .map(|stall| cause(stall, consumer, front.oldest, evidence, now)),
                 Problem::NotReading,
             ),
         };
@@ -71,16 +83,11 @@ pub(super) fn consumer(
 }
 
 fn is_old_by_metric(consumer: &Consumer, queue: &QueueStatus) -> bool {
-    // If nothing waits, a program may work on its messages for their visibility timeout.
     let patience = match queue.visible {
-        0 => PATIENCE_BY_METRIC.max(two_attempts(consumer)),
+        0 => PATIENCE_BY_METRIC.max(consumer.working_time()),
         _ => PATIENCE_BY_METRIC,
     };
     queue.measured_age.is_some_and(|age| age >= patience)
-}
-
-fn two_attempts(consumer: &Consumer) -> Duration {
-    Duration::from_secs(2 * u64::from(consumer.visibility_seconds))
 }
 
 fn push_problem(
@@ -94,7 +101,8 @@ fn push_problem(
     let depth = queue.visible + queue.in_flight;
     let is_behind = match queue.oldest_age {
         Some(age) => age >= PATIENCE,
-        // SQS does not say how old its oldest message is.
+        // SQS does not say how old its oldest message is, and its metric may leave out one that fails.
+        None if longer(endpoint.oldest_failing_since(now), PATIENCE) => true,
         None => {
             longer(not_shrinking_since(&evidence.depth, depth), PATIENCE_BY_SAMPLES)
                 && (endpoint.last.as_ref()).is_none_or(|last| longer(Some(last.at), PATIENCE_BY_SAMPLES))
@@ -120,7 +128,7 @@ fn pull_problem(
     } else {
         (
             Problem::NotAcknowledging,
-            PATIENCE.max(two_attempts(consumer)),
+            PATIENCE.max(consumer.working_time()),
             evidence.acknowledged_at,
         )
     };
@@ -139,6 +147,46 @@ fn pull_problem(
         None => silent && longer(not_shrinking, patience),
     };
     (depth > 0 && stalled).then_some(stall)
+}
+
+/// A second receive may follow a restart of the consumer. A third means that the message fails.
+pub(super) fn keeps_failing(message: Oldest) -> bool {
+    message.receive_count > 2
+}
+
+/// What shows sooner than a long visibility timeout allows: other messages wait, or one keeps failing.
+fn problem_while_busy(
+    queue: &QueueStatus,
+    front: Front,
+    evidence: &Evidence,
+    reads_sqs: bool,
+    now: Millis,
+) -> Option<Problem> {
+    let longer = |since: Option<Millis>, span| since.is_some_and(|at| at.until(now) >= span);
+    let is_old = queue.oldest_age.is_none_or(|age| age >= PATIENCE_WHILE_BUSY);
+    if is_old && front.oldest.is_some_and(keeps_failing) {
+        return Some(Problem::NotAcknowledging);
+    }
+    if queue.in_flight == 0 {
+        return None;
+    }
+    if queue.oldest_age.is_none() {
+        // A sample with more messages than are in flight now had some that waited.
+        let waited = evidence
+            .depth
+            .iter()
+            .rposition(|it| it.messages <= queue.in_flight);
+        let samples = &evidence.depth[waited.map_or(0, |last| last + 1)..];
+        let waiting_since = not_shrinking_since(samples, queue.visible + queue.in_flight);
+        let is_stalled = match reads_sqs {
+            true => longer(waiting_since, PATIENCE_BY_SAMPLES),
+            false => {
+                longer(waiting_since, PATIENCE_WHILE_BUSY) && longer(evidence.received_at, RUNNING_WITHIN)
+            }
+        };
+        return is_stalled.then_some(Problem::NotReading);
+    }
+    longer(front.waiting_since, PATIENCE_WHILE_BUSY).then_some(Problem::NotReading)
 }
 
 /// Whether messages are in flight changes by the second, so the consumer's last receive decides between

@@ -2,15 +2,11 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
-use storybus_protocol::health::{Depth, ProducerHealth};
-use storybus_protocol::id::{ConnectionId, WorkspaceId};
+use storybus_protocol::health::Depth;
+use storybus_protocol::id::ConnectionId;
 
 use crate::bus::Bus;
-use crate::domain::delivery::QueueKey;
-use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
-use crate::ops::admin::MAX_PAGE;
 use crate::ops::token_cache::locked;
 use crate::ports::StoreError;
 
@@ -113,58 +109,9 @@ impl Bus {
         })
     }
 
-    /// Samples the depth of all queues and counts new messages, for at most `time`. A host calls it
-    /// every few minutes. Returns the producers whose refusals persist.
-    ///
-    /// # Errors
-    ///
-    /// The registry cannot be read.
-    pub async fn sample_queues(&self, time: Duration) -> Result<Vec<ProducerHealth>, Refusal> {
-        let deadline = self.ports.clock.now().plus(time);
-        // An alarm depends on the traffic, so the queues must leave time for it.
-        let queues_deadline = deadline.minus(time / 2);
-        let (mut workspaces, mut after) = (Vec::new(), None);
-        loop {
-            let page = self.tenant_list(after.as_deref(), MAX_PAGE).await?;
-            workspaces.extend(page.entries.into_iter().map(|workspace| workspace.id));
-            after = page.next;
-            if after.is_none() {
-                break;
-            }
-        }
-        // If the time is too short for all, it must not always be the same ones that are left out.
-        workspaces.sort_by_cached_key(|_| self.fresh_token().0);
-        'queues: for workspace in &workspaces {
-            for consumers in self.consumers_of(workspace).await?.chunks(AT_ONCE) {
-                if self.ports.clock.now() >= queues_deadline {
-                    break 'queues;
-                }
-                let samples = join_all(consumers.iter().map(|c| self.sample(workspace, &c.id))).await;
-                if let Some(error) = samples.into_iter().find_map(Result::err) {
-                    tracing::warn!(%workspace, %error, "cannot sample the depth of a queue");
-                }
-            }
-        }
-        let mut refused = Vec::new();
-        for workspace in &workspaces {
-            if self.ports.clock.now() >= deadline {
-                break;
-            }
-            match self.sample_traffic(workspace).await {
-                Ok(producers) => refused.extend(producers),
-                Err(error) => tracing::warn!(%workspace, %error, "cannot count the messages of a workspace"),
-            }
-        }
-        Ok(refused)
-    }
-
     /// Adds a sample if the depth has changed, so an idle bus writes nothing.
-    async fn sample(&self, workspace: &WorkspaceId, consumer: &ConnectionId) -> Result<(), StoreError> {
-        let queue = QueueKey {
-            workspace: workspace.clone(),
-            consumer: consumer.clone(),
-        };
-        let (depth, key) = (self.ports.queues.depth(&queue).await?, [depth_key(consumer)]);
+    pub(super) async fn record_depth(&self, consumer: &ConnectionId, depth: u64) -> Result<(), StoreError> {
+        let key = [depth_key(consumer)];
         let mut samples = samples(self.ports.memos.get(&key).await?.pop().flatten());
         if samples.last().is_some_and(|(_, last)| *last == depth) {
             return Ok(());

@@ -4,12 +4,14 @@ mod diagnose;
 mod evidence;
 mod open_refusals;
 mod refused_snapshots;
+mod rhythm;
+mod sampler;
 mod traffic;
 
 use futures::future::try_join_all;
 use storybus_protocol::health::{Health, ProducerHealth};
 
-use super::admin::Page;
+use super::admin::{Page, QueueStatus};
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Role};
@@ -18,7 +20,10 @@ use crate::domain::refusal::Refusal;
 
 pub(crate) use evidence::Call;
 pub use evidence::DEPTH_HISTORY;
-pub use traffic::{Rhythm, TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic, TrafficStep};
+pub use refused_snapshots::RefusedStory;
+pub use rhythm::Rhythm;
+pub use sampler::{ALARM_AGE, Alerts, ConsumerDeadLetters};
+pub use traffic::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic, TrafficStep};
 
 /// The most consumers of a page: each may have 180 samples.
 const MAX_PAGE: usize = 200;
@@ -74,24 +79,42 @@ impl Bus {
     ///
     /// `503 bus.unavailable`.
     pub(crate) async fn health_of(&self, connection: &Connection) -> Result<Health, Refusal> {
-        let (Role::Consumer(consumer), Some(workspace)) = (&connection.role, &connection.workspace) else {
-            return Err(Refusal::internal());
-        };
         let key = QueueKey {
-            workspace: workspace.clone(),
+            workspace: connection.workspace.clone().ok_or_else(Refusal::internal)?,
             consumer: connection.id.clone(),
         };
-        let refused = |e| refused_by_store("health", &e);
         let queue = self.queue_status(&key).await?;
-        let evidence = self.evidence(&connection.id).await.map_err(refused)?;
-        let oldest = match queue.oldest_age {
-            Some(_) => self.ports.queue_control.oldest(&key).await.map_err(refused)?,
-            None => None,
+        self.health_with(connection, key, queue).await
+    }
+
+    /// The same, for a queue that was just counted.
+    async fn health_with(
+        &self,
+        connection: &Connection,
+        key: QueueKey,
+        queue: QueueStatus,
+    ) -> Result<Health, Refusal> {
+        let Role::Consumer(consumer) = &connection.role else {
+            return Err(Refusal::internal());
         };
+        let refused = |e| refused_by_store("health", &e);
+        let control = &self.ports.queue_control;
+        let evidence = self.evidence(&connection.id).await.map_err(refused)?;
+        let mut front = diagnose::Front::default();
+        let is_pulled = consumer.push.is_none();
+        if queue.oldest_age.is_some() || (is_pulled && queue.visible + queue.in_flight > 0) {
+            front.oldest = control.oldest(&key).await.map_err(refused)?;
+        }
+        if is_pulled && queue.visible > 0 && queue.in_flight > 0 {
+            front.waiting_since = control.waiting_since(&key).await.map_err(refused)?;
+        }
         let endpoint = self.endpoint_of(connection).await.map_err(refused)?;
-        let push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
+        let mut push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
+        if let Some(push) = &mut push {
+            push.concurrency_limit = self.concurrency_limit(connection).await.map_err(refused)?;
+        }
         let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports.clock.now());
-        let diagnosis = diagnose::consumer(connection, consumer, &queue, oldest, &evidence, pushed, now);
+        let diagnosis = diagnose::consumer(connection, consumer, &queue, front, &evidence, pushed, now);
         Ok(Health {
             problems: diagnosis.problems,
             behind: diagnosis.is_behind,
@@ -103,7 +126,7 @@ impl Bus {
             last_receive_at: evidence.received_at,
             last_acknowledge_at: evidence.acknowledged_at,
             depth: evidence.depth,
-            oldest,
+            oldest: front.oldest,
         })
     }
 }

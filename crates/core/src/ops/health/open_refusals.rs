@@ -1,6 +1,7 @@
 //! The refusals that no accepted message has followed yet, by producer and by story.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,8 +14,9 @@ use crate::domain::record::story_digest;
 use crate::domain::time::Millis;
 use crate::ports::activity::ACTIVITY_RETENTION;
 
-/// Keeps the memo well below the 400 kB of a DynamoDB item.
+/// These keep the memo well below the 400 kB of a DynamoDB item.
 const MAX_STORIES: usize = 1000;
+const MAX_ENDINGS: usize = 500;
 /// So many refusals persist when no message was accepted for so long after the first.
 /// `StorybusProducerRefused` in packaging/monitoring/alerts.yml has the same numbers.
 const PERSISTENT_COUNT: u64 = 3;
@@ -31,6 +33,29 @@ pub(super) struct OpenRefusals {
     /// By the digest of the story's id, which may quote the story. The ledger has the last word on
     /// whether a snapshot was accepted since.
     stories: BTreeMap<String, RefusedSnapshot>,
+    /// The refused kills and other endings, by the same key: the newest of each producer. They outlast
+    /// the snapshots of other producers, so no other refusal may replace them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    endings: BTreeMap<String, Vec<RefusedSnapshot>>,
+}
+
+/// The refusals of one story.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct StoryRefusals {
+    pub(super) newest: Option<RefusedSnapshot>,
+    pub(super) endings: Vec<RefusedSnapshot>,
+}
+
+impl StoryRefusals {
+    pub(super) fn is_empty(&self) -> bool {
+        self.newest.is_none() && self.endings.is_empty()
+    }
+
+    /// The refusal that operators see: a kill comes before any other.
+    pub(super) fn mark(self) -> Option<RefusedSnapshot> {
+        let ending = self.endings.into_iter().max_by_key(|refused| refused.at);
+        ending.or(self.newest)
+    }
 }
 
 fn story_key(digest: [u8; 16]) -> String {
@@ -56,48 +81,76 @@ impl OpenRefusals {
         }
     }
 
-    /// Keeps a refusal if it is the newest of a story's snapshots.
-    pub(super) fn add_to_story(&mut self, refused: &RefusedPublish) {
-        let is_snapshot = refused.message_type.as_deref() == Some("story.context");
-        let (Some(rule), Some(story_id), true) = (refused.lasting_rule(), &refused.story_id, is_snapshot)
-        else {
-            return;
-        };
-        let key = story_key(story_digest(story_id));
+    /// Keeps the refusal of a snapshot if it is the newest of its story, or would have ended the story.
+    /// Returns the story's digest then.
+    pub(super) fn add_to_story(&mut self, refused: &RefusedPublish) -> Option<[u8; 16]> {
+        if refused.message_type.as_deref() != Some("story.context") {
+            return None;
+        }
+        let rule = refused.lasting_rule()?;
+        let digest = story_digest(refused.story_id.as_ref()?);
+        let key = story_key(digest);
+        let mut snapshot = RefusedSnapshot::new(refused.at, refused.producer.clone(), rule.to_owned());
         if self.stories.get(&key).is_none_or(|last| last.at < refused.at) {
-            let newest = RefusedSnapshot::new(refused.at, refused.producer.clone(), rule.to_owned());
-            self.stories.insert(key, newest);
+            self.stories.insert(key.clone(), snapshot.clone());
+        }
+        if refused.ending.is_some() {
+            snapshot.ending.clone_from(&refused.ending);
+            let endings = self.endings.entry(key).or_default();
+            match endings.iter_mut().find(|it| it.producer_id == refused.producer) {
+                Some(own) if own.at < refused.at => *own = snapshot,
+                Some(_) => {}
+                None => endings.push(snapshot),
+            }
+        }
+        Some(digest)
+    }
+
+    pub(super) fn story(&self, digest: [u8; 16]) -> StoryRefusals {
+        let key = story_key(digest);
+        StoryRefusals {
+            newest: self.stories.get(&key).cloned(),
+            endings: self.endings.get(&key).cloned().unwrap_or_default(),
         }
     }
 
-    pub(super) fn story(&self, digest: [u8; 16]) -> Option<&RefusedSnapshot> {
-        self.stories.get(&story_key(digest))
+    pub(super) fn set_story(&mut self, digest: [u8; 16], refusals: StoryRefusals) {
+        let key = story_key(digest);
+        self.stories.remove(&key);
+        self.endings.remove(&key);
+        if !refusals.endings.is_empty() {
+            self.endings.insert(key.clone(), refusals.endings);
+        }
+        self.stories.extend(refusals.newest.map(|newest| (key, newest)));
     }
 
-    pub(super) fn digests(&self) -> Vec<[u8; 16]> {
-        let numbers = self
-            .stories
-            .keys()
-            .filter_map(|key| u128::from_str_radix(key, 16).ok());
+    /// The digests of the stories that have refusals, or only of those with a refused ending.
+    pub(super) fn digests(&self, only_endings: bool) -> BTreeSet<[u8; 16]> {
+        let others = self.stories.keys().filter(|_| !only_endings);
+        let numbers =
+            (self.endings.keys().chain(others)).filter_map(|key| u128::from_str_radix(key, 16).ok());
         numbers.map(u128::to_be_bytes).collect()
     }
 
-    pub(super) fn close_story(&mut self, digest: [u8; 16], accepted_at: Millis) {
-        if self
-            .story(digest)
-            .is_some_and(|refused| refused.at <= accepted_at)
-        {
-            self.stories.remove(&story_key(digest));
-        }
-    }
-
     pub(super) fn forget_old_stories(&mut self, now: Millis) {
-        self.stories
-            .retain(|_, refused| refused.at.until(now) < ACTIVITY_RETENTION);
-        if self.stories.len() > MAX_STORIES {
-            let mut all = Vec::from_iter(std::mem::take(&mut self.stories));
-            all.sort_by_key(|(_, refused)| refused.at);
-            self.stories = all.into_iter().rev().take(MAX_STORIES).collect();
+        let is_kept = |refused: &RefusedSnapshot| refused.at.until(now) < ACTIVITY_RETENTION;
+        self.stories = newest(std::mem::take(&mut self.stories), MAX_STORIES)
+            .filter(|(_, refused)| is_kept(refused))
+            .collect();
+        let endings = std::mem::take(&mut self.endings).into_iter();
+        let endings =
+            endings.flat_map(|(key, all)| all.into_iter().map(move |refused| (key.clone(), refused)));
+        for (key, refused) in newest(endings, MAX_ENDINGS).filter(|(_, refused)| is_kept(refused)) {
+            self.endings.entry(key).or_default().push(refused);
         }
     }
+}
+
+fn newest(
+    refusals: impl IntoIterator<Item = (String, RefusedSnapshot)>,
+    most: usize,
+) -> impl Iterator<Item = (String, RefusedSnapshot)> {
+    let mut all = Vec::from_iter(refusals);
+    all.sort_by_key(|(_, refused)| Reverse(refused.at));
+    all.into_iter().take(most)
 }

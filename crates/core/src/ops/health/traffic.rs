@@ -4,7 +4,7 @@
 //! memo, and a reader adds what has come since.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,7 @@ use storybus_protocol::health::ProducerHealth;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use super::open_refusals::{OpenRefusals, persists};
+use super::rhythm::Rhythm;
 use crate::bus::Bus;
 use crate::domain::archived::{Order, TimeRange};
 use crate::domain::connection::Connection;
@@ -31,21 +32,24 @@ pub const TRAFFIC_STEP: Duration = Duration::from_secs(300);
 const STEP_MILLIS: i64 = 300_000;
 /// Messages and refusals may be stored so late, so the sampler stays behind by this time.
 const LAG: Duration = Duration::from_secs(60);
+/// The same where a function stores them afterwards. A write that failed is repeated after six minutes,
+/// and Lambda retries a throttled function at intervals of up to five.
+const REMOTE_LAG: Duration = Duration::from_secs(600);
 /// The limits of one round of the sampler, for each workspace.
 const SAMPLED: usize = 100_000;
 const SAMPLING: Duration = Duration::from_secs(3);
 /// The most pairs of a rule and a producer that a step keeps.
 const RULES: usize = 5;
-/// A producer is not silent before it has published so many messages, or within this time.
-const REGULAR: u64 = 10;
-const LEAST_SILENCE: Duration = Duration::from_secs(600);
-/// How long a producer's longest pause counts, and how long a silent one is remembered.
+/// How long a silent producer is remembered.
 const MEMORY: Duration = Duration::from_secs(8 * 24 * 3600);
-/// An archive that lags may give a snapshot a later time than the refusal that followed it.
-const ARCHIVE_SKEW: Duration = Duration::from_secs(2);
 
-/// When each story's last snapshot of a range was published, by the story's digest.
-type SnapshotTimes = HashMap<[u8; 16], Millis>;
+/// What a count has found.
+#[derive(Default)]
+struct Counted {
+    has_any: bool,
+    /// The digests of the stories with an accepted or a refused snapshot.
+    stories: BTreeSet<[u8; 16]>,
+}
 
 /// The messages of [`TRAFFIC_STEP`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,37 +64,6 @@ pub struct TrafficStep {
     /// The most frequent refusals: the rule, the producer and the count.
     #[serde(rename = "b", default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<(String, ConnectionId, u64)>,
-}
-
-/// When a producer publishes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Rhythm {
-    /// Its last accepted message.
-    pub accepted_at: Option<Millis>,
-    /// Its last refusal.
-    pub refused_at: Option<Millis>,
-    /// Its longest pause of the last days.
-    pub pause_seconds: u64,
-    pause_ended_at: Millis,
-    messages: u64,
-}
-
-impl Rhythm {
-    /// Messages before `uncounted_until` may be missing, so a pause begins there at the earliest.
-    fn add(&mut self, at: Millis, uncounted_until: Option<Millis>) {
-        if let Some(last) = self.accepted_at {
-            let pause = uncounted_until
-                .map_or(last, |until| until.max(last))
-                .until(at)
-                .as_secs();
-            if pause >= self.pause_seconds || self.pause_ended_at.until(at) >= MEMORY {
-                (self.pause_seconds, self.pause_ended_at) = (pause, at);
-            }
-        }
-        self.accepted_at = Some(at);
-        self.messages += 1;
-    }
 }
 
 /// What the producers of a workspace have sent.
@@ -121,19 +94,11 @@ impl Traffic {
         let mut health = ProducerHealth::new(producer.id.clone(), producer.name.clone());
         health.last_accepted_at = self.producers.get(&producer.id).and_then(|it| it.accepted_at);
         if !producer.disabled {
-            health.silent = self.is_silent(&producer.id, now);
+            let rhythm = self.producers.get(&producer.id);
+            health.silent = rhythm.is_some_and(|it| it.is_silent(self.uncounted_until, now));
             health.refusals = self.open_refusals.producers.get(&producer.id).cloned();
         }
         health
-    }
-
-    /// Whether a producer has been quiet for twice its longest pause, and for ten minutes at least.
-    fn is_silent(&self, producer: &ConnectionId, now: Millis) -> bool {
-        self.producers.get(producer).is_some_and(|rhythm| {
-            let usual = LEAST_SILENCE.max(Duration::from_secs(2 * rhythm.pause_seconds));
-            let since = rhythm.accepted_at.max(self.uncounted_until);
-            rhythm.messages >= REGULAR && since.is_some_and(|at| at.until(now) >= usual)
-        })
     }
 
     fn step(&mut self, at: Millis) -> &mut TrafficStep {
@@ -182,16 +147,20 @@ impl Bus {
         Ok(all)
     }
 
-    /// The open refusals for a list of stories. It reads no accepted messages, so only its stories are
-    /// up to date.
-    pub(super) async fn open_refusals(&self, workspace: &WorkspaceId) -> Result<OpenRefusals, StoreError> {
+    /// The refusals that may be open, and the time until which the sampler has checked them against the
+    /// accepted snapshots. It reads no accepted messages, so only its stories are up to date.
+    pub(super) async fn open_refusals(
+        &self,
+        workspace: &WorkspaceId,
+    ) -> Result<(OpenRefusals, Millis), StoreError> {
         let clock = &*self.ports.clock;
         let mut traffic = self.sampled_traffic(workspace).await?;
         let range = self.uncounted(&traffic, Millis(clock.now().0 + 1));
         let mut scan = Scan::within(clock, 4 * CHUNK, Duration::from_millis(40));
-        self.count_refused(workspace, &mut traffic, range, &mut scan)
+        self.count_refused(workspace, &mut traffic, &mut Counted::default(), range, &mut scan)
             .await?;
-        Ok(traffic.open_refusals)
+        traffic.open_refusals.forget_old_stories(clock.now());
+        Ok((traffic.open_refusals, traffic.counted_until))
     }
 
     /// Returns the producers whose refusals persist. Writes only if something was sent, so an idle bus
@@ -202,13 +171,28 @@ impl Bus {
     ) -> Result<Vec<ProducerHealth>, StoreError> {
         let (clock, mut traffic) = (&*self.ports.clock, self.sampled_traffic(workspace).await?);
         let (mut scan, now) = (Scan::within(clock, SAMPLED, SAMPLING), clock.now());
-        let counted = self.count(workspace, &mut traffic, now.minus(LAG), &mut scan);
-        let has_changed = counted.await?;
+        let lag = match self.ports.capabilities.snapshots_lag {
+            true => REMOTE_LAG,
+            false => LAG,
+        };
+        let since = traffic.counted_until;
+        let counted = self
+            .count(workspace, &mut traffic, now.minus(lag), &mut scan)
+            .await?;
         traffic.forget_old(now);
-        if has_changed {
+        if counted.has_any {
+            let stories = Vec::from_iter(counted.stories);
+            self.close_refusals(workspace, &mut traffic.open_refusals, stories, since)
+                .await?;
             let memo = serde_json::json!(traffic).to_string();
             let expires_at = now.plus(ACTIVITY_RETENTION);
             self.ports.memos.put(&key(workspace), &memo, expires_at).await?;
+        }
+        // A streak that persists began before the lag. What came since may end it, or make it long enough.
+        if !traffic.open_refusals.producers.is_empty() {
+            let mut scan = Scan::within(clock, SAMPLED, SAMPLING);
+            self.count(workspace, &mut traffic, Millis(now.0 + 1), &mut scan)
+                .await?;
         }
         let mut refused = Vec::new();
         for (id, streak) in &traffic.open_refusals.producers {
@@ -242,40 +226,34 @@ impl Bus {
             .unwrap_or_default())
     }
 
-    /// Adds what was sent before `to`, and says whether there was anything. It reads the newest first,
-    /// so what a scan leaves out is the oldest.
+    /// Adds what was sent before `to`. It reads the newest first, so what a scan leaves out is the oldest.
     async fn count(
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
         to: Millis,
         scan: &mut Scan<'_>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Counted, StoreError> {
         let range = self.uncounted(traffic, to);
-        if range.from >= to {
-            return Ok(false);
+        let mut counted = Counted::default();
+        if range.from < to {
+            self.count_accepted(workspace, traffic, &mut counted, range, scan)
+                .await?;
+            self.count_refused(workspace, traffic, &mut counted, range, scan)
+                .await?;
+            traffic.counted_until = to;
         }
-        let mut snapshots = SnapshotTimes::new();
-        let accepted = self
-            .count_accepted(workspace, traffic, &mut snapshots, range, scan)
-            .await?;
-        let refused = self.count_refused(workspace, traffic, range, scan).await?;
-        let skew = ARCHIVE_SKEW * u32::from(self.ports.capabilities.snapshots_lag);
-        for (story, at) in snapshots {
-            traffic.open_refusals.close_story(story, at.minus(skew));
-        }
-        traffic.counted_until = to;
-        Ok(accepted || refused)
+        Ok(counted)
     }
 
     async fn count_accepted(
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
-        snapshots: &mut SnapshotTimes,
+        counted: &mut Counted,
         range: TimeRange,
         scan: &mut Scan<'_>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         let (archive, mut sent) = (&self.ports.archive, Vec::new());
         let mut heads = archive
             .heads(workspace, HeadQuery::Range(range, Order::NewestFirst), CHUNK)
@@ -285,11 +263,10 @@ impl Bus {
             let last = heads
                 .get(CHUNK - 1)
                 .map(|head| (head.position.clone(), head.published_at));
-            for head in heads.iter().filter(|head| head.attributes.is_snapshot()) {
-                if let Some(story) = head.about.story {
-                    snapshots.entry(story).or_insert(head.published_at);
-                }
-            }
+            let snapshots = heads.iter().filter(|head| head.attributes.is_snapshot());
+            counted
+                .stories
+                .extend(snapshots.filter_map(|head| head.about.story));
             sent.extend(
                 heads
                     .into_iter()
@@ -305,7 +282,8 @@ impl Bus {
                 .heads(workspace, HeadQuery::Newest(Some(position.clone())), CHUNK)
                 .await?;
         }
-        let (any, uncounted_until) = (!sent.is_empty(), traffic.uncounted_until);
+        counted.has_any |= !sent.is_empty();
+        let uncounted_until = traffic.uncounted_until;
         for (at, producer) in sent.into_iter().rev() {
             traffic.step(at).accepted += 1;
             traffic.open_refusals.producers.remove(&producer);
@@ -315,17 +293,18 @@ impl Bus {
                 .or_default()
                 .add(at, uncounted_until);
         }
-        Ok(any)
+        Ok(())
     }
 
     async fn count_refused(
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
+        counted: &mut Counted,
         range: TimeRange,
         scan: &mut Scan<'_>,
-    ) -> Result<bool, StoreError> {
-        let (log, mut any) = (&self.ports.activity, false);
+    ) -> Result<(), StoreError> {
+        let log = &self.ports.activity;
         let mut before = log.seek(range.to).await?;
         loop {
             let listed = log.list(workspace, range.from, before.as_ref(), CHUNK).await?;
@@ -336,14 +315,16 @@ impl Bus {
                 if !(range.from..range.to).contains(&refused.at) {
                     continue;
                 }
-                any = true;
+                counted.has_any = true;
                 let rhythm = traffic.producers.entry(refused.producer.clone()).or_default();
                 rhythm.refused_at = rhythm.refused_at.max(Some(refused.at));
                 // A message that was not counted may have followed it.
                 if Some(refused.at) > rhythm.accepted_at.max(traffic.uncounted_until) {
                     traffic.open_refusals.add_to_streak(&refused);
                 }
-                traffic.open_refusals.add_to_story(&refused);
+                counted
+                    .stories
+                    .extend(traffic.open_refusals.add_to_story(&refused));
                 let step = traffic.step(refused.at);
                 step.refused += 1;
                 for rule in refused.rules {
@@ -354,11 +335,11 @@ impl Bus {
                 }
             }
             let Some((position, at)) = last.filter(|(_, at)| *at >= range.from) else {
-                return Ok(any);
+                return Ok(());
             };
             if !scan.continues_after(CHUNK) {
                 traffic.uncounted_until = traffic.uncounted_until.max(Some(at));
-                return Ok(any);
+                return Ok(());
             }
             before = Some(position);
         }

@@ -46,7 +46,12 @@ pub struct ChangedStory {
 
 impl ChangedStory {
     /// `None` unless it passes the filter. Erased stories are in no list.
-    fn of(snapshot: Archived, detail: StoryDetail, filter: &StoryFilter<'_>, words: &Words) -> Option<Self> {
+    pub(super) fn of(
+        snapshot: Archived,
+        detail: StoryDetail,
+        filter: &StoryFilter<'_>,
+        words: &Words,
+    ) -> Option<Self> {
         let document = Document::parse(&snapshot.body).ok()?;
         let payload = document.root().get("payload")?;
         let readable = |name| payload.get(name).filter(|_| detail == StoryDetail::Content);

@@ -5,12 +5,13 @@ use storybus_json::Document;
 use storybus_protocol::id::ConnectionId;
 use storybus_som::story::has_ended;
 
+use super::not_routed::NotRoutedBecause;
 use super::story_index::StoryIndex;
 use super::trace::{Audience, Delivery, DeliveryState, QueueStates};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Role};
-use crate::domain::filter::{Filter, FilterList};
+use crate::domain::filter::Filter;
 use crate::domain::job::{Job, JobState, Work};
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::record::{StoryKey, story_digest};
@@ -39,50 +40,6 @@ pub enum SnapshotStatus {
     Current,
     /// Its filter leaves the story's snapshots out.
     NotSubscribed,
-}
-
-/// Why the bus did not put a story's last snapshot into a consumer's queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NotRoutedBecause {
-    /// The consumer was created later.
-    JoinedLater,
-    /// Its filter takes no snapshots.
-    MessageType,
-    /// Its filter has other topics.
-    Topic,
-    /// Its filter has other sources.
-    Source,
-    /// Its filter has changed since.
-    FormerFilter,
-}
-
-impl NotRoutedBecause {
-    fn from_consumer(client: &Connection, snapshot: &Head) -> Self {
-        let Role::Consumer(consumer) = &client.role else {
-            return Self::MessageType;
-        };
-        if client.created_at > snapshot.published_at {
-            return Self::JoinedLater;
-        }
-        match consumer.filter.first_mismatch(&snapshot.attributes) {
-            Some(FilterList::MessageTypes) => Self::MessageType,
-            Some(FilterList::TopicPrefixes) => Self::Topic,
-            Some(FilterList::Sources) => Self::Source,
-            None => Self::FormerFilter,
-        }
-    }
-
-    /// What the console and the command line say after the consumer's name.
-    #[must_use]
-    pub fn words(self) -> &'static str {
-        match self {
-            Self::JoinedLater => "joined later, so only from a replay",
-            Self::MessageType => "its filter no longer takes snapshots",
-            Self::Topic => "its filter leaves out the topic of the last snapshot",
-            Self::Source => "its filter leaves out the source of the last snapshot",
-            Self::FormerFilter => "its former filter left out the last snapshot, so only from a replay",
-        }
-    }
 }
 
 /// A consumer with what it has of a story.
@@ -152,7 +109,12 @@ fn replay_selects(job: &Job, snapshot: &Archived, replaced_at: Option<Millis>) -
     let is_ended =
         || Document::parse(&snapshot.body).is_ok_and(|it| it.root().get("payload").is_some_and(has_ended));
     let is_in_time = match &job.work {
-        Work::Replay { from, to, .. } => (*from..*to).contains(&head.published_at),
+        Work::Replay { from, to, chosen, .. } => {
+            (*from..*to).contains(&head.published_at)
+                && chosen
+                    .as_ref()
+                    .is_none_or(|chosen| chosen.message_ids.contains(&head.message_id))
+        }
         Work::Latest(latest) => {
             head.published_at <= job.created_at
                 && replaced_at.is_none_or(|at| job.finished_at.is_some_and(|end| end <= at))

@@ -41,7 +41,7 @@ pub struct TitledStory {
 }
 
 impl TitledStory {
-    fn contains(&self, words: &Words) -> bool {
+    pub(super) fn contains(&self, words: &Words) -> bool {
         let Title {
             headline,
             slug,

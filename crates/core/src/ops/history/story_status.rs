@@ -63,7 +63,7 @@ pub enum OpenEventsGap {
 pub struct StoryStatus {
     /// Whether the story is erased. Its last snapshot is the kill then.
     pub is_erased: bool,
-    /// The refusal of its newest snapshot.
+    /// The refusal that marks it.
     pub refused: Option<RefusedSnapshot>,
     /// Empty if the story has no snapshot.
     pub consumers: Vec<HeldSnapshot>,
@@ -85,6 +85,8 @@ pub struct StoryStatus {
 pub enum StoryTrouble {
     /// Its newest snapshot was refused.
     Refused,
+    /// Its kill was refused, or another snapshot that would have ended it, and it is still live.
+    KillRefused,
     /// It has a skill's hold or a blocked link that no decision has cleared. Not for viewers.
     Hold,
     /// The last decision about an asset, a link or a telling suppresses it. Not for viewers.
@@ -97,6 +99,52 @@ pub enum StoryTrouble {
     ConsumerBehind,
     /// The time was too short to find out.
     NotChecked,
+    /// Its snapshot has a gate that is not approved, or an active compliance flag. Not for viewers. Only
+    /// a list that reads the snapshots finds it.
+    OpenGate,
+}
+
+impl StoryTrouble {
+    /// Those that a list can be filtered by.
+    pub const FILTERS: [Self; 8] = [
+        Self::KillRefused,
+        Self::Refused,
+        Self::Hold,
+        Self::Suppressed,
+        Self::Withheld,
+        Self::OpenGate,
+        Self::DeadLetter,
+        Self::ConsumerBehind,
+    ];
+
+    /// Its name in the API.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Refused => "refused",
+            Self::KillRefused => "kill_refused",
+            Self::Hold => "hold",
+            Self::Suppressed => "suppressed",
+            Self::Withheld => "withheld",
+            Self::DeadLetter => "dead_letter",
+            Self::ConsumerBehind => "consumer_behind",
+            Self::NotChecked => "not_checked",
+            Self::OpenGate => "open_gate",
+        }
+    }
+
+    /// The filter with this name.
+    #[must_use]
+    pub fn filter_named(name: &str) -> Option<Self> {
+        Self::FILTERS.into_iter().find(|mark| mark.name() == name)
+    }
+
+    fn of_refusal(refused: &RefusedSnapshot) -> Self {
+        match refused.ending {
+            Some(_) => Self::KillRefused,
+            None => Self::Refused,
+        }
+    }
 }
 
 /// What the stories of one list share.
@@ -246,7 +294,7 @@ impl Bus {
             troubles.push(dead.into_iter().chain([StoryTrouble::NotChecked]).collect());
         }
         for (troubles, refusal) in troubles.iter_mut().zip(refusals) {
-            troubles.splice(..0, refusal.map(|_| StoryTrouble::Refused));
+            troubles.splice(..0, refusal.as_ref().map(StoryTrouble::of_refusal));
         }
         Ok(troubles)
     }

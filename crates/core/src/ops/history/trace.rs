@@ -1,15 +1,18 @@
 //! Where a message is: accepted, archived, and delivered to each consumer.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use futures::future::try_join_all;
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::{ConnectionId, ConnectionKind, MessageId, WorkspaceId};
 use storybus_protocol::rule;
 
+use super::not_routed::NotRoutedBecause;
 use crate::bus::Bus;
-use crate::domain::archived::{Head, Position};
+use crate::domain::archived::{Head, Order, Position};
 use crate::domain::connection::{Connection, Role};
 use crate::domain::dead_letter::Cause;
+use crate::domain::delivery::QueueKey;
 use crate::domain::record::{Record, RecordKey, RecordState};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
@@ -18,10 +21,15 @@ use crate::ops::Caller;
 use crate::ops::dead_letters::deleted_key;
 use crate::ops::refused_by_store;
 use crate::ports::StoreError;
+use crate::ports::archive::HeadQuery;
 use crate::ports::queues::RETENTION;
 
 /// How many consumers are read at a time.
 const CONSUMERS: usize = 200;
+/// How many queues are searched at a time.
+const AT_ONCE: usize = 16;
+/// Among so many earlier messages of its group, one that keeps failing is looked for.
+const EARLIER: usize = 100;
 
 /// Where a message has been.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,11 +51,13 @@ pub struct MessageTrace {
 }
 
 impl MessageTrace {
-    /// Removes the consumers' names and reasons.
+    /// Removes the consumers' names, reasons and filters, and the ids of other messages.
     pub(crate) fn anonymize_consumers(&mut self) {
         for consumer in &mut self.consumers {
             consumer.name.clear();
             for delivery in &mut consumer.deliveries {
+                delivery.excluded_by = None;
+                delivery.waits_behind = None;
                 if let DeliveryState::DeadLettered(Cause::Rejected(reason)) = &mut delivery.state {
                     reason.clear();
                 }
@@ -78,6 +88,10 @@ pub struct Delivery {
     pub at: Option<Millis>,
     /// `replay:<job>` or `redrive:<job>` for one that a job delivered.
     pub redelivery: Option<String>,
+    /// Why it was not routed. Only the trace of one message has it.
+    pub excluded_by: Option<NotRoutedBecause>,
+    /// The earlier message of its group that must leave the queue first. Only that trace has it.
+    pub waits_behind: Option<MessageId>,
 }
 
 /// The state of a delivery.
@@ -186,9 +200,14 @@ impl Bus {
             (None, None) => return Err(unknown()),
         };
         let audience = self.audience(workspace).await?;
-        let consumers = self
+        let mut consumers = self
             .deliveries(&audience, message_id, &positions, head.as_ref())
             .await?;
+        if let Some(head) = &head {
+            self.explain(&audience, head, &mut consumers)
+                .await
+                .map_err(refused)?;
+        }
         Ok(MessageTrace {
             message_id,
             state: state(record.as_ref(), head.as_ref()),
@@ -198,6 +217,72 @@ impl Bus {
             archived: head,
             producer,
         })
+    }
+
+    /// Adds why the message was not routed to a consumer, or which message it waits behind.
+    async fn explain(
+        &self,
+        audience: &Audience,
+        head: &Head,
+        traces: &mut [ConsumerTrace],
+    ) -> Result<(), StoreError> {
+        let Ok(group) = head.attributes.correlation_id.parse() else {
+            return Ok(());
+        };
+        let mut earlier = Vec::new();
+        if !self.ports.capabilities.sees_waiting {
+            let no_story = [0; 16];
+            let query = HeadQuery::Story(
+                no_story,
+                Some(group),
+                Order::NewestFirst,
+                Some(head.position.clone()),
+            );
+            let heads = self
+                .ports
+                .archive
+                .heads(&audience.workspace, query, EARLIER)
+                .await?;
+            earlier = heads.iter().rev().map(|head| head.message_id).collect();
+            let mut seen = HashSet::new();
+            earlier.retain(|id| seen.insert(*id));
+        }
+        let mut explanations = Vec::new();
+        for (client, trace) in audience.consumers.iter().zip(traces) {
+            let queue = QueueKey {
+                workspace: audience.workspace.clone(),
+                consumer: client.id.clone(),
+            };
+            let earlier = &earlier;
+            explanations.push(async move {
+                for delivery in &mut trace.deliveries {
+                    let first = match delivery.state {
+                        DeliveryState::NotRouted => {
+                            delivery.excluded_by = Some(NotRoutedBecause::from_consumer(client, head));
+                            None
+                        }
+                        DeliveryState::Waiting | DeliveryState::InFlight => {
+                            self.ports.queue_control.first_of_group(&queue, group).await?
+                        }
+                        DeliveryState::Delivered if client.push().is_some() => {
+                            self.first_failed_push(&queue, earlier).await?
+                        }
+                        DeliveryState::Delivered if !earlier.is_empty() => {
+                            let first = self.ports.queue_control.first_of_group(&queue, group).await?;
+                            first.filter(|first| earlier.contains(first))
+                        }
+                        _ => None,
+                    };
+                    delivery.waits_behind = first.filter(|first| *first != head.message_id);
+                }
+                Ok::<_, StoreError>(())
+            });
+        }
+        while !explanations.is_empty() {
+            let some = explanations.split_off(explanations.len().saturating_sub(AT_ONCE));
+            try_join_all(some).await?;
+        }
+        Ok(())
     }
 
     /// Whether a message is known to have entered this consumer's queue.
@@ -402,6 +487,8 @@ fn trace_for(
             receive_count: None,
             at: None,
             redelivery: None,
+            excluded_by: None,
+            waits_behind: None,
         };
         deliveries.insert(0, delivery);
     }
@@ -423,6 +510,8 @@ fn seen(trace: &Trace) -> Delivery {
         receive_count: Some(trace.receive_count),
         at: trace.at,
         redelivery: trace.redelivery.clone(),
+        excluded_by: None,
+        waits_behind: None,
     }
 }
 

@@ -1,12 +1,15 @@
 //! JOBS: replays, redrives and erasures. Operators and consumers make them; runners take their steps.
 //!
 //! `replay` and `redrive` check the request and make the job, and `self_service` has the limits for a
-//! consumer that asks itself. `step` does the work, with `latest` and `erasure` for those two kinds.
+//! consumer that asks itself. `step` does the work, with `chosen`, `latest` and `erasure` for those kinds.
+//! `preview` and `listing` show what a replay selects.
 
+mod chosen;
 mod erasure;
 mod erasure_kill;
 mod erasure_survey;
 mod latest;
+mod listing;
 mod preview;
 mod progress;
 mod redrive;
@@ -27,6 +30,7 @@ use crate::domain::time::Millis;
 use crate::ports::BusEvent;
 use crate::ports::ledger::Written;
 
+pub use listing::ArchivePage;
 pub use preview::ReplayPreview;
 pub use progress::{StepFailed, Stepped};
 pub use redrive::{DeadLetterSelection, MAX_MESSAGE_IDS};
@@ -194,7 +198,8 @@ impl Bus {
         }
         let unmet = match &work {
             Work::Redrive { message_ids, .. } => message_ids.clone().unwrap_or_default(),
-            Work::Replay { .. } | Work::Latest(_) | Work::Erasure(_) => Vec::new(),
+            Work::Replay { chosen, .. } => chosen.iter().flat_map(|it| it.message_ids.clone()).collect(),
+            Work::Latest(_) | Work::Erasure(_) => Vec::new(),
         };
         let mut job = Job {
             id: self.fresh_id('j')?,
@@ -263,10 +268,12 @@ fn weight(job: &Job) -> usize {
             story_ids,
             correlation_ids,
             event_correlations,
+            chosen,
             ..
         } => {
             let stories: usize = story_ids.iter().map(|id| id.len() + 3).sum();
-            stories + ID * (correlation_ids.len() + event_correlations.len() + message_types.len())
+            let messages = chosen.as_ref().map_or(0, |it| it.message_ids.len()) + job.unmet.len();
+            stories + ID * (correlation_ids.len() + event_correlations.len() + message_types.len() + messages)
         }
         Work::Latest(latest) => {
             let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();

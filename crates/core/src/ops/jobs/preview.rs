@@ -69,8 +69,13 @@ impl Bus {
                 )
                 .await;
         }
-        let (Role::Consumer(role), Some(workspace), &Work::Replay { from, to, .. }) =
-            (consumer.role, consumer.workspace, &work)
+        let (
+            Role::Consumer(role),
+            Some(workspace),
+            &Work::Replay {
+                from, to, ref chosen, ..
+            },
+        ) = (consumer.role, consumer.workspace, &work)
         else {
             return Err(Refusal::internal());
         };
@@ -79,17 +84,23 @@ impl Bus {
         let (range, archive) = (TimeRange { from, to }, &self.ports.archive);
         let refused = |e| refused_by_store("replay_preview", &e);
 
-        let mut heads = archive
-            .heads(
-                &workspace,
-                HeadQuery::Range(range, Order::OldestFirst),
-                COUNTED + 1,
-            )
-            .await
-            .map_err(refused)?;
+        let mut heads = match chosen {
+            Some(chosen) => {
+                let mut heads = self.find_messages(&workspace, &chosen.message_ids, range).await?;
+                heads.retain(|head| chosen.times.contains(&head.published_at));
+                heads
+            }
+            None => {
+                let query = HeadQuery::Range(range, Order::OldestFirst);
+                archive
+                    .heads(&workspace, query, COUNTED + 1)
+                    .await
+                    .map_err(refused)?
+            }
+        };
         let complete = heads.len() <= COUNTED;
         heads.truncate(COUNTED);
-        let counted = heads.len();
+        let counted = chosen.as_ref().map_or(heads.len(), |it| it.message_ids.len());
         heads.retain(selected);
         let mut types = BTreeMap::new();
         for head in &heads {

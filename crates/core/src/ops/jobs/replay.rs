@@ -6,12 +6,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use storybus_protocol::Violation;
 use storybus_protocol::admin::ReplayMembers;
-use storybus_protocol::id::CorrelationId;
+use storybus_protocol::id::{CorrelationId, MessageId};
 
 use crate::bus::Bus;
+use crate::domain::archived::TimeRange;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::filter::Filter;
-use crate::domain::job::{Job, Latest, Work};
+use crate::domain::job::{ChosenMessages, Job, Latest, Work};
 use crate::domain::message::MAX_STORY_ID;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
@@ -42,12 +43,31 @@ pub fn replay_faults(members: &ReplayMembers) -> Vec<Violation> {
     if is_latest && members.with_events == Some(true) {
         faults.push(limits::fault("/with_events", NOT_WITH_LATEST));
     }
+    if let Some(ids) = &members.message_ids {
+        if is_latest {
+            faults.push(limits::fault("/message_ids", NOT_WITH_LATEST));
+        } else if ids.is_empty() {
+            faults.push(limits::fault("/message_ids", "must have at least one entry"));
+        }
+        limits::list(
+            &mut faults,
+            "/message_ids",
+            ids,
+            MAX_SELECTED,
+            |faults, path, id| {
+                if id.parse::<MessageId>().is_err() {
+                    faults.push(limits::fault(path, "is not a message id: a UUID"));
+                }
+            },
+        );
+    }
     if !is_latest && members.skip_ended == Some(true) {
         faults.push(limits::fault("/skip_ended", "needs `latest`"));
     }
     for (path, text) in [("/from", &members.from), ("/to", &members.to)] {
         match text {
             None if is_latest => {}
+            None if members.message_ids.is_some() => {}
             Some(_) if is_latest => faults.push(limits::fault(path, NOT_WITH_LATEST)),
             None => faults.push(limits::missing(path)),
             Some(text) if ceil_millis(text).is_none() => faults.push(limits::fault(
@@ -89,18 +109,32 @@ pub fn replay_faults(members: &ReplayMembers) -> Vec<Violation> {
     faults
 }
 
-fn range(members: &ReplayMembers) -> Option<(Millis, Millis)> {
+/// The range of a request that was checked. An end that it leaves out is open.
+pub(super) fn range(members: &ReplayMembers) -> Result<TimeRange, Refusal> {
     let at = |text: &Option<String>| text.as_deref().and_then(ceil_millis).map(Millis);
-    Some((at(&members.from)?, at(&members.to)?))
+    let range = TimeRange {
+        from: at(&members.from).unwrap_or(Millis(0)),
+        to: at(&members.to).unwrap_or(Millis(i64::MAX)),
+    };
+    if range.from >= range.to {
+        return Err(Refusal::request_invalid("/from", "must be before `to`"));
+    }
+    Ok(range)
+}
+
+fn correlation_ids(members: &ReplayMembers) -> Vec<CorrelationId> {
+    let ids = members.correlation_ids.iter().flatten();
+    ids.filter_map(|id| id.parse().ok()).collect()
 }
 
 impl Bus {
-    /// Begins a replay to a consumer: of a time range, or of the last snapshot of each story.
+    /// Begins a replay to a consumer: of a time range, of chosen messages, or of the last snapshot of each story.
     ///
     /// # Errors
     ///
     /// `400 request.invalid`, also for a range that is upside down, begins in the future, or begins before the archive does;
-    /// `404 tenant.not_found`, `404 consumer.not_found`, `429 rate.exceeded` when too many jobs are unfinished.
+    /// `404 tenant.not_found`, `404 consumer.not_found`, `404 message.not_found` if the archive has none of the chosen messages;
+    /// `429 rate.exceeded` when too many jobs are unfinished.
     pub(crate) async fn replay_start(
         &self,
         actor: &Actor,
@@ -125,24 +159,25 @@ impl Bus {
     ) -> Result<(Connection, Work), Refusal> {
         refuse_faults(replay_faults(members))?;
         let consumer = self.consumer_get(tenant, consumer).await?;
-        let story_ids = members.story_ids.clone().unwrap_or_default();
-        let correlation_ids = members.correlation_ids.iter().flatten();
-        let correlation_ids = correlation_ids.filter_map(|id| id.parse().ok()).collect();
         if members.latest == Some(true) {
             let latest = Latest {
-                story_ids,
-                correlation_ids,
+                story_ids: members.story_ids.clone().unwrap_or_default(),
+                correlation_ids: correlation_ids(members),
                 skip_ended: members.skip_ended.unwrap_or_default(),
                 settled_by: self.filter_settles_at(&consumer).filter(|at| *at > now),
                 ..Latest::default()
             };
             return Ok((consumer, Work::Latest(latest)));
         }
-        let (mut from, to) = range(members).ok_or_else(Refusal::internal)?;
-        let retention = self.ports.archive.retention();
-        if from >= to {
-            return Err(Refusal::request_invalid("/from", "must be before `to`"));
+        if members.message_ids.is_some() {
+            let (range, chosen) = self
+                .choose_messages(actor, &consumer, members, range(members)?)
+                .await?;
+            let work = self.replay_work(tenant, members, range, Some(chosen)).await?;
+            return Ok((consumer, work));
         }
+        let TimeRange { mut from, to } = range(members)?;
+        let retention = self.ports.archive.retention();
         if actor.is(&consumer.id) {
             from = from.max(consumer.created_at);
             if from >= to {
@@ -182,18 +217,34 @@ impl Bus {
             );
             return Err(Refusal::request_invalid("/from", why));
         }
-        let work = Work::Replay {
+        let range = TimeRange {
+            from,
+            to: to.min(now),
+        };
+        Ok((consumer, self.replay_work(tenant, members, range, None).await?))
+    }
+
+    /// The replay of a range with the filters of a request.
+    pub(super) async fn replay_work(
+        &self,
+        tenant: &str,
+        members: &ReplayMembers,
+        range: TimeRange,
+        chosen: Option<ChosenMessages>,
+    ) -> Result<Work, Refusal> {
+        let story_ids = members.story_ids.clone().unwrap_or_default();
+        Ok(Work::Replay {
             event_correlations: match members.with_events {
                 Some(true) => self.correlations_of_stories(tenant, &story_ids).await?,
                 _ => Vec::new(),
             },
-            from,
-            to: to.min(now),
+            from: range.from,
+            to: range.to,
             message_types: limits::parsed(members.message_types.as_deref().unwrap_or_default()),
             story_ids,
-            correlation_ids,
-        };
-        Ok((consumer, work))
+            correlation_ids: correlation_ids(members),
+            chosen,
+        })
     }
 
     async fn correlations_of_stories(

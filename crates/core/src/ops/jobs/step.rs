@@ -121,6 +121,12 @@ impl Bus {
             }
             Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
             Work::Erasure(_) => Ok(None),
+            Work::Replay {
+                chosen: Some(chosen), ..
+            } => {
+                let selection = job.work.selection(consumer.filter);
+                self.replay_chosen(job, chosen, &selection).await
+            }
             Work::Replay { from, to, .. } => {
                 let selection = job.work.selection(consumer.filter);
                 let range = TimeRange { from: *from, to: *to };

@@ -4,7 +4,7 @@ use storybus_json::Value;
 use storybus_protocol::admin::RulePath;
 use storybus_protocol::{Violation, rule};
 
-use crate::domain::activity::{MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
+use crate::domain::activity::{ENDINGS, MAX_PATHS, MAX_RULES, MAX_SENTENCE, MAX_TEXT, RefusedPublish};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::Caller;
@@ -41,6 +41,10 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
         message: sentence(violation).chars().take(MAX_SENTENCE).collect(),
         path: (violation.path.as_ref()).map(|path| path.chars().take(MAX_TEXT).collect()),
     });
+    // A kill that was refused for its letter case is still meant as a kill.
+    let story_type = within("payload", "story_type").and_then(Value::as_str);
+    let ending =
+        story_type.and_then(|sent| ENDINGS.into_iter().find(|known| known.eq_ignore_ascii_case(sent)));
     RefusedPublish {
         violations: violations.take(MAX_PATHS).collect(),
         at,
@@ -55,5 +59,6 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
         system_id: text(within("originating_system", "system_id")),
         story_id: text(within("payload", "story_id")),
         is_outdated: refusal.is_outdated,
+        ending: ending.map(str::to_owned),
     }
 }

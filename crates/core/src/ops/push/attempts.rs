@@ -229,6 +229,19 @@ impl Bus {
         Ok(attempts)
     }
 
+    /// The first of these messages whose push has failed, and which is still in the queue.
+    pub(crate) async fn first_failed_push(
+        &self,
+        queue: &QueueKey,
+        messages: &[MessageId],
+    ) -> Result<Option<MessageId>, StoreError> {
+        let waiting = self.waiting_messages(queue, messages).await?;
+        let mut failed = messages.iter().zip(waiting);
+        // The copy of a job has gone to the end of the queue.
+        let first = failed.find(|(_, waiting)| waiting.as_ref().is_some_and(|it| it.redelivery.is_none()));
+        Ok(first.map(|(id, _)| *id))
+    }
+
     /// For each of these messages, its failures if it is still in the queue.
     pub(super) async fn waiting_messages(
         &self,
@@ -244,7 +257,7 @@ impl Bus {
             .collect();
         let (texts, counts) = (
             self.ports.memos.get(&keys).await?,
-            self.ports.queues.counts(queue).await?,
+            self.ports.queues.live_counts(queue).await?,
         );
         // A purge leaves the memos behind.
         let may_be_there = |one: &WaitingMessage| {

@@ -38,6 +38,10 @@ const OVERDUE: (Duration, Duration) = (seconds(30), seconds(900));
 const LONGEST_RETRY_AFTER: Duration = seconds(3600);
 /// A request of this length ties up what the endpoints share.
 const SLOW: Duration = seconds(5);
+/// How many of the oldest messages that fail are remembered. When one arrives, another is still known.
+const FAILING_KEPT: usize = 3;
+/// A message that is due and has not failed again for so long has left the queue, such as by a purge.
+const FAILING_FORGOTTEN: Duration = seconds(180);
 
 /// What the consumer's settings and the deployment allow.
 #[derive(Debug, Clone, Copy)]
@@ -82,6 +86,15 @@ pub struct Failures {
     pub(super) due: Option<Millis>,
 }
 
+/// A message that has failed and is still in the queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct FailingMessage {
+    id: MessageId,
+    enqueued_at: Millis,
+    /// It fails again before this time, or else it is gone.
+    until: Millis,
+}
+
 /// What to do with a message that the queue has handed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
@@ -123,6 +136,9 @@ pub struct EndpointState {
     last_failure: Option<LastAnswer>,
     /// When the message of the last request is due again.
     retry_at: Option<Millis>,
+    /// The oldest first. The deliveries of other stories do not clear it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failing: Vec<FailingMessage>,
 }
 
 impl EndpointState {
@@ -299,8 +315,36 @@ impl EndpointState {
         }
     }
 
+    /// Notes whether the message of an attempt stays in the queue, with these failures.
+    pub(super) fn note_message(
+        &mut self,
+        attempt: &FinishedAttempt,
+        enqueued_at: Millis,
+        failures: Option<&Failures>,
+    ) {
+        self.failing
+            .retain(|message| message.id != attempt.message_id && attempt.ended < message.until);
+        let Some(due) = failures.and_then(|failures| failures.due) else {
+            return;
+        };
+        self.failing.push(FailingMessage {
+            id: attempt.message_id,
+            enqueued_at,
+            until: due.plus(self.rest(Duration::ZERO) + FAILING_FORGOTTEN),
+        });
+        self.failing.sort_by_key(|message| message.enqueued_at);
+        self.failing.truncate(FAILING_KEPT);
+    }
+
+    /// When the oldest message that keeps failing came into the queue.
+    pub(crate) fn oldest_failing_since(&self, now: Millis) -> Option<Millis> {
+        let oldest = self.failing.iter().find(|message| now < message.until)?;
+        Some(oldest.enqueued_at)
+    }
+
     /// A message that had failed has become a dead letter.
     pub(super) fn gave_up(&mut self, message_id: MessageId) {
+        self.failing.retain(|message| message.id != message_id);
         self.waiting = self.waiting.saturating_sub(1);
         if self
             .last
@@ -327,6 +371,7 @@ impl EndpointState {
             last_failure: self.last_failure.clone(),
             next_attempt_at: next_attempt_at.filter(|at| now < *at),
             switched_off: false,
+            concurrency_limit: None,
         }
     }
 }

@@ -31,4 +31,5 @@ pub use mapping::PushMapping;
 pub use memos::Order;
 pub use process::AT_ONCE;
 pub use pusher::Pusher;
+pub(crate) use steer::check_self_service;
 pub use throttle::Jitter;

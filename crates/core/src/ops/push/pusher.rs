@@ -247,7 +247,8 @@ impl Pusher {
             entry.correlation_id = message.attributes.correlation_id.parse().ok();
         }
         entry.redelivery.clone_from(&message.redelivery);
-        let Some(failures) = self.note(target, limits, &attempt, earlier.as_ref()).await else {
+        let noted = self.note(target, limits, &attempt, message.enqueued_at, earlier.as_ref());
+        let Some(failures) = noted.await else {
             // It may also have failed at an earlier endpoint.
             let has_waited = message.receive_count > 1;
             join!(self.acknowledge(message), async {
@@ -293,10 +294,13 @@ impl Pusher {
         target: &Target,
         limits: Limits,
         attempt: &FinishedAttempt,
+        enqueued_at: Millis,
         earlier: Option<&Failures>,
     ) -> Option<Failures> {
         let note = |endpoint: &mut EndpointState| {
-            endpoint.note(attempt, earlier, limits, &|span| self.bus.spread(span))
+            let failures = endpoint.note(attempt, earlier, limits, &|span| self.bus.spread(span));
+            endpoint.note_message(attempt, enqueued_at, failures.as_ref());
+            failures
         };
         {
             let mut known = locked(&self.known);

@@ -12,7 +12,7 @@ use super::endpoint::FinishedAttempt;
 use super::memos::{Order, PlacedOrder, last_order_key, order_key};
 use super::target::Target;
 use crate::bus::Bus;
-use crate::domain::connection::Role;
+use crate::domain::connection::{Connection, Role};
 use crate::domain::delivery::QueueKey;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::webhook::Webhook;
@@ -25,22 +25,21 @@ use crate::ports::queues::RETENTION;
 /// How long an endpoint has for a test request. A person waits, and so does a gateway.
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Refuses a consumer that acts on its own messages, if an operator has turned that off.
+pub(crate) fn check_self_service(actor: &Actor, consumer: &Connection) -> Result<(), Refusal> {
+    if actor.is(&consumer.id) && matches!(&consumer.role, Role::Consumer(own) if !own.self_service) {
+        return Err(Refusal::policy(
+            RefusalKind::Forbidden,
+            rule::CONSUMER_SELF_SERVICE_DISABLED,
+            "an operator has turned off this consumer's self-service; ask an operator",
+        ));
+    }
+    Ok(())
+}
+
 impl Bus {
-    async fn push_target(
-        &self,
-        actor: &Actor,
-        workspace: &str,
-        id: &str,
-    ) -> Result<(QueueKey, Target), Refusal> {
-        let consumer = self.consumer_get(workspace, id).await?;
-        if actor.is(&consumer.id) && matches!(&consumer.role, Role::Consumer(own) if !own.self_service) {
-            let why = "an operator has turned off this consumer's self-service; ask an operator";
-            return Err(Refusal::policy(
-                RefusalKind::Forbidden,
-                rule::CONSUMER_SELF_SERVICE_DISABLED,
-                why,
-            ));
-        }
+    fn push_target(&self, actor: &Actor, consumer: Connection) -> Result<(QueueKey, Target), Refusal> {
+        check_self_service(actor, &consumer)?;
         if !self.settings.pushes {
             let why = "this bus was started without pushes, so it sends and gives up nothing; start it with pushes first";
             return Err(Refusal::request_invalid("", why));
@@ -86,7 +85,16 @@ impl Bus {
         message: &str,
         order: Order,
     ) -> Result<(), Refusal> {
-        let (queue, _) = self.push_target(actor, workspace, id).await?;
+        let consumer = self.consumer_get(workspace, id).await?;
+        if order == Order::DeadLetter && consumer.push().is_none() {
+            check_self_service(actor, &consumer)?;
+            let why = format!(
+                "this consumer pulls, so it has no pushes; to free its story, run `storybus message dead-letter {id} MESSAGE`, \
+                 or post to …/messages/MESSAGE/dead-letter"
+            );
+            return Err(Refusal::request_invalid("", why));
+        }
+        let (queue, _) = self.push_target(actor, consumer)?;
         let refused = |e| refused_by_store("push_order", &e);
         let not_waiting = || {
             let why = "no failed push of this message waits in the consumer's queue; see its attempts";
@@ -132,7 +140,7 @@ impl Bus {
         workspace: &str,
         id: &str,
     ) -> Result<PushAttempt, Refusal> {
-        let (queue, target) = self.push_target(actor, workspace, id).await?;
+        let (queue, target) = self.push_target(actor, self.consumer_get(workspace, id).await?)?;
         let endpoints = self.test_endpoints.as_ref().ok_or_else(Refusal::internal)?;
         let message_id = MessageId::from_bytes(self.random_uuid());
         let audited = self.audit_push(actor, "push.test", &queue, message_id).await;

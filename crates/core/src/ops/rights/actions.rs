@@ -58,11 +58,11 @@ actions! {
     ReadMessage: Reader in Workspace, AllClients;
     /// Read a consumer's messages and the answers of its endpoint.
     ReadQueue: Reader in Workspace, NamedConsumer;
-    /// Read headlines, snapshots and differences.
+    /// Read headlines, snapshots and differences, and list the archive.
     ReadStory: Reader in Workspace, NoClient;
     /// Validate a message as a producer.
     TryMessage: Reader in Workspace, Producers;
-    /// Replay, redrive, and test, retry or give up a push.
+    /// Replay, redrive, make a message a dead letter, and test or retry a push.
     Redeliver: Operator in Workspace, NamedConsumer;
     /// Cancel a job.
     CancelJob: Operator in Workspace, Consumers;

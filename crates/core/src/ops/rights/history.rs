@@ -9,10 +9,13 @@ use crate::domain::job::Job;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
 use crate::ops::history::{
-    ActivityPage, ActivityQuery, ChangedStory, Difference, MessageTrace, Neighbours, RuleCounts, StoryDetail,
-    StoryFilter, StoryHistory, StoryStatus, StoryTimeline, StoryTrouble, TitledStory, message_not_found,
+    ActivityPage, ActivityQuery, ChangedStory, Difference, MarkedStory, MessageTrace, Neighbours, RuleCounts,
+    StoryDetail, StoryFilter, StoryHistory, StoryStatus, StoryTimeline, StoryTrouble, TitledStory,
+    message_not_found,
 };
+use crate::ops::jobs::{ArchivePage, ReplayMembers};
 use crate::ops::publish::{PublishRequest, Published};
+use crate::ops::refused_by_store;
 
 checked! {
     /// Compares the payloads of two messages.
@@ -21,6 +24,9 @@ checked! {
     /// Lists a story's messages without content, the oldest first.
     fn story_timeline(tenant: &str, story_id: &str, after: Option<&str>, limit: usize) -> StoryTimeline,
         needs ViewWorkspace in tenant;
+    /// Lists the archived messages that a replay would select, and records the download.
+    fn message_list(tenant: &str, members: &ReplayMembers, after: Option<&str>, limit: usize) -> ArchivePage,
+        needs ReadStory in tenant, with actor;
     /// Makes a producer the owner of a story.
     fn story_hand_over(tenant: &str, story_id: &str, members: &HandoverMembers) -> ConnectionId,
         needs RepairStory in tenant, with actor;
@@ -185,6 +191,28 @@ impl Principal {
         self.bus
             .story_search(tenant, self.story_detail(tenant)?, search, after, limit)
             .await
+    }
+
+    /// Lists the stories that have a mark.
+    pub async fn marked_stories(
+        &self,
+        tenant: &str,
+        mark: StoryTrouble,
+        filter: &StoryFilter<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        self.bus
+            .marked_stories(tenant, self.story_detail(tenant)?, (mark, filter), after, limit)
+            .await
+    }
+
+    /// Counts the live stories whose kill, or other ending, was refused.
+    pub async fn refused_kill_count(&self, workspace: &WorkspaceId) -> Result<usize, Refusal> {
+        self.authorize(Action::ViewWorkspace, workspace.as_str(), "")?;
+        let all = self.bus.refused_stories(workspace, true).await;
+        let all = all.map_err(|e| refused_by_store("refused_kill_count", &e))?;
+        Ok(all.iter().filter(|it| it.story.is_some()).count())
     }
 
     /// Searches stories, the one changed last first.

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use storybus_json::Document;
-use storybus_protocol::admin::RedrivePreview;
+use storybus_protocol::admin::{DeadLetterOrder, RedrivePreview};
 use storybus_protocol::health::{Health, ProducerHealth};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::push::PushAttempt;
@@ -73,6 +73,9 @@ checked! {
         needs ViewQueue in tenant for id, with actor;
     /// Starts a replay.
     fn replay_start(tenant: &str, id: &str, members: &ReplayMembers) -> Job,
+        needs Redeliver in tenant for id, with actor;
+    /// Makes a message that holds back its story a dead letter.
+    fn message_dead_letter(tenant: &str, id: &str, message: &str) -> DeadLetterOrder,
         needs Redeliver in tenant for id, with actor;
     /// Retries or gives up a push that has failed.
     fn push_order(tenant: &str, id: &str, message: &str, order: Order) -> (),

@@ -1,5 +1,6 @@
 //! The consumers' queues.
 
+pub(crate) mod front;
 mod handle;
 mod offer;
 pub(crate) mod open;

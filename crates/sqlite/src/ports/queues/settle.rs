@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use storybus_core::domain::delivery::Settled;
 use storybus_core::domain::kill_notice::storable_reason;
+use storybus_core::ports::queue_control::MOVED_BY_HAND;
 use storybus_core::ports::queues::MAX_VISIBILITY;
 
+use super::front::FoundRow;
 use super::handle::Handle;
 use super::open::OpenQueue;
 use super::row::{QueueRow, RowState};
@@ -22,6 +24,22 @@ pub(crate) enum Settle {
 }
 
 impl OpenQueue<'_> {
+    /// Makes a row a dead letter without its handle, and shows the rows that were hidden behind it.
+    /// Returns `false` if it has left the queue since it was found.
+    pub(crate) fn give_up(&mut self, found: &FoundRow) -> Result<bool, Failure> {
+        let Some(row) = self.row(found.position)?.filter(|row| row.state.is_live()) else {
+            return Ok(false);
+        };
+        self.dead_letter(found.position, &row, Some(MOVED_BY_HAND.to_owned()));
+        self.put(found.position, &row, None);
+        for &position in &found.hidden_behind {
+            if let Some(row) = self.row(position)?.filter(|row| row.state == RowState::Hidden) {
+                self.put(position, &row, Some(row.shown()));
+            }
+        }
+        Ok(true)
+    }
+
     pub(super) fn settle(&mut self, handle: &Handle, how: &Settle) -> Result<Settled, Failure> {
         let (now, position) = (self.now(), handle.position);
         let is_held = |row: &QueueRow| row.receipt == Some(handle.token) && row.visible_at > Some(now);

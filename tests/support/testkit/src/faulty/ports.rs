@@ -21,7 +21,7 @@ use storybus_core::ports::eraser::{ErasedPart, ErasureScope};
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
 };
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::stories::NamedStory;
@@ -32,7 +32,7 @@ use storybus_core::ports::{
     Snapshots, StoreError, Stories, Topic, Workspaces,
 };
 use storybus_protocol::health::Oldest;
-use storybus_protocol::id::{ConnectionId, ConnectionKind, JobId, MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, ConnectionKind, CorrelationId, JobId, MessageId, WorkspaceId};
 
 use super::{Call, Faulty, Outcome};
 
@@ -47,6 +47,7 @@ impl Outcome for SnapshotPart {}
 impl Outcome for ErasedPart {}
 impl Outcome for bool {}
 impl Outcome for u64 {}
+impl Outcome for DeadLettering {}
 
 impl Outcome for Redelivered {
     fn done(&self) -> bool {
@@ -105,7 +106,14 @@ macro_rules! by_value {
     )*};
 }
 by_value!(usize, Duration, Millis, MessageId, Token, ConnectionKind);
-by_value!(TimeRange, PartLimits, HeadQuery, DeadLetterLimits, Wanted);
+by_value!(
+    CorrelationId,
+    TimeRange,
+    PartLimits,
+    HeadQuery,
+    DeadLetterLimits,
+    Wanted
+);
 
 /// Implements a port for [`Faulty`]. Each method goes through the director as the [`Call`] before it.
 macro_rules! faulty {
@@ -154,6 +162,7 @@ faulty!(Queues {
         -> Result<Vec<Settled>, StoreError>;
     Reject: reject(queue: &QueueKey, handles: &[String], reason: &str) -> Result<Vec<Settled>, StoreError>;
     Counts: counts(queue: &QueueKey) -> Result<QueueCounts, StoreError>;
+    Counts: live_counts(queue: &QueueKey) -> Result<QueueCounts, StoreError>;
     Counts: depth(queue: &QueueKey) -> Result<u64, StoreError>;
 });
 
@@ -161,6 +170,10 @@ faulty!(QueueControl {
     Redeliver: redeliver(queue: &QueueKey, turn: &Turn, mark: &str, messages: &[Redelivery])
         -> Result<Redelivered, StoreError>;
     Purge: purge(queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
+    Purge: dead_letter(queue: &QueueKey, message_id: MessageId, audit: &AuditEntry)
+        -> Result<DeadLettering, StoreError>;
+    Trace: waiting_since(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
+    Trace: first_of_group(queue: &QueueKey, group: CorrelationId) -> Result<Option<MessageId>, StoreError>;
     Trace: oldest(queue: &QueueKey) -> Result<Option<Oldest>, StoreError>;
     Trace: trace(workspace: &WorkspaceId, message_id: MessageId, publications: &[Position])
         -> Result<Vec<QueueTrace>, StoreError>;
@@ -180,6 +193,7 @@ faulty!(DeadLetters {
     ) -> Result<(Vec<DeadLetter>, bool), StoreError>;
     LetterList: heads(queue: &QueueKey, after: Option<&Position>, limit: usize)
         -> Result<(Vec<DeadLetterHead>, bool), StoreError>;
+    LetterList: newest_at(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
     LetterRemove: delete(queue: &QueueKey, positions: &[Position], audit: Option<&AuditEntry>)
         -> Result<Vec<Position>, StoreError>;
     LetterTake: take(
@@ -203,6 +217,10 @@ faulty!(DeadLetters {
 
 faulty!(Archive {
     ArchiveRead: read(
+        workspace: &WorkspaceId, range: TimeRange, after: Option<&Position>, selection: &Selection,
+        limits: PartLimits
+    ) -> Result<Part, StoreError>;
+    ArchiveRead: read_stored(
         workspace: &WorkspaceId, range: TimeRange, after: Option<&Position>, selection: &Selection,
         limits: PartLimits
     ) -> Result<Part, StoreError>;

@@ -9,7 +9,7 @@ use storybus_core::domain::kill_notice::storable_reason;
 use storybus_core::domain::message::{Attributes, Publication};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, Trace, TraceState};
-use storybus_core::ports::queue_control::Redelivery;
+use storybus_core::ports::queue_control::{DeadLettering, MOVED_BY_HAND, Redelivery};
 use storybus_core::ports::queues::{MAX_VISIBILITY, RECEIVE_ATTEMPT_LIFETIME, RETENTION, Receive};
 use storybus_protocol::health::Oldest;
 use storybus_protocol::id::{ConnectionId, CorrelationId, JobId, MessageId};
@@ -358,6 +358,43 @@ impl Queue {
         }
         self.tidy(now);
         Settled::Done
+    }
+
+    /// Makes a message that was received a dead letter, and shows those behind it.
+    pub(super) fn give_up(&mut self, message_id: MessageId, now: Millis) -> DeadLettering {
+        self.tidy(now);
+        let Some((&number, entry)) = self
+            .entries
+            .iter()
+            .find(|(_, entry)| entry.message_id == message_id)
+        else {
+            return DeadLettering::NotInQueue;
+        };
+        if entry.receive_count == 0 {
+            return DeadLettering::NotReceived;
+        }
+        let group = entry.group;
+        self.dead_letter(number, Cause::Rejected(MOVED_BY_HAND.to_owned()), now);
+        for (_, later) in self
+            .entries
+            .range_mut(number..)
+            .filter(|(_, later)| later.group == group)
+        {
+            later.hold = None;
+        }
+        DeadLettering::Done
+    }
+
+    pub(super) fn waiting_since(&mut self, now: Millis) -> Option<Millis> {
+        self.tidy(now);
+        let first = self.entries.values().find(|entry| entry.hold.is_none())?;
+        Some(first.enqueued_at)
+    }
+
+    pub(super) fn first_of_group(&mut self, group: CorrelationId, now: Millis) -> Option<MessageId> {
+        self.tidy(now);
+        let first = self.entries.values().find(|entry| entry.group == group)?;
+        Some(first.message_id)
     }
 
     pub(super) fn oldest(&mut self, now: Millis) -> Option<Oldest> {

@@ -5,12 +5,13 @@ use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::Turn;
 use storybus_core::domain::record::StoryKey;
+use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
 use storybus_core::ports::{QueueControl, StoreError};
 use storybus_protocol::health::Oldest;
-use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::Memory;
 use super::snapshots::story_of;
@@ -86,6 +87,48 @@ impl QueueControl for Memory {
         };
         self.changed();
         Ok(Some(purged))
+    }
+
+    async fn dead_letter(
+        &self,
+        queue: &QueueKey,
+        message_id: MessageId,
+        audit: &AuditEntry,
+    ) -> Result<DeadLettering, StoreError> {
+        let now = self.clock.now();
+        let made = {
+            let mut state = self.lock();
+            let queue = state.queues.get_mut(queue);
+            let made = queue.map_or(DeadLettering::NotInQueue, |queue| queue.give_up(message_id, now));
+            if made == DeadLettering::Done {
+                state.audit.push(audit.clone());
+            }
+            made
+        };
+        self.changed();
+        Ok(made)
+    }
+
+    async fn waiting_since(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        let now = self.clock.now();
+        Ok(self
+            .lock()
+            .queues
+            .get_mut(queue)
+            .and_then(|queue| queue.waiting_since(now)))
+    }
+
+    async fn first_of_group(
+        &self,
+        queue: &QueueKey,
+        group: CorrelationId,
+    ) -> Result<Option<MessageId>, StoreError> {
+        let now = self.clock.now();
+        Ok(self
+            .lock()
+            .queues
+            .get_mut(queue)
+            .and_then(|queue| queue.first_of_group(group, now)))
     }
 
     async fn oldest(&self, queue: &QueueKey) -> Result<Option<Oldest>, StoreError> {

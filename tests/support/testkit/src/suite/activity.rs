@@ -44,6 +44,7 @@ fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish {
         system_id: None,
         story_id: None,
         is_outdated: false,
+        ending: None,
     }
 }
 

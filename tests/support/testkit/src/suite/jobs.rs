@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
-use storybus_core::domain::job::{JOB_RETENTION, Job, JobError, JobState, Work};
+use storybus_core::domain::job::{ChosenMessages, JOB_RETENTION, Job, JobError, JobState, Work};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::ledger::Written;
@@ -94,6 +94,10 @@ async fn a_job_is_read_as_written(world: &mut World) {
             story_ids: vec!["\"é\\ 😀".to_owned(), String::new()],
             correlation_ids: vec![sample::correlation_id(3)],
             event_correlations: vec![sample::correlation_id(4)],
+            chosen: Some(ChosenMessages {
+                message_ids: vec![sample::message_id(5)],
+                times: vec![Millis(6)],
+            }),
         },
         created_by: "o'\"1".to_owned(),
         ..new.clone()

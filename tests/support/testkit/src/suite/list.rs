@@ -111,6 +111,7 @@ suites! {
     ledger_stories: super::ledger::stories::ALL,
     ledger_supersessions: super::ledger::supersessions::ALL,
     memos: super::memos::ALL,
+    queue_control_dead_letter: super::queue_control::dead_letter::ALL,
     queue_control_purge: super::queue_control::purge::ALL,
     queue_control_redeliver: super::queue_control::redeliver::ALL,
     queue_control_repeated: super::queue_control::repeated::ALL,

@@ -1,5 +1,6 @@
 //! Queues in the hands of jobs and operators: [`QueueControl`](storybus_core::ports::QueueControl).
 
+pub mod dead_letter;
 pub mod purge;
 pub mod redeliver;
 pub mod repeated;

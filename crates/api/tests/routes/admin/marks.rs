@@ -1,0 +1,217 @@
+//! The marks of stories whose snapshot was refused, also where the bus learns of it late.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use storybus_testkit::executor::run;
+
+use crate::world::{Room, Who, World, note, snapshot_of};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+struct Newsroom {
+    world: World,
+    room: Room,
+    other: Who,
+    delay: Duration,
+    sent: u64,
+    notes: u64,
+}
+
+impl Newsroom {
+    /// With a delay it is like AWS.
+    fn new(delay_seconds: u64) -> Self {
+        let mut world = World::new();
+        let delay = Duration::from_secs(delay_seconds);
+        if !delay.is_zero() {
+            world.act_like_aws(delay);
+        }
+        let room = world.room();
+        let other = world.producer(&room.tenant, "desk-2");
+        let mut newsroom = Self {
+            world,
+            room,
+            other,
+            delay,
+            sent: 0,
+            notes: 0,
+        };
+        newsroom.pass(delay * 2);
+        newsroom
+    }
+
+    /// Publishes the next snapshot of a story as `desk-1` or `desk-2`, and returns whether it was accepted.
+    fn send(&mut self, story: u64, desk: u8, members: Value) -> bool {
+        self.world.clock.advance(SECOND);
+        self.sent += 1;
+        let mut message = snapshot_of(story, self.sent);
+        message["originating_system"]["system_id"] = json!(format!("desk-{desk}"));
+        let payload = message["payload"].as_object_mut().expect("a payload");
+        payload.extend(members.as_object().expect("members").clone());
+        payload.retain(|_, value| !value.is_null());
+        let producer = if desk == 1 {
+            &self.room.producer
+        } else {
+            &self.other
+        };
+        self.world.publish_as(&self.room, producer, &message).status == 202
+    }
+
+    /// Each minute the other producer publishes a note, so that the sampler has something to count. Returns
+    /// how many producers its last round reported.
+    fn pass(&mut self, time: Duration) -> usize {
+        let mut refused = 0;
+        for _ in 0..time.as_secs().div_ceil(60) {
+            self.notes += 1;
+            let mut message = note(self.notes);
+            message["originating_system"]["system_id"] = json!("desk-2");
+            assert_eq!(
+                self.world.publish_as(&self.room, &self.other, &message).status,
+                202
+            );
+            self.world.clock.advance(60 * SECOND);
+            refused = run(self.world.api.bus().sample_queues(SECOND))
+                .expect("a round")
+                .len();
+        }
+        let world = &mut self.world;
+        for client in [&mut self.room.producer, &mut self.other] {
+            *client = world.logged_in(&client.id, &client.secret);
+        }
+        world.operator = world.logged_in(&world.operator.id, &world.operator.secret);
+        refused
+    }
+
+    fn listed(&self, mark: &str) -> Vec<String> {
+        let mut ids = Vec::new();
+        let mut after = String::new();
+        loop {
+            let path = self
+                .room
+                .of_tenant(&format!("stories?mark={mark}&limit=1{after}"));
+            let page = self.world.operate("GET", &path, None);
+            let stories = page.is_ok().json["stories"].as_array().expect("a list");
+            ids.extend(
+                stories
+                    .iter()
+                    .map(|it| it["story_id"].as_str().expect("an id").to_owned()),
+            );
+            match page.json["next"].as_str() {
+                Some(next) => after = format!("&after={next}"),
+                None => return ids,
+            }
+        }
+    }
+
+    /// What marks story 1: `KILLED` or another ending, `refused`, or nothing. The page of the story and the
+    /// lists must agree, both before the sampler has stored it and after.
+    #[track_caller]
+    fn mark(&mut self) -> String {
+        let mut seen = Vec::new();
+        for time in [self.delay, 700 * SECOND] {
+            self.pass(time);
+            let status = self.room.of_tenant("story-status?story_id=story-1");
+            let refused = self.world.operate("GET", &status, None).json["refused_snapshot"].take();
+            let is_in = |mark| self.listed(mark).contains(&"story-1".to_owned());
+            assert_eq!(is_in("refused"), refused.is_object(), "{refused}");
+            assert_eq!(is_in("kill_refused"), refused["ending"].is_string(), "{refused}");
+            let plain = if refused.is_object() { "refused" } else { "" };
+            seen.push(refused["ending"].as_str().unwrap_or(plain).to_owned());
+        }
+        assert_eq!(seen[0], seen[1]);
+        seen.remove(0)
+    }
+}
+
+fn ending(story_type: &str) -> Value {
+    json!({"story_type": story_type, "lifecycle": null})
+}
+
+fn wrong(mut members: Value) -> Value {
+    members["desk"] = json!("sport");
+    members
+}
+
+#[test]
+fn a_refused_ending_stays_until_the_story_ends_or_its_producer_goes_on() {
+    for delay in [0, 70, 400] {
+        for (story_type, desk, last) in [
+            ("KILLED", 1, json!({})),
+            ("SPIKED", 2, ending("KILLED")),
+            ("ARCHIVED", 1, ending("ARCHIVED")),
+        ] {
+            let mut it = Newsroom::new(delay);
+            assert!(it.send(1, 1, json!({})));
+            assert!(!it.send(1, 1, wrong(ending(story_type))));
+            assert_eq!(it.mark(), story_type, "{delay}");
+            // Another system's snapshots and refusals, and the producer's other stories and typos.
+            assert!(it.send(1, 2, json!({})) && it.send(2, 1, json!({})));
+            assert!(!it.send(1, 2, wrong(json!({}))) && !it.send(1, 1, wrong(json!({}))));
+            assert!(it.send(1, 2, json!({})));
+            assert_eq!(it.mark(), story_type, "{delay}");
+            assert!(it.send(1, desk, last));
+            if story_type == "KILLED" {
+                assert!(it.send(1, 2, json!({})));
+            }
+            assert_eq!(it.mark(), "", "{story_type}, {delay}");
+        }
+    }
+}
+
+#[test]
+fn any_snapshot_makes_up_for_another_refusal_even_if_its_line_was_late() {
+    for delay in [0, 70, 400] {
+        let mut it = Newsroom::new(delay);
+        assert!(it.send(1, 1, json!({})) && !it.send(1, 1, wrong(json!({}))));
+        assert_eq!(it.mark(), "refused", "{delay}");
+        assert!(it.send(1, 2, json!({})));
+        assert_eq!(it.mark(), "", "{delay}");
+    }
+}
+
+#[test]
+fn a_correction_that_is_archived_late_ends_the_alarm() {
+    for delay in [0, 70, 400] {
+        let mut it = Newsroom::new(delay);
+        for _ in 0..3 {
+            assert!(!it.send(1, 1, wrong(json!({}))));
+        }
+        assert_eq!(it.pass(660 * SECOND), 1, "{delay}");
+        assert!(it.send(1, 1, json!({})));
+        assert_eq!(it.pass(it.delay + 60 * SECOND), 0, "{delay}");
+        assert_eq!(it.pass(900 * SECOND), 0, "{delay}");
+    }
+}
+
+#[test]
+fn the_list_has_the_stories_of_one_mark() {
+    let mut it = Newsroom::new(0);
+    for story in 1..=5 {
+        assert!(it.send(story, 1, json!({})));
+        if story == 1 {
+            it.world.reject_all(&it.room, "no");
+        }
+    }
+    for story in [2, 4, 5] {
+        assert!(!it.send(story, 1, wrong(ending("KILLED"))));
+    }
+    assert!(!it.send(3, 1, wrong(json!({}))));
+    let erasure = it
+        .world
+        .operate("DELETE", &it.room.of_tenant("stories/story-5"), None);
+    it.world.work(&it.room, &erasure.json);
+    assert_eq!(it.listed("kill_refused"), ["story-4", "story-2"]);
+    assert_eq!(it.listed("refused"), ["story-3", "story-4", "story-2"]);
+    assert_eq!(it.listed("dead_letter"), ["story-1"]);
+    assert_eq!(it.listed("hold"), [""; 0]);
+    let get = |query: &str| {
+        it.world
+            .operate("GET", &it.room.of_tenant(&format!("stories?{query}")), None)
+    };
+    assert_eq!(
+        get("mark=refused&search=story-2").json["stories"][0]["marks"],
+        json!(["kill_refused"])
+    );
+    get("mark=red").is_invalid_at(&["/mark"]);
+    get("mark=refused&after=x").is_invalid_at(&["/after"]);
+}

@@ -1,0 +1,269 @@
+//! Seeded weeks on the fake clock. Each draws its clients' settings, its deployment and its faults.
+//!
+//! A fault gets its hint within the time that docs/troubleshooting.md promises, and ordinary work gets none.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use storybus_core::domain::time::Millis;
+use storybus_core::ops::health::Alerts;
+use storybus_testkit::executor::run;
+use storybus_testkit::{FakeClock, SeededRandom};
+
+use crate::world::{Room, World, ask, note};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+const DAY_MILLIS: i64 = 86_400_000;
+/// The minutes within which a stalled consumer has its hint.
+const PROMISE_ON_ONE_MACHINE: u64 = 3;
+const PROMISE_ON_AWS: u64 = 10;
+/// The same for the metric of the alarm `consumer-stalled`.
+const PROMISE_OF_THE_ALARM: u64 = 15;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Fault {
+    /// The program has stopped, and messages wait.
+    Stopped,
+    /// It stopped with a message in flight, and a kill of another story waits.
+    StoppedAtWork,
+    /// It fails at one message, and takes the others.
+    Failing,
+}
+
+struct Week {
+    world: World,
+    room: Room,
+    random: SeededRandom,
+    is_aws: bool,
+    visibility_minutes: u64,
+    logged_in_at: Millis,
+    published: Cell<u64>,
+    told: String,
+}
+
+impl Week {
+    fn drawn(seed: u64) -> Self {
+        let random = SeededRandom::new(seed);
+        let mut world = World::seeded(FakeClock::automatic(), seed);
+        let is_aws = seed % 2 == 1;
+        if is_aws {
+            world.act_like_aws(MINUTE);
+        }
+        let room = world.room();
+        let visibility_minutes = [1, 5, 15, 30, 45][(random.next_u64() % 5) as usize];
+        let settings = json!({"visibility_seconds": visibility_minutes * 60, "max_receives": 20 + random.next_u64() % 80});
+        let path = room.of_tenant(&format!("consumers/{}", room.consumer.id));
+        world.operate("PATCH", &path, Some(settings.clone())).is_ok();
+        Self {
+            logged_in_at: world.clock.now(),
+            told: format!("seed {seed}, like AWS: {is_aws}, {settings}"),
+            published: Cell::new(0),
+            world,
+            room,
+            random,
+            is_aws,
+            visibility_minutes,
+        }
+    }
+
+    fn below(&self, bound: u64) -> u64 {
+        self.random.next_u64() % bound
+    }
+
+    /// Time passes, and the sampler runs if it is due: each minute, on AWS every five.
+    fn pass(&mut self, time: Duration) -> Alerts {
+        let period = if self.is_aws { 300_000 } else { 60_000 };
+        let before = self.world.clock.now();
+        self.world.clock.advance(time);
+        let now = self.world.clock.now();
+        if self.logged_in_at.until(now) > 50 * MINUTE {
+            let world = &mut self.world;
+            world.operator = world.logged_in(&world.operator.id, &world.operator.secret);
+            for client in [&mut self.room.producer, &mut self.room.consumer] {
+                *client = world.logged_in(&client.id, &client.secret);
+            }
+            self.logged_in_at = now;
+        }
+        if before.0 / period == now.0 / period {
+            return Alerts::default();
+        }
+        run(self.world.api.bus().sample_and_find_alerts(MINUTE)).expect("a round")
+    }
+
+    fn publish(&self) -> Value {
+        self.published.set(self.published.get() + 1);
+        self.world.accept(&self.room, &note(self.published.get())).json["message_id"].take()
+    }
+
+    fn settle(&self, call: &str, message: &Value) {
+        let mut body = json!({"receipt_handles": [message["receipt_handle"]]});
+        if call == "nack" {
+            body["delay_seconds"] = json!(60);
+        }
+        let settle = ask("POST", self.room.pull(call)).of(&self.room.consumer);
+        assert_eq!(
+            self.world.send(settle.json(&body)).is_ok().json["failed"],
+            json!([])
+        );
+    }
+
+    /// As the consumer itself sees them.
+    fn problems(&self) -> Value {
+        let own = ask("GET", self.room.pull("health")).of(&self.room.consumer);
+        self.world.send(own).json["problems"].take()
+    }
+
+    fn is_silent(&self) -> bool {
+        let health = self
+            .world
+            .operate("GET", &self.room.of_tenant("producer-health"), None);
+        health.json["producers"][0]["silent"] == true
+    }
+
+    #[track_caller]
+    fn is_calm(&mut self, time: Duration) {
+        let alerts = self.pass(time);
+        let told = format!("{} at {}", self.told, self.world.time());
+        assert_eq!(
+            (self.problems(), alerts),
+            (json!([]), Alerts::default()),
+            "{told}"
+        );
+    }
+
+    /// One message, which takes any time that its visibility timeout allows. Others come meanwhile, and
+    /// are taken within a minute.
+    fn work(&mut self) {
+        self.publish();
+        let slow = self.world.receive(&self.room, "").remove(0);
+        for _ in 0..self.below(self.visibility_minutes) {
+            if self.below(4) == 0 {
+                self.publish();
+            }
+            // CloudWatch's age is that of the slow message, so on AWS one that waits gives a hint.
+            if self.is_aws {
+                self.world.drain(&self.room);
+            }
+            self.is_calm(MINUTE);
+            self.world.drain(&self.room);
+        }
+        self.settle("ack", &slow);
+        self.is_calm(Duration::ZERO);
+    }
+
+    fn suffer(&mut self, fault: Fault) {
+        let first = self.publish();
+        if fault == Fault::StoppedAtWork {
+            self.world.receive(&self.room, "");
+            self.publish();
+        }
+        let mut hinted_after = None;
+        let mut is_alarmed = false;
+        for minute in 1..=PROMISE_OF_THE_ALARM {
+            if fault == Fault::Failing {
+                self.publish();
+                for message in self.world.receive(&self.room, "") {
+                    let fails = message["envelope"]["message_id"] == first;
+                    self.settle(if fails { "nack" } else { "ack" }, &message);
+                }
+            }
+            // The message is hidden whenever the bus looks.
+            is_alarmed |= !self
+                .pass(MINUTE - Duration::from_secs(1))
+                .stalled_consumers
+                .is_empty();
+            if self.problems() != json!([]) {
+                hinted_after.get_or_insert(minute);
+            }
+            is_alarmed |= !self.pass(Duration::from_secs(1)).stalled_consumers.is_empty();
+        }
+        let promise = if self.is_aws {
+            PROMISE_ON_AWS
+        } else {
+            PROMISE_ON_ONE_MACHINE
+        };
+        let told = format!("{fault:?}, {}: {hinted_after:?}", self.told);
+        assert!(hinted_after.is_some_and(|minutes| minutes <= promise), "{told}");
+        assert_ne!(self.problems(), json!([]), "{told}");
+        let has_own_alarm = self.visibility_minutes < 5 && fault != Fault::Failing;
+        assert!(is_alarmed || has_own_alarm, "{told}");
+        self.pass(MINUTE * u32::try_from(self.visibility_minutes).expect("minutes"));
+        self.world.drain(&self.room);
+        self.is_calm(MINUTE);
+    }
+}
+
+#[test]
+fn a_stalled_consumer_gets_its_hint_in_time_and_a_busy_one_gets_none() {
+    for seed in 0..10 {
+        let mut week = Week::drawn(seed);
+        let mut faults = vec![Fault::Stopped, Fault::StoppedAtWork, Fault::Failing];
+        for days_left in (1..=7).rev() {
+            week.is_calm(HOUR * (18 + week.below(6) as u32));
+            if week.below(days_left) < faults.len() as u64 {
+                let fault = faults.remove(week.below(faults.len() as u64) as usize);
+                week.suffer(fault);
+            } else {
+                week.work();
+            }
+        }
+        assert!(faults.is_empty());
+    }
+}
+
+#[test]
+fn a_producer_with_office_hours_is_silent_only_when_it_has_stopped() {
+    for seed in 0..6 {
+        let mut week = Week::drawn(seed);
+        let opens = 5 + week.below(4);
+        let closes = 15 + week.below(4);
+        // Its first weekend may have a holiday before it or after it.
+        let holiday = [None, Some(4), Some(7), Some(7)][week.below(4) as usize];
+        let monday = Millis((week.world.clock.now().0 / DAY_MILLIS + 1) * DAY_MILLIS);
+        let go_to = |week: &mut Week, day: u64, hour: u64| {
+            let at = monday.plus(HOUR * (24 * day + hour) as u32 + MINUTE * week.below(50) as u32);
+            week.pass(week.world.clock.now().until(at));
+        };
+        for day in (0..26).filter(|day| day % 7 < 5 && Some(*day) != holiday) {
+            for hour in [opens, 12, closes] {
+                go_to(&mut week, day, hour);
+                // Until its first weekend has ended, the bus cannot know that it has weekends.
+                assert!(
+                    day < 9 || !week.is_silent(),
+                    "{}: day {day}, hour {hour}",
+                    week.told
+                );
+                week.publish();
+                // The sampler counts it.
+                week.pass(15 * MINUTE);
+            }
+        }
+        // Its longest pause is a weekend of less than 67 hours.
+        week.pass(HOUR * 2 * 67);
+        assert!(week.is_silent(), "{}", week.told);
+    }
+}
+
+#[test]
+fn a_pause_that_release_0_6_has_stored_still_counts() {
+    let mut week = Week::drawn(0);
+    let now = week.world.clock.now();
+    let rhythm = json!({
+        "accepted_at": now, "refused_at": null, "pause_seconds": 60 * 3600, "pause_ended_at": now, "messages": 50,
+    });
+    let memo = json!({
+        "steps": {}, "producers": {&week.room.producer.id: rhythm}, "uncounted_until": null, "counted_until": now,
+        "open_refusals": {"producers": {}, "stories": {}},
+    });
+    let keys = [format!("traffic/{}", week.room.tenant)];
+    let memos = week.world.memory.stores().memos;
+    run(memos.put(&keys, &memo.to_string(), now.plus(HOUR * 720))).expect("a write");
+    week.pass(HOUR);
+    week.publish();
+    week.pass(HOUR * 119);
+    assert!(!week.is_silent());
+    week.pass(HOUR * 2);
+    assert!(week.is_silent());
+}

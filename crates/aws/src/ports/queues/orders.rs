@@ -1,0 +1,58 @@
+//! Orders to make a message a dead letter.
+//!
+//! SQS lets only the holder of a receipt handle delete a message. So an operator's order waits in a memo,
+//! and the receive that next gets the message carries it out. A first delivery cannot have failed, so only
+//! a receive that gets a message again looks for orders.
+
+use std::collections::{BTreeSet, HashMap};
+
+use storybus_core::domain::delivery::{Delivery, QueueKey};
+use storybus_core::domain::time::Millis;
+use storybus_core::ports::queues::RETENTION;
+use storybus_core::ports::{Memos as _, StoreError};
+use storybus_protocol::id::MessageId;
+
+use super::{Handle, SqsQueues};
+use crate::dynamodb::writes::Action;
+use crate::ports::memos;
+
+fn key(queue: &QueueKey, message: MessageId) -> String {
+    format!("dead-letter-order/{}/{message}", queue.consumer)
+}
+
+/// The write of an order. It outlasts every message that is in the queue now.
+pub(crate) fn place_order(queue: &QueueKey, message: MessageId, now: Millis) -> Action {
+    memos::put(&key(queue, message), &now.0.to_string(), now.plus(RETENTION))
+}
+
+/// When each order was placed.
+#[derive(Default)]
+pub(super) struct Orders(HashMap<MessageId, Millis>);
+
+impl Orders {
+    /// A redrive or a replay after the order brings a copy that is not meant.
+    pub(super) fn cover(&self, handle: &Handle) -> bool {
+        let placed_at = self.0.get(&handle.message_id);
+        placed_at.is_some_and(|at| handle.redelivery.is_none() || handle.enqueued_at <= *at)
+    }
+}
+
+impl SqsQueues {
+    /// The orders for those of these messages that were received before.
+    pub(super) async fn orders(
+        &self,
+        queue: &QueueKey,
+        received: &[(Handle, Delivery)],
+    ) -> Result<Orders, StoreError> {
+        let again = received.iter().filter(|(handle, _)| handle.receive_count > 1);
+        let ids: BTreeSet<_> = again.map(|(handle, _)| handle.message_id).collect();
+        if ids.is_empty() {
+            return Ok(Orders::default());
+        }
+        let keys: Vec<_> = ids.iter().map(|id| key(queue, *id)).collect();
+        let memos = self.aws.memos(self.clock.clone()).get(&keys).await?;
+        let placed = ids.into_iter().zip(memos);
+        let placed = placed.filter_map(|(id, memo)| Some((id, Millis(memo?.parse().ok()?))));
+        Ok(Orders(placed.collect()))
+    }
+}

@@ -1,0 +1,76 @@
+//! A message that is received again: what the bus notes of it, and that a first delivery costs nothing more.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storybus_aws::Aws;
+use storybus_testaws::Proxy;
+use storybus_testkit::PlainHasher;
+use storybus_testkit::suite::sample::{self, correlation_id, message_id};
+
+use crate::engine::{self, Deployed, random};
+
+#[tokio::test]
+async fn a_first_delivery_reads_no_orders_and_writes_no_notes() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let queue = world.queue().await;
+    let receive = world.limited(&queue, 5).await;
+    let proxy = Proxy::start(engine::address());
+    let aws = Aws::new(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
+    let ports = aws.ports(Arc::new(deployed.clock.clone()), random(), Arc::new(PlainHasher));
+    let mut requests = Vec::new();
+    // The first round reads the seal.
+    for n in [1, 2] {
+        world.send_to(&queue, n, 1).await;
+        let received = ports.queues.receive(&queue, &receive).await.unwrap();
+        let handles = [received[0].receipt_handle.clone()];
+        ports.queues.acknowledge(&queue, &handles).await.unwrap();
+        requests = proxy.seen();
+    }
+    // The two reads are of the consumer and of erasures, which a stack caches and a test does not.
+    assert_eq!(
+        requests,
+        ["GetItem", "ReceiveMessage", "Query", "DeleteMessageBatch"]
+    );
+}
+
+#[tokio::test]
+async fn a_message_that_keeps_failing_is_named_until_it_has_left_the_queue() {
+    for end in ["acknowledge", "reject", "purge"] {
+        let deployed = Deployed::new().await;
+        let (world, admin) = (deployed.instance().await, deployed.instance().await);
+        let queue = world.queue().await;
+        let control = admin.queue_control();
+        let first = async |group| {
+            control
+                .first_of_group(&queue, correlation_id(group))
+                .await
+                .unwrap()
+        };
+        world.send_to(&queue, 1, 1).await;
+        let held = world.receive(&queue, 1).await;
+        world.release(&queue, &held, Duration::ZERO).await;
+        assert_eq!(first(1).await, None);
+
+        let held = world.receive(&queue, 1).await;
+        assert_eq!((first(1).await, first(2).await), (Some(message_id(1)), None));
+        deployed.clock.advance(Duration::from_secs(300));
+        let oldest = control.oldest(&queue).await.unwrap().unwrap();
+        assert_eq!((oldest.message_id, oldest.receive_count), (message_id(1), 2));
+
+        match end {
+            "acknowledge" => drop(world.acknowledge(&queue, &held).await),
+            "reject" => drop(world.reject(&queue, &held, "no").await),
+            _ => {
+                let audit = sample::audit("queue.purge", &[], world.now());
+                control.purge(&queue, &audit).await.unwrap();
+            }
+        }
+        assert_eq!(
+            (first(1).await, control.oldest(&queue).await.unwrap()),
+            (None, None),
+            "{end}"
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! FREE A STORY: one message becomes a dead letter, so that the later ones of its story go on.
+
+use serde_json::json;
+use storybus_protocol::admin::DeadLetterOrder;
+use storybus_protocol::id::MessageId;
+use storybus_protocol::rule;
+
+use super::admin::Actor;
+use super::history::DeliveryState;
+use super::push::{Order, check_self_service};
+use super::refused_by_store;
+use crate::bus::Bus;
+use crate::domain::connection::{Connection, Role};
+use crate::domain::delivery::QueueKey;
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::ports::queue_control::DeadLettering;
+
+/// Among so many of the newest jobs, one is looked for that may have delivered the message.
+const MAX_JOBS: usize = 200;
+
+fn not_found(why: &str) -> Refusal {
+    Refusal::policy(RefusalKind::NotFound, rule::MESSAGE_NOT_FOUND, why)
+}
+
+fn not_in_queue() -> Refusal {
+    not_found(
+        "this message is not in the consumer's queue: it was acknowledged, or was never put there; check the id",
+    )
+}
+
+impl Bus {
+    /// Makes a message that a consumer has received and not settled a dead letter. Repeated, it changes
+    /// nothing.
+    ///
+    /// # Errors
+    ///
+    /// `404`, with `message.not_found` unless the message is in the queue and was received;
+    /// `400 request.invalid` for a consumer that reads SQS itself; `403 consumer.self_service_disabled`.
+    pub(crate) async fn message_dead_letter(
+        &self,
+        actor: &Actor,
+        tenant: &str,
+        id: &str,
+        message: &str,
+    ) -> Result<DeadLetterOrder, Refusal> {
+        let consumer = self.consumer_get(tenant, id).await?;
+        check_self_service(actor, &consumer)?;
+        let queue = QueueKey {
+            workspace: consumer.workspace.clone().ok_or_else(Refusal::internal)?,
+            consumer: consumer.id.clone(),
+        };
+        let message_id: MessageId = message.parse().map_err(|_| not_in_queue())?;
+        let made = match consumer.push() {
+            Some(_) => {
+                let placed = self.push_order(actor, tenant, id, message, Order::DeadLetter);
+                placed.await.map(|()| false)
+            }
+            None => {
+                self.dead_letter_pulled(actor, &consumer, &queue, message_id)
+                    .await
+            }
+        };
+        match made {
+            Err(refusal)
+                if refusal.kind == RefusalKind::NotFound
+                    && !self.dead_letters_of(&queue, message_id).await?.is_empty() =>
+            {
+                Ok(DeadLetterOrder::new(true))
+            }
+            made => made.map(DeadLetterOrder::new),
+        }
+    }
+
+    /// Returns whether it is a dead letter now.
+    async fn dead_letter_pulled(
+        &self,
+        actor: &Actor,
+        consumer: &Connection,
+        queue: &QueueKey,
+        message_id: MessageId,
+    ) -> Result<bool, Refusal> {
+        let has_reader = matches!(&consumer.role, Role::Consumer(role) if role.reader_role_arn.is_some());
+        if has_reader && self.ports.capabilities.queue_url.is_some() {
+            let why = "this consumer reads SQS itself, so the bus never sees its receives and cannot take one message out; \
+                       let its program delete the message, or lower its max_receives";
+            return Err(Refusal::request_invalid("", why));
+        }
+        if !self.ports.capabilities.sees_waiting && !self.may_be_queued(queue, message_id).await? {
+            return Err(not_in_queue());
+        }
+        let subject = vec![
+            queue.workspace.to_string(),
+            queue.consumer.to_string(),
+            message_id.to_string(),
+        ];
+        let entry = self.audit_entry(actor, "message.dead_letter", subject, json!({}));
+        let made = self
+            .ports
+            .queue_control
+            .dead_letter(queue, message_id, &entry)
+            .await;
+        match made.map_err(|e| refused_by_store("message_dead_letter", &e))? {
+            DeadLettering::Done => Ok(true),
+            DeadLettering::Ordered => Ok(false),
+            DeadLettering::NotReceived => Err(not_found(
+                "the consumer has not received this message yet, so it has not failed; its trace says which message it waits behind",
+            )),
+            DeadLettering::NotInQueue => Err(not_in_queue()),
+        }
+    }
+
+    /// For an engine that cannot look into its queues: whether the topic or a job may have put the
+    /// message there. It keeps a mistyped id from looking like a success.
+    async fn may_be_queued(&self, queue: &QueueKey, message_id: MessageId) -> Result<bool, Refusal> {
+        let is_routed = match self
+            .message_trace(queue.workspace.as_str(), &message_id.to_string())
+            .await
+        {
+            Ok(trace) => {
+                let own = trace.consumers.iter().filter(|it| it.consumer == queue.consumer);
+                let mut states = own.flat_map(|it| &it.deliveries).map(|it| &it.state);
+                trace.archived.is_none()
+                    || states.any(|state| matches!(state, DeliveryState::Delivered | DeliveryState::Gone))
+            }
+            Err(refusal) if refusal.kind == RefusalKind::NotFound => false,
+            Err(refusal) => return Err(refusal),
+        };
+        if is_routed {
+            return Ok(true);
+        }
+        let jobs = self.ports.jobs.list(&queue.workspace, None, MAX_JOBS).await;
+        let jobs = jobs.map_err(|e| refused_by_store("message_dead_letter", &e))?;
+        Ok(jobs
+            .iter()
+            .any(|job| job.consumer.as_ref() == Some(&queue.consumer)))
+    }
+}

@@ -1,0 +1,177 @@
+//! The round that a host makes every few minutes: it samples queues and counts messages. Where no
+//! Prometheus watches the bus, it also finds what must call an operator.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use storybus_protocol::health::{Health, Problem, ProducerHealth};
+use storybus_protocol::id::{ConnectionId, WorkspaceId};
+
+use super::diagnose::keeps_failing;
+use super::evidence::AT_ONCE;
+use crate::bus::Bus;
+use crate::domain::connection::{Connection, Role};
+use crate::domain::delivery::QueueKey;
+use crate::domain::refusal::Refusal;
+use crate::domain::time::Millis;
+use crate::ops::admin::MAX_PAGE;
+use crate::ops::refused_by_store;
+
+/// On AWS each consumer has an alarm for a message of this age, or of the consumer's
+/// [working time](crate::domain::connection::Consumer::working_time) if that is longer.
+pub const ALARM_AGE: Duration = Duration::from_secs(300);
+
+/// A consumer that has dead letters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerDeadLetters {
+    /// The consumer.
+    pub consumer: ConnectionId,
+    /// When the newest became one.
+    pub newest_at: Millis,
+}
+
+/// What must call an operator.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Alerts {
+    /// The producers whose refusals persist.
+    pub refused_producers: Vec<ProducerHealth>,
+    /// The consumers that do not take their messages, and whose own alarm may not tell: those with a
+    /// push endpoint, a message that keeps failing, or a long visibility timeout. Not those that an
+    /// operator has paused or disabled.
+    pub stalled_consumers: Vec<Health>,
+    /// The consumers that have dead letters.
+    pub dead_letters: Vec<ConsumerDeadLetters>,
+}
+
+/// What a round does for each consumer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    Sample,
+    SampleAndDiagnose,
+}
+
+impl Bus {
+    /// Samples the depth of all queues and counts new messages, for at most `time`. A host calls it
+    /// every few minutes. Returns the producers whose refusals persist.
+    ///
+    /// # Errors
+    ///
+    /// The registry cannot be read.
+    pub async fn sample_queues(&self, time: Duration) -> Result<Vec<ProducerHealth>, Refusal> {
+        Ok(self.round(time, Visit::Sample).await?.refused_producers)
+    }
+
+    /// The same, with the consumers that need an operator.
+    ///
+    /// # Errors
+    ///
+    /// The registry cannot be read.
+    pub async fn sample_and_find_alerts(&self, time: Duration) -> Result<Alerts, Refusal> {
+        self.round(time, Visit::SampleAndDiagnose).await
+    }
+
+    async fn round(&self, time: Duration, visit: Visit) -> Result<Alerts, Refusal> {
+        let deadline = self.ports.clock.now().plus(time);
+        // An alarm depends on the traffic, so the queues must leave time for it.
+        let queues_deadline = deadline.minus(time / 2);
+        let (mut workspaces, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.tenant_list(after.as_deref(), MAX_PAGE).await?;
+            workspaces.extend(page.entries.into_iter().map(|workspace| workspace.id));
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+        // If the time is too short for all, it must not always be the same ones that are left out.
+        workspaces.sort_by_cached_key(|_| self.fresh_token().0);
+        let mut alerts = Alerts::default();
+        'queues: for workspace in &workspaces {
+            for consumers in self.consumers_of(workspace).await?.chunks(AT_ONCE) {
+                if self.ports.clock.now() >= queues_deadline {
+                    tracing::warn!("the time was too short to look at every queue; the next round may");
+                    break 'queues;
+                }
+                for found in join_all(consumers.iter().map(|c| self.visit(workspace, c, visit))).await {
+                    alerts.stalled_consumers.extend(found.stalled_consumers);
+                    alerts.dead_letters.extend(found.dead_letters);
+                }
+            }
+        }
+        for workspace in &workspaces {
+            if self.ports.clock.now() >= deadline {
+                break;
+            }
+            match self.sample_traffic(workspace).await {
+                Ok(producers) => alerts.refused_producers.extend(producers),
+                Err(error) => tracing::warn!(%workspace, %error, "cannot count the messages of a workspace"),
+            }
+        }
+        Ok(alerts)
+    }
+
+    /// A failure is logged, and must not hide what the other store says.
+    async fn visit(&self, workspace: &WorkspaceId, consumer: &Connection, visit: Visit) -> Alerts {
+        let queue = QueueKey {
+            workspace: workspace.clone(),
+            consumer: consumer.id.clone(),
+        };
+        let mut alerts = Alerts::default();
+        if visit == Visit::SampleAndDiagnose {
+            match self.ports.dead_letters.newest_at(&queue).await {
+                Ok(newest_at) => alerts
+                    .dead_letters
+                    .extend(newest_at.map(|newest_at| ConsumerDeadLetters {
+                        consumer: consumer.id.clone(),
+                        newest_at,
+                    })),
+                Err(error) => tracing::warn!(consumer = %consumer.id, %error, "cannot look for dead letters"),
+            }
+        }
+        if let Ok(stalled) = self.sample_queue(consumer, queue, visit).await {
+            alerts.stalled_consumers.extend(stalled);
+        }
+        alerts
+    }
+
+    /// Returns the consumer's health if it is stalled.
+    async fn sample_queue(
+        &self,
+        consumer: &Connection,
+        queue: QueueKey,
+        visit: Visit,
+    ) -> Result<Option<Health>, Refusal> {
+        let counts = self.ports.queues.live_counts(&queue).await;
+        let counts = counts.map_err(|e| refused_by_store("sample_queue", &e))?;
+        let depth = counts.visible + counts.in_flight;
+        if let Err(error) = self.record_depth(&consumer.id, depth).await {
+            tracing::warn!(consumer = %consumer.id, %error, "cannot record the depth of a queue");
+        }
+        if visit == Visit::Sample || depth == 0 || consumer.is_switched_off() {
+            return Ok(None);
+        }
+        // The metric of the consumer's own alarm may leave out a message that is received again and again.
+        let may_be_unseen = consumer.push().is_some() || {
+            let oldest = self.ports.queue_control.oldest(&queue).await;
+            let oldest = oldest.map_err(|e| refused_by_store("sample_queue", &e))?;
+            oldest.is_some_and(keeps_failing)
+        };
+        let works_long = matches!(&consumer.role, Role::Consumer(role) if role.working_time() > ALARM_AGE);
+        if !may_be_unseen && !works_long {
+            return Ok(None);
+        }
+        let status = self.queue_status_with(&queue, counts).await?;
+        // A hint comes sooner than an alarm: a consumer may ask only every few minutes.
+        if !may_be_unseen && status.measured_age.is_some_and(|age| age < ALARM_AGE) {
+            return Ok(None);
+        }
+        let health = self.health_with(consumer, queue, status).await?;
+        // A bus that was started without pushes is a copy, whose messages are meant to wait.
+        let is_copy = health.push.as_ref().is_some_and(|push| push.switched_off);
+        let is_stalled = health
+            .problems
+            .iter()
+            .any(|problem| *problem != Problem::DeadLetters);
+        Ok((is_stalled && !is_copy).then_some(health))
+    }
+}

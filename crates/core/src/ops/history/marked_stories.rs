@@ -1,0 +1,209 @@
+//! The stories of a workspace that have one mark.
+//!
+//! The bus keeps a list of the refused snapshots. For any other mark it looks at story after story, so a
+//! page may be short and still have a `next`.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use storybus_protocol::admin::RefusedSnapshot;
+
+use super::StoryDetail;
+use super::changed_stories::{ChangedStory, StoryFilter};
+use super::stories::TitledStory;
+use super::story_status::StoryTrouble;
+use crate::bus::Bus;
+use crate::domain::connection::Workspace;
+use crate::domain::record::story_digest;
+use crate::domain::refusal::{Refusal, RefusalKind};
+use crate::domain::time::Millis;
+use crate::ops::admin::{Page, not_a_place};
+use crate::ops::refused_by_store;
+use crate::ops::scan::Scan;
+use crate::ops::search::Words;
+
+/// How many stories are checked at a time.
+const AT_ONCE: usize = 25;
+/// The limits of one page.
+const CHECKED: usize = 1000;
+const TIME: Duration = Duration::from_secs(1);
+
+/// A story with all its marks.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MarkedStory {
+    /// The story.
+    pub story: TitledStory,
+    /// Its last snapshot, if the bus keeps it.
+    pub snapshot: Option<ChangedStory>,
+    /// Its marks.
+    pub marks: Vec<StoryTrouble>,
+    /// The refusal that marks it, in a list by a refusal.
+    pub refused: Option<RefusedSnapshot>,
+}
+
+impl MarkedStory {
+    fn unchecked(story: TitledStory, refused: Option<RefusedSnapshot>) -> Self {
+        Self {
+            story,
+            snapshot: None,
+            marks: Vec::new(),
+            refused,
+        }
+    }
+}
+
+/// What a list asks for.
+struct MarkSearch<'a> {
+    workspace: Workspace,
+    detail: StoryDetail,
+    mark: StoryTrouble,
+    filter: &'a StoryFilter<'a>,
+}
+
+/// A place in the list of refused stories: the time of the refusal, and the story's digest.
+fn place(text: &str) -> Result<(Millis, u128), Refusal> {
+    text.split_once('.')
+        .and_then(|(at, digest)| Some((Millis(at.parse().ok()?), u128::from_str_radix(digest, 16).ok()?)))
+        .ok_or_else(not_a_place)
+}
+
+impl Bus {
+    /// Up to `limit` stories with a mark, after the place `after`. Refused ones come by their refusal, and
+    /// others by their beginning, the newest first. The mark `Refused` includes refused kills.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    pub(crate) async fn marked_stories(
+        &self,
+        tenant: &str,
+        detail: StoryDetail,
+        (mark, filter): (StoryTrouble, &StoryFilter<'_>),
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let search = MarkSearch {
+            workspace: self.tenant_get(tenant).await?,
+            detail,
+            mark,
+            filter,
+        };
+        if matches!(mark, StoryTrouble::Refused | StoryTrouble::KillRefused) {
+            return self.list_refused(&search, after, limit).await;
+        }
+        let mut scan = Scan::within(&*self.ports.clock, CHECKED, TIME);
+        let mut entries = Vec::new();
+        let mut next = after.map(str::to_owned);
+        loop {
+            let count = AT_ONCE.min(limit - entries.len());
+            let page = self
+                .story_search(tenant, detail, filter.search, next.as_deref(), count)
+                .await?;
+            let stories = page
+                .entries
+                .into_iter()
+                .map(|story| MarkedStory::unchecked(story, None));
+            entries.extend(self.keep_marked(&search, stories.collect()).await?);
+            next = page.next;
+            if next.is_none() || entries.len() >= limit || !scan.continues_after(count) {
+                return Ok(Page { entries, next });
+            }
+        }
+    }
+
+    async fn list_refused(
+        &self,
+        search: &MarkSearch<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let after = after.map(place).transpose()?;
+        let workspace = &search.workspace.id;
+        let all = self
+            .refused_stories(workspace, search.mark == StoryTrouble::KillRefused)
+            .await;
+        let mut all = all.map_err(|e| refused_by_store("marked_stories", &e))?;
+        all.retain(|it| {
+            let place = (it.refused.at, u128::from_be_bytes(it.digest));
+            it.story.is_some() && after.is_none_or(|after| place < after)
+        });
+        let words = Words::of(search.filter.search);
+        let mut scan = Scan::within(&*self.ports.clock, CHECKED, TIME);
+        let mut entries = Vec::new();
+        let mut rest = &all[..];
+        while !rest.is_empty() {
+            let (some, later) = rest.split_at(AT_ONCE.min(limit - entries.len()).min(rest.len()));
+            let mut stories = Vec::new();
+            for refused in some {
+                let Some(named) = refused.story.clone() else {
+                    continue;
+                };
+                let story = self.titled(workspace, search.detail, named).await?;
+                if story.contains(&words) {
+                    stories.push(MarkedStory::unchecked(story, Some(refused.refused.clone())));
+                }
+            }
+            entries.extend(self.keep_marked(search, stories).await?);
+            rest = later;
+            if !rest.is_empty() && (entries.len() >= limit || !scan.continues_after(some.len())) {
+                let last = some.last();
+                let next = last.map(|it| format!("{}.{:x}", it.refused.at.0, u128::from_be_bytes(it.digest)));
+                return Ok(Page { entries, next });
+            }
+        }
+        Ok(Page { entries, next: None })
+    }
+
+    /// Finds the marks of these stories, and keeps those that the search wants or could not check.
+    async fn keep_marked(
+        &self,
+        search: &MarkSearch<'_>,
+        mut stories: Vec<MarkedStory>,
+    ) -> Result<Vec<MarkedStory>, Refusal> {
+        let digest = |it: &MarkedStory| {
+            it.story
+                .named
+                .story_id
+                .as_deref()
+                .map(story_digest)
+                .unwrap_or_default()
+        };
+        let digests: Vec<_> = stories.iter().map(digest).collect();
+        let troubles = self.story_troubles(search.workspace.id.as_str(), search.detail, &digests);
+        for (story, marks) in stories.iter_mut().zip(troubles.await?) {
+            story.marks = marks;
+        }
+        // Only the snapshot tells of a gate.
+        let by_gate = search.mark == StoryTrouble::OpenGate;
+        stories.retain(|story| {
+            by_gate
+                || story.refused.is_some()
+                || story.marks.contains(&search.mark)
+                || story.marks.contains(&StoryTrouble::NotChecked)
+        });
+        let mut stories = try_join_all(stories.into_iter().map(|it| self.with_snapshot(search, it))).await?;
+        let needs_snapshot = search.filter.phase.is_some() || search.filter.priority.is_some();
+        stories.retain(|story| {
+            (story.snapshot.is_some() || !needs_snapshot) && (!by_gate || story.marks.contains(&search.mark))
+        });
+        Ok(stories)
+    }
+
+    /// Adds the story's last snapshot, if that has the wanted phase and priority.
+    async fn with_snapshot(
+        &self,
+        search: &MarkSearch<'_>,
+        mut story: MarkedStory,
+    ) -> Result<MarkedStory, Refusal> {
+        let id = story.story.named.story_id.as_deref().unwrap_or_default();
+        let snapshot = match self.snapshot(&search.workspace, id).await {
+            Err(refusal) if refusal.kind == RefusalKind::NotFound => return Ok(story),
+            found => found?,
+        };
+        story.snapshot = ChangedStory::of(snapshot, search.detail, search.filter, &Words::of(""));
+        if story.snapshot.as_ref().is_some_and(|it| it.has_open_gate) {
+            story.marks.push(StoryTrouble::OpenGate);
+        }
+        Ok(story)
+    }
+}
