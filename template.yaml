@@ -1753,7 +1753,7 @@ Resources:
     DependsOn: Sweep
     Properties:
       AlarmName: !Sub ${AWS::StackName}-stopped
-      AlarmDescription: No probe has passed SNS and SQS for 15 minutes. Finish an interrupted restore, check the KMS key, and read the log of `setup`. A new stack can ring for its first minutes.
+      AlarmDescription: No probe has passed SNS and SQS for 15 minutes. Finish an interrupted restore, check the KMS key, and read the log of `setup`. A new stack can fire it in its first minutes.
       Namespace: StoryBus
       MetricName: Probes
       Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
@@ -2185,7 +2185,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-server-errors
-      AlarmDescription: The API answered 5xx. The access log says to which requests, and the function's log why. A 503 means that a store was away or throttled; a 500 a fault of the bus, a denied action or a missing table.
+      AlarmDescription: The API answered 5xx. The access log says to which requests, and the function's log why. A 503 means that a store was unavailable or throttled; a 500 a fault of the bus, a denied action or a missing table.
       Namespace: AWS/ApiGateway
       MetricName: 5xx
       Dimensions: [{Name: ApiId, Value: !Ref Api}]
