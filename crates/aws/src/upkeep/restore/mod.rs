@@ -319,7 +319,7 @@ impl Restore<'_> {
         let mut mark = keys::restored();
         mark.insert("from".to_owned(), s(copy));
         if let Some(at) = self.source_time().await? {
-            mark.insert("state_of".to_owned(), s(&at.to_rfc3339()));
+            mark.insert("state_of".to_owned(), s(at.to_rfc3339()));
         }
         self.aws.write_one(copy, Action::put(mark)).await?;
         Ok(())

@@ -46,9 +46,8 @@ async fn the_group_goes_on_at_the_next_receive(world: &mut World) {
     give_up(world, &queue, 1).await;
     assert_eq!(numbers(&world.receive(&queue, 1).await), [2]);
     let letters = world.dead_letters(&queue).await;
-    let [letter] = &letters[..] else {
-        panic!("{} dead letters", letters.len());
-    };
+    assert_eq!(letters.len(), 1);
+    let letter = &letters[0];
     assert_eq!(letter.body, Letter::new(1, 1).body);
     assert_eq!(letter.cause, Cause::Rejected(MOVED_BY_HAND.to_owned()));
     assert_eq!(letter.receive_count, 1);
