@@ -174,6 +174,10 @@ bench-peers *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/run.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
+# The memory of `storybus message list` with 10,000 and 100,000 messages
+bench-listing PROGRAM:
+    bench/listing.py {{ PROGRAM }}
+
 # Publishes alone and next to readers of snapshots, dead letters and health
 bench-mixed *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features

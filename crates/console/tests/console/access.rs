@@ -168,6 +168,7 @@ fn every_link_works_and_hostile_values_stay_text() {
         ("consumer", room.consumer.clone()),
         ("admin of all", world.admin.clone()),
     ]);
+    crate::restore::note_restore(&world, &room);
     let (before, mut reached) = (world.audit(), BTreeSet::new());
 
     for (role, client) in clients {

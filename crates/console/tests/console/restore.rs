@@ -7,7 +7,7 @@ use storybus_testkit::executor::run;
 
 use crate::world::{Room, World};
 
-fn note_restore(world: &World, room: &Room) {
+pub(crate) fn note_restore(world: &World, room: &Room) {
     let ports = world.api.bus().ports();
     let mut workspace = run(ports.workspaces.get(&room.id.parse().unwrap()))
         .unwrap()

@@ -172,6 +172,9 @@ fn workspaces_and_clients(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     calls.run("push_dead_letter", async {
         not_waiting(operator.dead_letter_push(w, c, &id).await)
     });
+    let restore = calls.run("restore_status", operator.restore_status(w));
+    assert_eq!(restore.open, None);
+    calls.run("restore_close", operator.close_restore(w));
     for id in [c, twin.client.id()] {
         calls.run("consumer_delete", operator.delete_consumer(w, id));
     }
