@@ -48,7 +48,8 @@ export function reportSkippedReplay(logger: Logger, message: Message): void {
   silenceReplay(job);
   logger.warn(
     `storybus: the inbox skips the messages of ${JSON.stringify(job.slice(0, 200))} that it has ` +
-      "handled before. To handle them again, give the inbox a new name, and replay them again",
+      "handled before. To handle them again, give the inbox a new name, and replay them again. " +
+      "It then knows no versions, so end with a replay of the latest",
   );
 }
 

@@ -69,7 +69,8 @@ def report_skipped_replay(message: Message) -> None:
         quiet_replays.append(job)
         log.warning(
             "storybus: the inbox skips the messages of %.200r that it has handled before."
-            " To handle them again, give the inbox a new name, and replay them again",
+            " To handle them again, give the inbox a new name, and replay them again."
+            " It then knows no versions, so end with a replay of the latest",
             job,
         )
 

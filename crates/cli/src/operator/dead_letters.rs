@@ -170,7 +170,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     };
     let (id, carried) = (found.id(), &api.carried);
     let skip = if has_outdated { " --skip-outdated" } else { "" };
-    output::next(&[
+    let mut steps = vec![
         (
             format!("storybus dead-letters show {id} {first}{carried}"),
             "show the whole message",
@@ -179,7 +179,15 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
             format!("storybus redrive {id} --all{skip} --wait{carried}"),
             "move them back to the queue, once the consumer is fixed",
         ),
-    ])
+    ];
+    if has_outdated {
+        let delete = format!("storybus dead-letters delete {id} --message ID{carried}");
+        steps.push((
+            delete,
+            "delete an outdated one, which a newer snapshot has replaced",
+        ));
+    }
+    output::next(&steps)
 }
 
 fn was_redriven(letter: &DeadLetter) -> bool {

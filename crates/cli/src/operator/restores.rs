@@ -149,7 +149,7 @@ impl OpenRestores {
         let mut lines = vec![format!("The bus was {}.", hint.why)];
         let left = Vec::from_iter(self.0.iter().flat_map(RestoredWorkspace::what_is_left));
         if left.is_empty() {
-            lines.push("  Every producer has resent its messages, and no story is left.".to_owned());
+            lines.push("  Every producer has resent its messages, and no snapshot was refused. The other steps are yours.".to_owned());
         }
         lines.extend(left.iter().map(|line| format!("  {line}")));
         lines.push(after_restore::steps(restore.backed_up_at, carried));

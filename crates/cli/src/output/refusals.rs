@@ -140,8 +140,8 @@ const ADVICE: &[Advice] = &[
     ),
     advice(
         rule::MESSAGE_NOT_FOUND,
-        "there is no such message in this workspace: it was never accepted, or is too old",
-        "storybus activity shows whether it was rejected",
+        "the message is not where the command needs it: it was never accepted, is too old, or has not reached this consumer",
+        "storybus message show ID says where it is, and storybus activity whether it was refused",
     ),
     advice(
         rule::TENANT_NOT_EMPTY,

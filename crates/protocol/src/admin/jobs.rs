@@ -14,8 +14,7 @@ use crate::time::{Millis, rfc3339};
 
 /// What the console and the command line say about a replay to a consumer with an inbox.
 pub const INBOX_NOTE: &str = "A consumer with an inbox skips a message that it has handled, and an older snapshot than it has. \
-    To have it handled again, let the producer save the story again, or send the event with a new id. \
-    Or give the consumer's inbox a new name, which forgets all messages.";
+    To have it handled again, let the producer publish a new snapshot, or send the event with a new id.";
 
 /// A replay or a redrive, which works in the background.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
