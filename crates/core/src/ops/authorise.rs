@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use storybus_protocol::id::{ConnectionKind, WorkspaceId};
 use storybus_protocol::rule;
 
@@ -12,7 +13,7 @@ use super::token::Claims;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::aws_session::assumed_role;
-use crate::domain::connection::{Connection, Credential};
+use crate::domain::connection::{Connection, Credential, Workspace};
 use crate::domain::refusal::{Refusal, RefusalKind};
 
 /// The rules of one kind of caller.
@@ -206,9 +207,21 @@ impl Bus {
     }
 
     async fn member(&self, claims: &Claims, tenant: Option<&str>, rules: &Rules) -> Result<Caller, Refusal> {
-        let connection = self.live(claims, rules).await?;
-        let own: &WorkspaceId = connection
-            .workspace
+        // The token names the workspace, so both are read side by side. A refusal of the client
+        // comes first, and does not wait for the workspace.
+        let workspace = self.own_workspace(claims, tenant, rules).map(Ok);
+        let (connection, workspace) = futures::try_join!(self.live(claims, rules), workspace)?;
+        Ok(Caller::new(workspace?, connection))
+    }
+
+    async fn own_workspace(
+        &self,
+        claims: &Claims,
+        tenant: Option<&str>,
+        rules: &Rules,
+    ) -> Result<Arc<Workspace>, Refusal> {
+        let own: &WorkspaceId = claims
+            .tenant
             .as_ref()
             .ok_or_else(|| rules.forbidden("this client has no workspace"))?;
         if tenant.is_some_and(|t| t != own.as_str()) {
@@ -220,8 +233,6 @@ impl Bus {
             .get_shared(own)
             .await
             .map_err(|e| refused_by_store("workspaces.get", &e))?;
-        let workspace =
-            workspace.ok_or_else(|| rules.forbidden("the workspace of this client was deleted"))?;
-        Ok(Caller::new(workspace, connection))
+        workspace.ok_or_else(|| rules.forbidden("the workspace of this client was deleted"))
     }
 }
