@@ -16,7 +16,7 @@ use aws_smithy_types::timeout::TimeoutConfig;
 use storybus_core::ports::StoreError;
 
 /// How long a connection may take to be made.
-const CONNECT: Duration = Duration::from_millis(1_000);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long one try may take: DynamoDB, SNS and SQS answer in milliseconds.
 const TRY: Duration = Duration::from_millis(2_000);
 /// How long an operation may take, its repetitions included: well under the publish limit of 10 s.
@@ -39,7 +39,7 @@ pub(crate) fn retries_off() -> RetryConfig {
 #[must_use]
 pub(crate) fn time_limits() -> TimeoutConfig {
     TimeoutConfig::builder()
-        .connect_timeout(CONNECT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .operation_attempt_timeout(TRY)
         .operation_timeout(TRY)
         .build()
@@ -56,7 +56,7 @@ pub(crate) fn command_time_limits() -> TimeoutConfig {
 /// The same for a try that may take this long.
 pub(crate) fn within(time: Duration) -> TimeoutConfig {
     TimeoutConfig::builder()
-        .connect_timeout(CONNECT.min(time))
+        .connect_timeout(CONNECT_TIMEOUT.min(time))
         .operation_attempt_timeout(time)
         .operation_timeout(time)
         .build()

@@ -12,6 +12,7 @@ pub mod clients;
 pub mod config;
 pub mod damage;
 mod dynamodb;
+mod endpoints;
 mod erasures;
 pub mod grants;
 mod lambda_api;
@@ -29,8 +30,10 @@ mod sso;
 mod upkeep;
 
 pub use arrived::{Arrived, REDELIVERY};
+pub use call::CONNECT_TIMEOUT;
 pub use clients::Aws;
 pub use config::{ARCHIVE_SETTLE, Config};
+pub use endpoints::MessageService;
 pub use partition::{AwsPartition, service_endpoint};
 pub use ports::activity::DynamoActivity;
 pub use ports::archive::{Archiver, DynamoArchive};

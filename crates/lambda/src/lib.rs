@@ -2,12 +2,14 @@
 //!
 //! - [`settings`]: what a function is told by its environment; a variable that is missing or wrong ends it at its start.
 //! - [`http`]: the HTTP API, on `lambda_http`.
+//! - [`aws_http`]: the HTTP client with which `publish` and `pull` call AWS.
 //! - [`queue`], [`jobs`]: batches of an SQS queue, and replays and redrives.
 //! - [`logs`], [`metrics`]: one JSON object a line, on standard output.
 //! - [`panics`]: a panic is an answer and a line, and the next request works.
 //! - [`ports`]: time, randomness, hashes of secrets.
 //! - [`wiring`]: the ports of each function, and what it may do on AWS.
 
+pub mod aws_http;
 pub mod functions;
 pub mod http;
 mod invocation;

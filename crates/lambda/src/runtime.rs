@@ -2,29 +2,26 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
+use aws_smithy_runtime_api::client::http::SharedHttpClient;
 use futures::future::LocalBoxFuture;
 use lambda_runtime::{Error, LambdaEvent, Runtime, service_fn};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
-use storybus_aws::Aws;
+use storybus_aws::{Aws, MessageService};
 use storybus_core::ports::{Clock, Random};
 use tracing::level_filters::LevelFilter;
 
+use crate::aws_http::{AwsHttp, IDLE_CONNECTION};
 use crate::invocation::Invocation;
 use crate::logs::{self, Lines};
 use crate::metrics::Meter;
 use crate::ports::{OsRandom, WallClock};
 use crate::settings::Settings;
-
-/// How long an unused connection to AWS is kept. A frozen instance misses that the other side has
-/// closed one, and a request on it hangs. <https://github.com/awslabs/aws-sdk-rust/issues/1417>
-const IDLE_CONNECTION: Duration = Duration::from_secs(20);
 
 /// What the ports of a function are made from.
 pub struct Deployment {
@@ -132,10 +129,9 @@ async fn serve(
     lines: Lines,
     wire: Wire<'_>,
 ) -> Result<(), Error> {
-    let http = aws_smithy_http_client::Builder::new()
-        .pool_idle_timeout(IDLE_CONNECTION)
-        .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
-        .build_https();
+    let message_service = message_service(function);
+    let own_http = message_service.map(|_| AwsHttp::new()).transpose()?;
+    let http = own_http.clone().map_or_else(sdk_http, SharedHttpClient::new);
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let is_on = |name| variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     // Lambda has only the environment. The SDK's loader of profiles and other sources would slow every start.
@@ -159,13 +155,40 @@ async fn serve(
         meter: Meter::of_version(settings.config.prefix.clone(), function, version, lines),
         settings,
     };
+    if let (Some(http), Some(service)) = (&own_http, message_service)
+        && let Some(endpoint) = deployment.aws.endpoint(service).await
+        && let Ok(endpoint) = endpoint.parse()
+    {
+        http.connect_ahead_to(endpoint);
+    }
     let handler = wire(&deployment);
     let handler = &*handler;
     let service = service_fn(async |event: LambdaEvent<Box<RawValue>>| {
         let invocation = Invocation::from(&event.context);
-        handler.answer(&event.payload, &invocation).await
+        let answer = handler.answer(&event.payload, &invocation).await;
+        if let Some(http) = &own_http {
+            http.stop_connecting().await;
+        }
+        answer
     });
     Runtime::new(service).run().await
+}
+
+/// The service that a function calls for a client's message, after it has read from DynamoDB.
+fn message_service(function: &str) -> Option<MessageService> {
+    match function {
+        "publish" => Some(MessageService::Sns),
+        "pull" => Some(MessageService::Sqs),
+        _ => None,
+    }
+}
+
+/// The SDK's own HTTP client. It follows the time limits of each call, which differ in the other functions.
+fn sdk_http() -> SharedHttpClient {
+    aws_smithy_http_client::Builder::new()
+        .pool_idle_timeout(IDLE_CONNECTION)
+        .tls_provider(Provider::Rustls(CryptoMode::AwsLc))
+        .build_https()
 }
 
 /// An HTTP client for requests that no SDK makes.

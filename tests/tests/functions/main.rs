@@ -12,3 +12,4 @@ mod late_retry;
 mod profiles;
 mod publish;
 mod race;
+mod reads;

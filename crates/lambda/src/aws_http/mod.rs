@@ -1,0 +1,142 @@
+//! The HTTP client with which `publish` and `pull` call AWS.
+//!
+//! It is made of the same parts as the SDK's client: hyper's pool, and rustls on aws-lc. The SDK's
+//! client opens a connection only for a request. This one can open it ahead of time (`connector`).
+
+mod connector;
+
+use std::fmt;
+use std::time::Duration;
+
+use aws_smithy_runtime_api::box_error::BoxError;
+use aws_smithy_runtime_api::client::connection::{CaptureSmithyConnection, ConnectionMetadata};
+use aws_smithy_runtime_api::client::http::{
+    HttpClient, HttpConnector, HttpConnectorFuture, HttpConnectorSettings, SharedHttpConnector,
+};
+use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
+use aws_smithy_runtime_api::client::result::ConnectorError;
+use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
+use aws_smithy_types::body::SdkBody;
+use http::Uri;
+use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::{ClientConfig, RootCertStore};
+use tower::ServiceExt as _;
+
+use self::connector::Connector;
+pub use self::connector::Stream;
+
+/// How long an unused connection to AWS is kept. A frozen instance misses that the other side has
+/// closed one, and a request on it hangs. <https://github.com/awslabs/aws-sdk-rust/issues/1417>
+pub const IDLE_CONNECTION: Duration = Duration::from_secs(20);
+
+/// An HTTP client for the SDK. Its clones share their connections.
+#[derive(Clone)]
+pub struct AwsHttp {
+    pool: Client<Connector, SdkBody>,
+    connector: Connector,
+}
+
+impl AwsHttp {
+    /// A client that trusts the system's root certificates.
+    ///
+    /// # Errors
+    ///
+    /// The TLS library rejects its own default settings.
+    pub fn new() -> Result<Self, rustls::Error> {
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let tls =
+            ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
+        // An emulator without TLS needs no roots.
+        let tls = tls.clone().with_native_roots().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot load the root certificates, so no connection with TLS will open");
+            tls.with_root_certificates(RootCertStore::empty())
+        });
+        let mut tcp = TcpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        let https = HttpsConnector::from((tcp, tls.with_no_client_auth()));
+        Ok(Self::opening_with(move |uri| https.clone().oneshot(uri)))
+    }
+
+    /// A client that opens each connection with `open`.
+    pub fn opening_with<F>(open: impl Fn(Uri) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Stream, BoxError>> + Send + 'static,
+    {
+        let connector = Connector::new(Box::new(move |uri| Box::pin(open(uri))));
+        let pool = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_CONNECTION)
+            .build(connector.clone());
+        Self { pool, connector }
+    }
+
+    /// Names the service that the function calls after it has read from DynamoDB. When a request
+    /// has to open a connection, and that service has none, both are opened side by side.
+    pub fn connect_ahead_to(&self, endpoint: Uri) {
+        self.connector.connect_ahead_to(endpoint);
+    }
+
+    /// Closes the connections that are not in the pool yet. Call it before each answer: Lambda would
+    /// freeze them in the middle of their handshakes.
+    pub async fn stop_connecting(&self) {
+        self.connector.stop().await;
+    }
+
+    async fn send(self, request: HttpRequest) -> Result<HttpResponse, ConnectorError> {
+        let mut request = request
+            .try_into_http1x()
+            .map_err(|error| ConnectorError::user(error.into()))?;
+        allow_poisoning(&mut request);
+        self.connector.note_use(request.uri());
+        // The error stays the source: the ports learn from it whether the request was never sent.
+        let response = self.pool.request(request).await;
+        let response = response.map_err(|error| ConnectorError::io(error.into()))?;
+        HttpResponse::try_from(response.map(SdkBody::from_body_1_x))
+            .map_err(|error| ConnectorError::other(error.into(), None))
+    }
+}
+
+/// Lets the SDK retire a connection after a server's error, so that the next try may reach another server.
+fn allow_poisoning(request: &mut http::Request<SdkBody>) {
+    let captured = capture_connection(request);
+    let Some(sdk) = request.extensions().get::<CaptureSmithyConnection>() else {
+        return;
+    };
+    sdk.set_connection_retriever(move || {
+        let captured = captured.clone();
+        let poison = move || {
+            if let Some(connection) = &*captured.connection_metadata() {
+                connection.poison();
+            }
+        };
+        Some(
+            ConnectionMetadata::builder()
+                .proxied(false)
+                .poison_fn(poison)
+                .build(),
+        )
+    });
+}
+
+impl fmt::Debug for AwsHttp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AwsHttp").finish_non_exhaustive()
+    }
+}
+
+impl HttpConnector for AwsHttp {
+    fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+        HttpConnectorFuture::new(self.clone().send(request))
+    }
+}
+
+impl HttpClient for AwsHttp {
+    /// One pool serves all calls: they have the same limit for connecting, and none for reading.
+    fn http_connector(&self, _: &HttpConnectorSettings, _: &RuntimeComponents) -> SharedHttpConnector {
+        SharedHttpConnector::new(self.clone())
+    }
+}
