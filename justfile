@@ -158,11 +158,12 @@ bench-edi MESSAGES="5000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/edi.py target/dist/storybus {{ MESSAGES }}
 
-# The processor time and memory of the Lambda functions, next to a publish with AWS Powertools; Linux only
+# The processor time and memory of the Lambda functions, next to a publish with AWS Powertools; Linux only, and as root for the part with TLS
 bench-functions *ARGS:
-    AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo build --profile lambda -p storybus-fn-publish -p storybus-fn-pull -p storybus-fn-support
-    venv=$(tools/install bench/lambda/requirements.txt target/bench-functions); trap local-aws/down EXIT; \
-      "$venv/bin/python" bench/lambda/functions.py "$(local-aws/up)" target/lambda {{ ARGS }}
+    AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo build --profile lambda-bundle -p storybus-fn-publish -p storybus-fn-pull -p storybus-fn-support
+    venv=$(tools/install bench/lambda/requirements.txt target/bench-functions); trap local-aws/down EXIT; credentials=$(local-aws/up); \
+      "$venv/bin/python" bench/lambda/functions.py "$credentials" target/lambda-bundle {{ ARGS }} && \
+      "$venv/bin/python" bench/lambda/quiet.py "$credentials" target/lambda-bundle {{ ARGS }}
 
 # The archive's size and speed, on which docs/costs.md rests
 bench:

@@ -1,7 +1,8 @@
 """The processor time and memory of the Lambda functions, and of a publish with AWS Powertools.
 
 `just bench-functions` runs this. The emulator of local-aws/up plays AWS, without TLS. Only a
-function's own processor time is counted, so the emulator's speed does not matter.
+function's own processor time is counted, so the emulator's speed does not matter. quiet.py
+measures with TLS and pauses.
 """
 
 import argparse
@@ -192,7 +193,7 @@ def median_cost(costs: list[InstanceCost]) -> InstanceCost:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("credentials", type=pathlib.Path, help="the file of local-aws/up")
-    parser.add_argument("programs", type=pathlib.Path, help="the folder of the profile `lambda`")
+    parser.add_argument("programs", type=pathlib.Path, help="the folder of the built functions")
     parser.add_argument("--rounds", type=int, default=5)
     example = ROOT / "events/story/4-corrected.json"
     parser.add_argument("--snapshot", type=pathlib.Path, default=example, help="what is published")

@@ -1,0 +1,194 @@
+"""What a publish and a receive cost in a quiet newsroom: with TLS, and pauses between messages.
+
+`just bench-functions` runs this, as root. A function gets no endpoint: its own hosts file leads
+AWS's names to a proxy on loopback. The instances take turns, so only their pauses overlap. The run
+fails if a publish of the last folder takes more steps in sequence than it should.
+"""
+
+import argparse
+import contextlib
+import dataclasses
+import heapq
+import json
+import os
+import pathlib
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import uuid
+from collections.abc import Callable, Generator, Iterator
+
+from runtime_api import PATIENCE, Json, RuntimeApi
+from tls_proxy import Step, TlsProxy, in_sequence
+
+from functions import ROOT, LocalStack, bodies, first_snapshot
+
+COLD = "the start and the first call"
+# Each later situation, and the seconds of quiet before it.
+LATER = [*[("warm", 0)] * 10, ("after 30 seconds", 30), ("after 65 seconds", 65)]
+MOST_STEPS = {COLD: 7, "warm": 4, "after 30 seconds": 5, "after 65 seconds": 6}
+# Mounts the files of the folder $0, says so, and waits for a line before it starts the function.
+LAUNCH = 'for f in hosts nsswitch.conf; do mount --bind "$0/$f" /etc/$f || exit; done'
+LAUNCH += '; echo; read go; exec "$@" >/dev/null'
+
+
+@dataclasses.dataclass(frozen=True)
+class Call:
+    milliseconds: float
+    steps: list[Step]
+
+
+@dataclasses.dataclass
+class Job:
+    name: str
+    command: list[str]
+    env: dict[str, str]
+    event: Callable[[], Json]
+    status: int
+    calls: dict[str, list[Call]] = dataclasses.field(default_factory=dict)
+
+    def milliseconds(self, situation: str) -> float:
+        return statistics.median(call.milliseconds for call in self.calls[situation])
+
+    def steps(self, situation: str) -> int:
+        return statistics.median_low(in_sequence(call.steps) for call in self.calls[situation])
+
+
+@contextlib.contextmanager
+def instance(job: Job, proxy: TlsProxy) -> Iterator[Callable[[], Call]]:
+    """Starts an instance. Yields what calls it, and returns its cost since the call before."""
+    etc, steps = proxy.listen()
+    local_only = ("AWS_ENDPOINT_URL", "STORYBUS_GRANTS_SECONDS")
+    env = {name: value for name, value in job.env.items() if name not in local_only}
+    env |= {"SSL_CERT_FILE": str(proxy.roots), "AWS_CA_BUNDLE": str(proxy.roots)}
+    env["PATH"] = "/usr/bin:/bin"
+    with RuntimeApi() as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        env["AWS_LAMBDA_RUNTIME_API"] = f"127.0.0.1:{server.server_port}"
+        command = ["unshare", "--mount", "sh", "-c", LAUNCH, str(etc), *job.command]
+        process = subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        before = 0.0
+
+        def spent() -> float:
+            # The processor clock of the process. Unlike /proc, it counts threads that have ended.
+            return time.clock_gettime((~process.pid << 3) | 2) * 1000
+
+        def call() -> Call:
+            nonlocal before
+            process.send_signal(signal.SIGCONT)
+            server.events.put(job.event())
+            [body] = bodies(job.name, [server.answers.get(timeout=PATIENCE)], job.status)
+            if body.get("messages") == []:
+                sys.exit(f"{job.name} got no message: start a new local stack")
+            server.is_waiting.get(timeout=PATIENCE)
+            time.sleep(0.02)
+            process.send_signal(signal.SIGSTOP)  # as Lambda freezes an instance
+            cost = Call(spent() - before, steps.copy())
+            before += cost.milliseconds
+            steps.clear()
+            return cost
+
+        try:
+            assert process.stdin
+            assert process.stdout
+            if not process.stdout.readline():
+                sys.exit("cannot give the function a hosts file of its own: run this as root")
+            before = spent()
+            process.stdin.close()
+            server.is_waiting.get(timeout=PATIENCE)
+            yield call
+        finally:
+            process.kill()
+            process.wait()
+            server.events.put(None)
+            server.shutdown()
+
+
+def life(job: Job, proxy: TlsProxy) -> Generator[int, None, None]:
+    """Takes one instance through all situations, and yields the seconds of each pause."""
+    with instance(job, proxy) as call:
+        for situation, pause in [(COLD, 0), *LATER]:
+            if pause:
+                yield pause
+            job.calls.setdefault(situation, []).append(call())
+
+
+def take_turns(lives: list[Generator[int, None, None]]) -> None:
+    """Continues an instance whose pause is over, or else starts the next one."""
+    paused: list[tuple[float, int]] = []
+    unstarted = list(range(len(lives)))
+    while paused or unstarted:
+        if unstarted and not (paused and paused[0][0] <= time.monotonic()):
+            number = unstarted.pop(0)
+        else:
+            due, number = heapq.heappop(paused)
+            time.sleep(max(0, due - time.monotonic()))
+        if pause := next(lives[number], None):
+            heapq.heappush(paused, (time.monotonic() + pause, number))
+
+
+def report(jobs: list[Job]) -> None:
+    print("| | | processor, ms | steps in sequence | steps |\n|---|---|---|---|---|")
+    for job in jobs:
+        for situation, calls in job.calls.items():
+            steps = sorted(calls[-1].steps, key=lambda step: step.began)
+            cells = [job.name, situation, f"{job.milliseconds(situation):.1f}"]
+            cells += [str(job.steps(situation)), ", ".join(step.name for step in steps)]
+            print(f"| {' | '.join(cells)} |")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("credentials", type=pathlib.Path, help="the file of local-aws/up")
+    parser.add_argument("programs", type=pathlib.Path, nargs="+", help="folders to compare")
+    parser.add_argument("--rounds", type=int, default=3)
+    example = ROOT / "events/story/4-corrected.json"
+    parser.add_argument("--snapshot", type=pathlib.Path, default=example, help="what is published")
+    options = parser.parse_args()
+    if os.geteuid():
+        sys.exit("not measured with TLS: port 443 and a hosts file for each function need root")
+    stack = LocalStack(options.credentials)
+    snapshot = json.loads(options.snapshot.read_text())
+    producer = stack.token("producer")
+    consumer = stack.token("consumer")
+
+    def publish() -> Json:
+        return stack.gateway_event("publish-by-token.json", producer, first_snapshot(snapshot))
+
+    def receive() -> Json:
+        query = f"max=1&visibility=3600&attempt={uuid.uuid4()}"
+        return stack.gateway_event("pull-receive.json", consumer) | {"rawQueryString": query}
+
+    def ours(name: str, program: str, event: Callable[[], Json], status: int) -> list[Job]:
+        env = stack.environment(program)
+        return [
+            Job(f"{name}, {folder.name}", [str(folder.resolve() / program)], env, event, status)
+            for folder in options.programs
+        ]
+
+    publishes = ours("publish", "publish", publish, 202)
+    python = [sys.executable, "-m", "awslambdaric", "app.handler"]
+    powertools = Job("Powertools", python, stack.powertools_environment(), publish, 202)
+    jobs = [*publishes, powertools, *ours("receive", "pull", receive, 200)]
+    with contextlib.ExitStack() as cleanup:
+        cleanup.enter_context(stack.archiver_stopped())
+        folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        proxy = TlsProxy(int(stack.endpoint.rpartition(":")[2]), folder)
+        lives = [life(job, proxy) for job in jobs * options.rounds]
+        take_turns([cleanup.enter_context(contextlib.closing(it)) for it in lives])
+    report(jobs)
+    print()
+    measured = publishes[-1]
+    for situation in MOST_STEPS:
+        ratio = powertools.milliseconds(situation) / measured.milliseconds(situation)
+        print(f"{situation}: Powertools needs {ratio:.1f} times the processor time")
+    if slow := [name for name, most in MOST_STEPS.items() if measured.steps(name) > most]:
+        sys.exit(f"a publish takes too many steps in sequence: {', '.join(slow)}")
+
+
+if __name__ == "__main__":
+    main()
