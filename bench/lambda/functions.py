@@ -113,6 +113,8 @@ class LocalStack:
         )
         [message] = received["Messages"]
         self.queues.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+        if "MessageAttributes" not in message:  # a probe of the watchdog
+            return self.archive_event()
         attributes = {
             key: {"stringValue": value["StringValue"], "dataType": value["DataType"]}
             for key, value in message["MessageAttributes"].items()
