@@ -21,5 +21,6 @@ pub mod token_bucket;
 pub mod trace;
 pub mod trace_context;
 pub mod webhook;
+mod workspace_restores;
 
 pub use storybus_protocol::time;

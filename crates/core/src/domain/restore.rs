@@ -1,11 +1,7 @@
-//! The restores of a workspace, and what each has lost.
-
-use std::time::Duration;
+//! The record of one restore.
 
 use serde::{Deserialize, Serialize};
-use storybus_protocol::restore::RESEND_REACH;
 
-use super::connection::Workspace;
 use super::time::Millis;
 use crate::ports::audit::AuditEntry;
 
@@ -53,48 +49,5 @@ impl RestoreRecord {
             details: serde_json::json!({"by": by, "backed_up_at": backed_up_at}),
             previous: None,
         }
-    }
-}
-
-impl Workspace {
-    /// Adds a restore.
-    pub fn note_restore(&mut self, restore: RestoreRecord) {
-        self.restores.push(restore.restored_at);
-        self.restore_records.push(restore);
-    }
-
-    /// The id of its newest restore, or 0.
-    pub(crate) fn newest_restore(&self) -> u64 {
-        self.restore_records.last().map_or(0, RestoreRecord::id)
-    }
-
-    /// The restores that no operator has closed, as one: the time of the last, and the oldest backup.
-    #[must_use]
-    pub fn open_restore(&self) -> Option<RestoreRecord> {
-        let open = self.restore_records.iter().filter(|restore| !restore.is_closed);
-        open.copied().reduce(|earlier, later| RestoreRecord {
-            backed_up_at: earlier.backed_up_at.min(later.backed_up_at),
-            ..later
-        })
-    }
-
-    /// How far back a producer must resend that has done so after the restore `known`.
-    ///
-    /// A later restore can have lost the record of that one. Then all restores count.
-    pub(crate) fn lost_period(&self, known: u64, now: Millis) -> Option<Duration> {
-        let newest_first = self.restore_records.iter().rev();
-        newest_first
-            .take_while(|restore| restore.id() != known)
-            .filter(|restore| restore.restored_at.until(now) < RESEND_REACH)
-            .map(|restore| restore.backed_up_at.map_or(RESEND_REACH, |at| at.until(now)))
-            .max()
-    }
-
-    /// The epoch that a resent snapshot names, if the bus can have given it before its newest restore. Any
-    /// other would let a producer evade the order of a story.
-    pub(crate) fn lost_epoch(&self, named: u64, now: Millis) -> Option<u64> {
-        let newest = self.restore_records.last()?;
-        let is_recent = newest.restored_at.until(now) < RESEND_REACH;
-        (is_recent && (1..newest.id()).contains(&named)).then_some(named)
     }
 }

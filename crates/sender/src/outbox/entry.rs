@@ -60,6 +60,8 @@ pub(super) const DATABASE_CHANGED_DETAIL: &str =
     "the database has failed over, or was restored or moved, and may lack an attempt that arrived";
 /// The rule of a message that an operator dropped.
 pub(super) const RULE_DROPPED: &str = "operator.dropped";
+/// The rule of a message whose arrival an operator confirmed.
+pub(super) const RULE_CONFIRMED: &str = "operator.confirmed";
 
 impl Entry {
     /// What its attempts and its operators have shown. EDI acknowledgments add to that.

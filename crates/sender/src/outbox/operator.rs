@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use super::conn::{Arg, Conn, Row, Sql};
 use super::enqueue::{parse_hash, parse_state};
-use super::entry::{Confirmed, Count, Entry, Filter, LastAnswer, MAY_REPEAT, RULE_DROPPED, Stats};
+use super::entry::{
+    Confirmed, Count, Entry, Filter, LastAnswer, MAY_REPEAT, RULE_CONFIRMED, RULE_DROPPED, Stats,
+};
 use super::error::{OperatorError, OutboxError};
 use super::evidence::{self, NewEvidence};
 use super::lock::{self, Lock};
@@ -19,8 +21,6 @@ use crate::message::{Key, Target};
 const MOST: i64 = 1_000;
 /// How many rows a purge deletes in one transaction.
 const PURGED_AT_ONCE: i64 = 500;
-/// The rule of a message whose arrival an operator confirmed.
-pub(super) const RULE_CONFIRMED: &str = "operator.confirmed";
 
 const COLUMNS: &str = "id, target, key, order_group, payload_hash, CAST(octet_length(payload) AS BIGINT), content_type, state, turn, attempts,
     due_at, enqueued_at, first_attempt_at, last_attempt_at, unsure_since, finished_at, COALESCE(lease_owner, ''), lease_until, last_status,

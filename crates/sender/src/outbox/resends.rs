@@ -13,8 +13,8 @@ use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::restore::{NewestRestore, RESEND_MARGIN, RESEND_REACH};
 
 use super::conn::{Arg, Conn, Sql};
+use super::entry::RULE_CONFIRMED;
 use super::lock::{self, Lock};
-use super::operator::RULE_CONFIRMED;
 use super::write::rows;
 use crate::message::PayloadHash;
 

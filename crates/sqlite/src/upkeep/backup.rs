@@ -16,9 +16,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt 
 use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, ErrorCode, ffi};
-use rustix::fs::Access;
 use storybus_core::domain::time::Millis;
 
+use super::read_only::open_read_only;
 use super::restore_time::{note_backup, note_restore};
 use crate::disk::database_file;
 use crate::disk::directory::{DATABASE, PART, wal_path};
@@ -252,27 +252,6 @@ pub(crate) fn fill_directory(
     // one may enter a parent that one may not read
     sync_directory(&parent_of(data)).ok();
     Ok(copied)
-}
-
-/// A database that is only read, of a format that this program knows. A process that has it open
-/// for writing is not disturbed.
-pub(crate) fn open_read_only(directory: &Path) -> Result<Connection, OpenError> {
-    let database = directory.join(DATABASE);
-    if !database.metadata().is_ok_and(|file| file.len() > 0) {
-        return Err(OpenError::NoDatabase);
-    }
-    // SQLite would create a write-ahead log. Where that cannot be done and there is none, no bus is writing.
-    let is_frozen = rustix::fs::access(directory, Access::WRITE_OK).is_err() && !wal_path(&database).exists();
-    let connection = database_file::open_with(
-        &database,
-        if is_frozen {
-            "mode=ro&immutable=1"
-        } else {
-            "mode=ro"
-        },
-    )?;
-    schema::version(&connection)?;
-    Ok(connection)
 }
 
 /// Writes what the database and its log have now into a new database, and says how many bytes that has.

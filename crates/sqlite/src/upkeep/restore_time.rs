@@ -10,8 +10,8 @@ use storybus_core::domain::time::Millis;
 use crate::disk::database_file;
 use crate::error::OpenError;
 use crate::rows::{self, Rows as _};
-use crate::upkeep::backup::open_read_only;
 use crate::upkeep::clock_gap::latest_time;
+use crate::upkeep::read_only::open_read_only;
 
 const BACKED_UP_AT: &str = "SELECT value FROM meta WHERE name = 'backed_up_at'";
 const TAKE_BACKED_UP_AT: &str = "DELETE FROM meta WHERE name = 'backed_up_at' RETURNING value";

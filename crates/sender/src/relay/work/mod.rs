@@ -6,6 +6,7 @@
 mod database;
 mod learn;
 mod probes;
+mod restore_watch;
 mod restores;
 mod state;
 mod wait;
@@ -20,7 +21,7 @@ use futures::future::{BoxFuture, FusedFuture};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use self::database::LONGEST_PAUSE;
-use self::restores::RestoreWatch;
+use self::restore_watch::RestoreWatch;
 use self::state::{FinishedRequest, Work};
 use self::wait::rest_after;
 use super::Relay;

@@ -5,48 +5,12 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{AbortHandle, abortable};
 use storybus_client::resend::KnownRestore;
-use storybus_protocol::rule;
 
 use super::Run;
+use super::restore_watch::{FinishedRestoreCheck, RestoreWatch};
 use super::state::FinishedRequest;
-use crate::outbox::{MEMORY, State};
-use crate::relay::attempt::Made;
+use crate::outbox::MEMORY;
 use crate::relay::goal::Goal;
-
-/// The checks of one bus. A check includes the resend that it finds necessary.
-#[derive(Debug)]
-pub(super) struct RestoreWatch {
-    /// When an idle relay checks next.
-    next_check: Duration,
-    /// Whether the bus refuses new messages. None is claimed until a check has ended.
-    is_demanded: bool,
-    running: Option<AbortHandle>,
-}
-
-/// A check that is over.
-pub(super) struct FinishedRestoreCheck {
-    target: String,
-    known: Option<KnownRestore>,
-}
-
-impl RestoreWatch {
-    pub(super) fn holds_messages(&self) -> bool {
-        self.is_demanded
-    }
-
-    pub(super) fn is_running(&self) -> bool {
-        self.running.is_some()
-    }
-
-    /// A publish names the known restore, so its answer says as much as a check.
-    pub(super) fn note_attempt(&mut self, made: &Made, next_check: Duration) {
-        let image = &made.settling.image;
-        if image.state == State::Delivered {
-            self.next_check = next_check;
-        }
-        self.is_demanded |= image.last.rule.as_deref() == Some(rule::BUS_RESTORED);
-    }
-}
 
 impl Run<'_> {
     /// A relay checks at its start if the bus can have lost anything: it may end again before its next check.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::restores::{FinishedRestoreCheck, RestoreWatch};
+use super::restore_watch::{FinishedRestoreCheck, RestoreWatch};
 use crate::outbox::Own;
 use crate::ports::fraction;
 use crate::relay::Relay;

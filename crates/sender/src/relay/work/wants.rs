@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::restores::RestoreWatch;
+use super::restore_watch::RestoreWatch;
 use super::state::Work;
 use crate::outbox::step::Want;
 use crate::relay::Relay;

@@ -16,7 +16,7 @@ use crate::reader::View;
 use crate::registry::Registry;
 use crate::rows::Rows as _;
 use crate::schema;
-use crate::upkeep::backup::open_read_only;
+use crate::upkeep::read_only::open_read_only;
 use crate::write::batch::Batch;
 use crate::write::log::mark::Mark;
 use crate::write::log::read::Unapplied;
