@@ -136,7 +136,10 @@ async def handle_async(message):
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, timeout=50)
     assert done.returncode == 0, done.stderr
-    assert bus.consumer.pull() == [it.envelope for it in messages[5:]]
+    queue = json.loads(bus.consumer.run("queue", "--json"))
+    assert queue["visible"] + queue["in_flight"] == 3
+    # A busy bus can give the returned messages to a receive that the loop has just cancelled.
+    assert bus.consumer.pull() in ([it.envelope for it in messages[5:]], [])
 
 
 def test_an_async_handler_is_not_acknowledged_unrun(bus):
