@@ -82,6 +82,7 @@ def recover(terminal: Terminal, consumer: dict[str, str], message: str) -> None:
     operate("jobs show", replay)
     operate("jobs cancel", replay, code=REJECTED)
     check(replay in operate("jobs list"), "the replay is not listed")
+    operate("message dead-letter", "web", message)
     operate("queue show", "web")
     operate("queue purge", "web", "--yes")
     # Nothing is pushed, because no message has this type. The test request gets the API's 404.
@@ -99,6 +100,7 @@ def follow_story(terminal: Terminal, message: str) -> None:
     for command in ("stories show", "stories snapshot"):
         check(message in operate(command, STORY, "--json"), f"{command} lacks the snapshot")
     operate("message show", message)
+    check(message in operate("message list", "--last", "1h"), "the message is not listed")
     operate("stories hand-over", STORY, "desk")
     operate("stories reset", STORY, "--yes")
     operate("stories erase", STORY, "--yes", "--wait")
@@ -134,6 +136,8 @@ def run(stack: Stack) -> str:
         wait_for("the archive", lambda: not terminal.run("stories", "snapshot", STORY).returncode)
         for command in ("status", "console", "activity", "explain", "audit"):
             terminal.operate(command)
+        for command in ("restores show", "restores close"):
+            check("no restore is open" in terminal.operate(command), "a new bus shows a restore")
         recover(terminal, consumer, message)
         follow_story(terminal, message)
         manage(terminal)
