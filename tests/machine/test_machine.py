@@ -131,7 +131,8 @@ class MachineTest(unittest.TestCase):
                 self.assertEqual(bus.process.wait(), 0)
             subprocess.run(["mount", "-o", "remount,ro", volume], check=True)
             self.assertIn("nothing was lost", self.program.run("repair", str(volume), "repaired"))
-            self.assertIn("erase them again", self.program.run("restore", str(volume), "restored"))
+            said = self.program.run("restore", str(volume), "restored")
+        self.assertIn("Erase the stories again", said)
 
     def test_what_root_writes_belongs_to_the_owner_of_the_directory(self):
         def owners(name):
