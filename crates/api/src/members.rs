@@ -125,6 +125,16 @@ impl<'d> Members<'d> {
         number
     }
 
+    /// A whole number that is not negative, and has no upper limit but its type's.
+    pub(crate) fn count(&mut self, name: &'static str) -> Option<u64> {
+        let number = self.get(name)?.as_number().filter(|number| number.is_integer());
+        let count = number.and_then(|number| u64::try_from(number.to_i64()?).ok());
+        if count.is_none() {
+            self.fault(name, format!("must be a whole number from 0 to {}", i64::MAX));
+        }
+        count
+    }
+
     /// All faults, also of unknown members.
     pub(crate) fn finish(mut self) -> Vec<Violation> {
         for (name, _) in self.object.iter() {

@@ -14,17 +14,12 @@ use crate::members::{fault, refuse_all};
 /// `POST /jwt/restore-check`.
 pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let caller = producer(bus, call, outcome, None).await?;
-    let mut negative = Vec::new();
     let (check, shape) = optional_object(call, |members| {
-        let [known_restore, not_resent] = ["known_restore", "not_resent"].map(|name| {
-            u64::try_from(members.integer(name).unwrap_or(0)).unwrap_or_else(|_| {
-                negative.push(fault(format!("/{name}"), "must not be negative"));
-                0
-            })
-        });
+        let known_restore = members.count("known_restore").unwrap_or(0);
+        let not_resent = members.count("not_resent").unwrap_or(0);
         RestoreCheck::new(known_restore, not_resent)
     })?;
-    refuse_all(shape, negative)?;
+    refuse_all(shape, Vec::new())?;
     json(StatusCode::OK, &bus.restore_check(&caller, check).await?)
 }
 

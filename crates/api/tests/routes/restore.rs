@@ -240,7 +240,9 @@ fn headers_and_members_that_are_not_whole_numbers_are_refused() {
             .send(request.json(&note(1)))
             .is_refused(400, "request.invalid");
     }
-    let request = ask("POST", "/v1/jwt/restore-check").of(&room.producer);
-    let answer = world.send(request.json(&json!({"known_restore": -1, "not_resent": "2"})));
-    answer.is_invalid_at(&["/not_resent", "/known_restore"]);
+    for wrong in [json!(-1), json!("2"), json!(1_u64 << 63)] {
+        let request = ask("POST", "/v1/jwt/restore-check").of(&room.producer);
+        let answer = world.send(request.json(&json!({"known_restore": wrong, "not_resent": wrong})));
+        answer.is_invalid_at(&["/known_restore", "/not_resent"]);
+    }
 }
