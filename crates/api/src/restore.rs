@@ -9,7 +9,7 @@ use storybus_protocol::rule;
 
 use crate::answer::{Answer, json, no_content};
 use crate::extract::{Call, Outcome, authorized, no_members, optional_object, producer};
-use crate::members::{fault, refuse_all};
+use crate::members::refuse_all;
 
 /// `POST /jwt/restore-check`.
 pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
