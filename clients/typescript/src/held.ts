@@ -6,7 +6,7 @@ import type { Members } from "./text.js";
 export interface Delivery {
   readonly handle: string;
   readonly message: Received;
-  /** What the bus says about it. */
+  /** The bus's own facts about the message. */
   readonly entry: Members;
   readonly receives: number;
   /** If its handler has failed: the reason for a dead letter, and when. */

@@ -1,4 +1,4 @@
-// What has become of saves and events.
+// The status of saves and events.
 
 import { allRows, firstRow, type Work } from "./drivers.js";
 import { storyKey } from "./keys.js";

@@ -1,11 +1,11 @@
-//! What an operator has to do after `restore`, `restore-stack` or a `repair` with losses.
+//! An operator's steps after `restore`, `restore-stack` or a `repair` with losses.
 
 use storybus_protocol::restore::{RESEND_MARGIN, RESEND_REACH, STEPS_AFTER_RESTORE};
 use storybus_protocol::time::Millis;
 
 use crate::output::times;
 
-/// What the bus lacks, and the steps. `backed_up_at` is the time up to which it has every message.
+/// Names the period that the bus has lost, and the steps. `backed_up_at` is the time up to which it has every message.
 pub(crate) fn next_steps(backed_up_at: Option<Millis>) -> String {
     let backup = backed_up_at.map_or_else(
         || "the backup".to_owned(),

@@ -28,7 +28,7 @@ impl KnownRestore {
         }
     }
 
-    /// What the producer knows of this workspace: nothing, if its credentials were of another one before.
+    /// The restore that the producer knows in this workspace. 0 if it knows only another workspace.
     #[must_use]
     pub fn restore_of(&self, workspace: Option<&str>) -> u64 {
         if workspace == Some(&self.workspace) {
@@ -39,7 +39,7 @@ impl KnownRestore {
     }
 }
 
-/// What a producer must keep of an accepted message, to resend it after a restore.
+/// The facts that a producer must keep of an accepted message, to resend it after a restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PublishReceipt {

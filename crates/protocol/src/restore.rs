@@ -1,4 +1,4 @@
-//! What the bus, relays and operators tell each other after the bus was restored from a backup.
+//! The requests and answers of relays and operators after the bus was restored from a backup.
 //!
 //! A restore is named by its time in milliseconds since 1970. 0 stands for no restore, and for no epoch.
 
@@ -23,7 +23,7 @@ pub const RESEND_REACH: Duration = Duration::from_hours(7 * 24);
 /// A resend begins this long before the backup, because clocks differ and a backup takes time.
 pub const RESEND_MARGIN: Duration = Duration::from_mins(5);
 
-/// What an operator does after a restore, in order. The commands, the console and the manual show these.
+/// An operator's steps after a restore, in order. The commands, the console and the manual show these.
 pub const STEPS_AFTER_RESTORE: [&str; 6] = [
     "Repeat the changes of workspaces, clients and secrets since the backup. Deleted secrets and earlier rights are back.",
     "Wait until each producer has resent its messages. A relay does that by itself. Ask the other producers to do it.",
@@ -37,7 +37,7 @@ pub const STEPS_AFTER_RESTORE: [&str; 6] = [
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct WithStoryEpoch<A> {
-    /// What every producer is answered.
+    /// The answer that every producer gets.
     #[serde(flatten)]
     pub answer: A,
     /// The epoch of a snapshot, if it has one.
@@ -178,7 +178,7 @@ pub enum ResendState {
 }
 
 impl ResendState {
-    /// What the console and the command line say about the producer.
+    /// The advice that the console and the command line give for the producer.
     #[must_use]
     pub fn advice(self) -> &'static str {
         match self {

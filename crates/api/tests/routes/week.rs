@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::health::Alerts;
+use storybus_core::ops::health::HealthAlerts;
 use storybus_testkit::executor::run;
 use storybus_testkit::{FakeClock, SeededRandom};
 
@@ -73,7 +73,7 @@ impl Week {
     }
 
     /// Time passes, and the sampler runs if it is due: each minute, on AWS every five.
-    fn pass(&mut self, time: Duration) -> Alerts {
+    fn pass(&mut self, time: Duration) -> HealthAlerts {
         let period = if self.is_aws { 300_000 } else { 60_000 };
         let before = self.world.clock.now();
         self.world.clock.advance(time);
@@ -87,7 +87,7 @@ impl Week {
             self.logged_in_at = now;
         }
         if before.0 / period == now.0 / period {
-            return Alerts::default();
+            return HealthAlerts::default();
         }
         run(self.world.api.bus().sample_and_find_alerts(MINUTE)).expect("a round")
     }
@@ -128,7 +128,7 @@ impl Week {
         let told = format!("{} at {}", self.told, self.world.time());
         assert_eq!(
             (self.problems(), alerts),
-            (json!([]), Alerts::default()),
+            (json!([]), HealthAlerts::default()),
             "{told}"
         );
     }

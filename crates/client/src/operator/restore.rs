@@ -1,4 +1,4 @@
-//! What is left to do after a restore of the bus.
+//! Reads and closes the open restores of the bus.
 
 use http::Method;
 use storybus_protocol::restore::RestoreStatus;

@@ -1,4 +1,4 @@
-//! What an operator, or the consumer itself, does with one message: resend it, or give it up.
+//! The forms with which an operator, or the consumer itself, resends one message or gives it up.
 
 use storybus_core::ops::jobs::ReplayMembers;
 use storybus_protocol::admin::INBOX_NOTE;

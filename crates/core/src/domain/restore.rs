@@ -29,7 +29,7 @@ impl RestoreRecord {
         }
     }
 
-    /// What producers know it by.
+    /// The number by which producers know this restore.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.restored_at.0.try_into().unwrap_or_default()

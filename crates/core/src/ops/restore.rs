@@ -22,7 +22,7 @@ use crate::domain::time::Millis;
 const REPORT_LIFETIME: Duration = Duration::from_hours(30 * 24);
 const LISTED_STORIES: usize = 100;
 
-/// What a producer has last reported about its resend. It is a memo.
+/// A producer's last report about its resend, which is stored as a memo.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ResendReport {
     finished_at: Option<Millis>,
@@ -117,7 +117,7 @@ impl Bus {
         ))
     }
 
-    /// What is left to do in a workspace after a restore.
+    /// The work that remains in a workspace after a restore.
     ///
     /// # Errors
     ///

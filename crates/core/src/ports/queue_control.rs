@@ -1,4 +1,4 @@
-//! What operators and jobs do with the consumers' queues: redeliver, purge, dead-letter, trace.
+//! The actions of operators and jobs on the consumers' queues: redeliver, purge, dead-letter, trace.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub enum Redelivered {
     Overtaken,
 }
 
-/// What became of a message that should be a dead letter.
+/// The result of a request to make a message a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeadLettering {
     /// It is one now.

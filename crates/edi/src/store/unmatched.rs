@@ -33,7 +33,7 @@ pub struct UnmatchedRejection {
     pub target: String,
     /// Such as `824` or `APERAK`.
     pub kind: String,
-    /// What it names, and the control number of its interchange.
+    /// The numbers that the rejection names, and the control number of its interchange.
     pub detail: String,
     /// When it first came.
     pub received_at: Millis,

@@ -85,11 +85,11 @@ impl State {
     }
 }
 
-/// What hyper's pool calls when it has no idle connection.
+/// Opens connections ahead of time. Hyper's pool asks it when it has no idle connection.
 #[derive(Clone)]
-pub(super) struct Connector(Arc<Mutex<State>>);
+pub(super) struct EarlyConnector(Arc<Mutex<State>>);
 
-impl Connector {
+impl EarlyConnector {
     pub(super) fn new(open: Open) -> Self {
         Self(Arc::new(Mutex::new(State {
             open,
@@ -148,7 +148,7 @@ async fn usable(spare: Option<Opening>) -> Option<Stream> {
     }
 }
 
-impl tower::Service<Uri> for Connector {
+impl tower::Service<Uri> for EarlyConnector {
     type Response = Stream;
     type Error = BoxError;
     type Future = BoxFuture<'static, Opened>;

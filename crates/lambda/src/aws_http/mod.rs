@@ -25,7 +25,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::{ClientConfig, RootCertStore};
 use tower::ServiceExt as _;
 
-use self::connector::Connector;
+use self::connector::EarlyConnector;
 pub use self::connector::Stream;
 
 /// How long an unused connection to AWS is kept. A frozen instance misses that the other side has
@@ -35,8 +35,8 @@ pub const IDLE_CONNECTION: Duration = Duration::from_secs(20);
 /// An HTTP client for the SDK. Its clones share their connections.
 #[derive(Clone)]
 pub struct AwsHttp {
-    pool: Client<Connector, SdkBody>,
-    connector: Connector,
+    pool: Client<EarlyConnector, SdkBody>,
+    connector: EarlyConnector,
 }
 
 impl AwsHttp {
@@ -66,7 +66,7 @@ impl AwsHttp {
     where
         F: Future<Output = Result<Stream, BoxError>> + Send + 'static,
     {
-        let connector = Connector::new(Box::new(move |uri| Box::pin(open(uri))));
+        let connector = EarlyConnector::new(Box::new(move |uri| Box::pin(open(uri))));
         let pool = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_CONNECTION)

@@ -12,7 +12,7 @@ use crate::newer::{StandIn, or_stand_in};
 use crate::schema::{TypePattern, UniqueList};
 use crate::time::{Millis, rfc3339};
 
-/// What the console and the command line say about a replay to a consumer with an inbox.
+/// The note of the console and the command line on a replay to a consumer with an inbox.
 pub const INBOX_NOTE: &str = "A consumer with an inbox skips a message that it has handled, and an older snapshot than it has. \
     To have it handled again, let the producer publish a new snapshot, or send the event with a new id.";
 

@@ -62,7 +62,7 @@ impl RefusedSnapshot {
         }
     }
 
-    /// What the console and the command line call the snapshot, if it would have ended its story.
+    /// The word for the snapshot in the console and the command line, if it would have ended its story.
     #[must_use]
     pub fn ending_in_words(&self) -> Option<&'static str> {
         Some(match self.ending.as_deref()? {

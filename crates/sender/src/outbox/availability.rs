@@ -1,4 +1,4 @@
-//! What the stored answers show about a target as a whole. They outlast a relay's memory, and commands can read them.
+//! Whether a target is available, by its stored answers. They outlast a relay, and commands can read them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::OutboxError;
 use super::conn::{Arg, Conn, Sql};
 use super::entry::MAY_REPEAT;
 
-/// What a gateway answers for a server that it cannot reach. Those from 520 on are Cloudflare's.
+/// A gateway's statuses for a server that it cannot reach. Those from 520 on are Cloudflare's.
 pub(crate) const GATEWAY_STATUSES: [u16; 11] = [502, 503, 504, 520, 521, 522, 523, 524, 525, 526, 530];
 /// After so many messages in a row have failed at a gateway, a partner that deduplicates is probed.
 pub(crate) const GATEWAY_FAILURES_TO_PROBE: usize = 5;

@@ -58,7 +58,7 @@ pub use evidence::{EvidenceRecord, PartnerResponse};
 pub use migrate::{Database, Migrated, schema, upgrade_schema};
 pub(crate) use place::Own;
 pub use state::State;
-pub use story_tables::Purged;
+pub use story_tables::PurgeReport;
 
 use crate::message::{Key, Message, Target};
 use address::Address;
@@ -360,9 +360,9 @@ impl Outbox {
     ///
     /// Both also delete the old snapshots of [saved stories](crate::stories). They keep all refused messages if they may not write
     /// the refusals into the stories' table.
-    pub async fn purge_with_warnings(&self, older: Duration) -> Result<Purged, OutboxError> {
+    pub async fn purge_with_warnings(&self, older: Duration) -> Result<PurgeReport, OutboxError> {
         let older = older.max(MEMORY);
-        let mut purged = Purged::default();
+        let mut purged = PurgeReport::default();
         let mut states: &[State] = &[State::Delivered, State::Refused];
         for table in at_desk!(self, conn => story_tables::find(conn))? {
             let name = &table.name;

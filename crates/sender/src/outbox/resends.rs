@@ -79,7 +79,7 @@ static LOST: LazyLock<Sql> = LazyLock::new(|| {
     ))
 });
 
-/// What the outbox knows of a bus.
+/// The outbox's record of a bus and its restores.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct BusRecord {
     pub(crate) known: KnownRestore,
@@ -105,7 +105,7 @@ pub(crate) struct LostPage {
     pub(crate) messages: Vec<LostMessage>,
 }
 
-/// What the bus has said about a message that a step settles.
+/// The bus's receipt for a message that a step settles.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredReceipt {
     pub(crate) target: String,

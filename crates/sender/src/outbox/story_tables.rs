@@ -1,4 +1,4 @@
-//! What a purge does in the tables of [saved stories](crate::stories): it keeps their refusals, and
+//! The purge of the tables of [saved stories](crate::stories). It keeps their refusals, and
 //! deletes the snapshots that a delivered one has replaced.
 
 use super::conn::{Arg, Conn, Sql};
@@ -28,13 +28,13 @@ const FIND_IN_POSTGRES: &str = "
         AND (pg_table_is_visible(c.oid) OR c.relnamespace NOT IN (SELECT relnamespace FROM other_outboxes))
     ORDER BY 1";
 
-/// What a purge has done.
+/// The result of a purge.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Purged {
+pub struct PurgeReport {
     /// How many messages it has deleted.
     pub messages: u64,
-    /// What it has kept for lack of rights, and what to grant.
+    /// Each names rows that the purge has kept for lack of rights, and the right to grant.
     pub warnings: Vec<String>,
 }
 

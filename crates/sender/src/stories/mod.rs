@@ -40,7 +40,7 @@ use crate::envelope::{Built, Draft};
 use crate::message::Target;
 use crate::outbox::{Conn, State, enqueue};
 use crate::ports::{SystemClock, SystemRandom};
-use rows::{EVENT_ROW, Origin, SaveOutcome, SavedSnapshot, StoryRows};
+use rows::{EVENT_ROW, SaveOutcome, SavedSnapshot, SnapshotOrigin, StoryRows};
 use state::{HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState, Validator, quoted};
 
 /// Turns a story's present state into its next snapshot, in the program's own transaction.
@@ -113,7 +113,7 @@ impl StoryOutbox {
                 .topic
                 .get_or_insert_with(|| refused.snapshot.topic.clone());
         }
-        let adopted = base.as_ref().filter(|base| base.origin != Origin::Saved);
+        let adopted = base.as_ref().filter(|base| base.origin != SnapshotOrigin::Saved);
         let removed = adopted
             .map(|base| state.removed_from(&base.snapshot))
             .unwrap_or_default();
@@ -222,9 +222,9 @@ impl StoryOutbox {
         }
         let origin = match rows.last().await? {
             Some(last) if last.outcome != SaveOutcome::Known(State::Delivered) || last.needs_successor() => {
-                Origin::AdoptedOverUndelivered
+                SnapshotOrigin::AdoptedOverUndelivered
             }
-            _ => Origin::Adopted,
+            _ => SnapshotOrigin::Adopted,
         };
         rows.delete(0..=HIGHEST_NUMBER).await?;
         rows.insert_adopted(&snapshot, envelope, origin).await?;

@@ -107,7 +107,7 @@ impl SaveOutcome {
 
 /// How a snapshot came into the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(super) enum SnapshotOrigin {
     Saved,
     Adopted,
     /// It was adopted in place of a save that the bus has refused, or may still refuse.
@@ -117,7 +117,7 @@ pub(super) enum Origin {
 pub(super) struct SavedSnapshot {
     pub(super) snapshot: ParsedSnapshot,
     pub(super) outcome: SaveOutcome,
-    pub(super) origin: Origin,
+    pub(super) origin: SnapshotOrigin,
 }
 
 impl SavedSnapshot {
@@ -127,7 +127,7 @@ impl SavedSnapshot {
         matches!(
             self.outcome,
             SaveOutcome::Known(State::Refused) | SaveOutcome::InDoubt
-        ) || self.origin == Origin::AdoptedOverUndelivered
+        ) || self.origin == SnapshotOrigin::AdoptedOverUndelivered
     }
 }
 
@@ -187,12 +187,12 @@ impl<'a> StoryRows<'a> {
         &mut self,
         snapshot: &ParsedSnapshot,
         envelope: &[u8],
-        origin: Origin,
+        origin: SnapshotOrigin,
     ) -> Result<(), SaveError> {
         let text = str::from_utf8(envelope).map_err(|_| invalid("the message is not UTF-8"))?;
         let detail = match origin {
-            Origin::AdoptedOverUndelivered => "it has replaced an undelivered save",
-            Origin::Adopted | Origin::Saved => "",
+            SnapshotOrigin::AdoptedOverUndelivered => "it has replaced an undelivered save",
+            SnapshotOrigin::Adopted | SnapshotOrigin::Saved => "",
         };
         let id = snapshot.message_id.to_string();
         let row = [
@@ -238,9 +238,9 @@ impl<'a> StoryRows<'a> {
             return Ok(None);
         };
         let origin = match (row.text_or_null(2)?.as_deref(), row.text_or_null(3)?) {
-            (Some("delivered"), Some(_)) => Origin::AdoptedOverUndelivered,
-            (Some("delivered"), None) => Origin::Adopted,
-            _ => Origin::Saved,
+            (Some("delivered"), Some(_)) => SnapshotOrigin::AdoptedOverUndelivered,
+            (Some("delivered"), None) => SnapshotOrigin::Adopted,
+            _ => SnapshotOrigin::Saved,
         };
         Ok(Some(SavedSnapshot {
             snapshot: ParsedSnapshot::parse(row.text(0)?.as_bytes())?,

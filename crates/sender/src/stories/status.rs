@@ -1,4 +1,4 @@
-//! What has become of saves and events.
+//! The status of saves and events.
 
 use std::sync::LazyLock;
 

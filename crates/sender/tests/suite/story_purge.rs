@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use storybus_sender::StoryOutbox;
-use storybus_sender::outbox::{Database, Outbox, Purged, State, schema};
+use storybus_sender::outbox::{Database, Outbox, PurgeReport, State, schema};
 
 use crate::rights::as_role;
 use crate::support::{Caller, Db, on_both, target};
@@ -34,7 +34,7 @@ async fn refuse_the_kill(caller: &mut Caller) {
     caller.run(settle).await;
 }
 
-async fn purge(outbox: &Outbox) -> Purged {
+async fn purge(outbox: &Outbox) -> PurgeReport {
     outbox.purge_with_warnings(Duration::ZERO).await.expect("purged")
 }
 

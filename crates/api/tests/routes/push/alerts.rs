@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use storybus_core::ops::health::Alerts;
+use storybus_core::ops::health::HealthAlerts;
 use storybus_core::ops::push::PushMapping;
 use storybus_testkit::executor::run;
 
@@ -16,7 +16,7 @@ impl Pushed {
         pushed
     }
 
-    fn alerts(&self) -> Alerts {
+    fn alerts(&self) -> HealthAlerts {
         run(self.world.api.bus().sample_and_find_alerts(SECOND * 30)).expect("a round")
     }
 }
@@ -79,7 +79,7 @@ fn a_short_failure_and_an_operator_s_pause_raise_none() {
         // A message is in the queue whenever the bus looks.
         assert_eq!(
             (pushed.alerts(), &pushed.health()["problems"]),
-            (Alerts::default(), &json!([])),
+            (HealthAlerts::default(), &json!([])),
             "{story}"
         );
         bus.run(45);
@@ -87,7 +87,7 @@ fn a_short_failure_and_an_operator_s_pause_raise_none() {
     pushed.change(json!({"paused": true})).is_ok();
     pushed.publish([1]);
     bus.run(900);
-    assert_eq!(pushed.alerts(), Alerts::default());
+    assert_eq!(pushed.alerts(), HealthAlerts::default());
 }
 
 #[test]

@@ -27,9 +27,9 @@ pub(crate) fn place_order(queue: &QueueKey, message: MessageId, now: Millis) -> 
 
 /// When each order was placed.
 #[derive(Default)]
-pub(super) struct Orders(HashMap<MessageId, Millis>);
+pub(super) struct DeadLetterOrders(HashMap<MessageId, Millis>);
 
-impl Orders {
+impl DeadLetterOrders {
     /// A redrive or a replay after the order brings a copy that is not meant.
     pub(super) fn cover(&self, handle: &Handle) -> bool {
         let placed_at = self.0.get(&handle.message_id);
@@ -43,16 +43,16 @@ impl SqsQueues {
         &self,
         queue: &QueueKey,
         received: &[(Handle, Delivery)],
-    ) -> Result<Orders, StoreError> {
+    ) -> Result<DeadLetterOrders, StoreError> {
         let again = received.iter().filter(|(handle, _)| handle.receive_count > 1);
         let ids: BTreeSet<_> = again.map(|(handle, _)| handle.message_id).collect();
         if ids.is_empty() {
-            return Ok(Orders::default());
+            return Ok(DeadLetterOrders::default());
         }
         let keys: Vec<_> = ids.iter().map(|id| key(queue, *id)).collect();
         let memos = self.aws.memos(self.clock.clone()).get(&keys).await?;
         let placed = ids.into_iter().zip(memos);
         let placed = placed.filter_map(|(id, memo)| Some((id, Millis(memo?.parse().ok()?))));
-        Ok(Orders(placed.collect()))
+        Ok(DeadLetterOrders(placed.collect()))
     }
 }

@@ -13,7 +13,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queues::{RECEIVE_ATTEMPT_LIFETIME, Receive};
 
-use super::orders::Orders;
+use super::orders::DeadLetterOrders;
 use super::{Handle, Seal, SqsQueues};
 use crate::arrived::Arrived;
 use crate::call::{Failed, Outcome};
@@ -142,7 +142,7 @@ impl SqsQueues {
         });
         let handed = handed.collect();
         // The pusher has its own orders.
-        let orders = Orders::default();
+        let orders = DeadLetterOrders::default();
         let handed = Box::pin(self.screen(&queue, handed, &orders)).await?.into_iter();
         let handed = handed
             .map(|(handle, delivery)| (handle.sqs_message_id, delivery))

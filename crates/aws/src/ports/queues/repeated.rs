@@ -25,7 +25,7 @@ const GRACE: Duration = Duration::from_secs(600);
 
 /// A message at its last receive.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Repeated {
+pub(crate) struct RepeatedMessage {
     pub(crate) message_id: MessageId,
     pub(crate) receive_count: u32,
     pub(crate) enqueued_at: Millis,
@@ -69,7 +69,7 @@ impl SqsQueues {
             if place == 0 {
                 keys.push(key(queue, None));
             }
-            let repeated = Repeated {
+            let repeated = RepeatedMessage {
                 message_id: handle.message_id,
                 receive_count: handle.receive_count,
                 enqueued_at: handle.enqueued_at,
@@ -109,10 +109,10 @@ impl Aws {
         clock: &Arc<dyn Clock>,
         queue: &QueueKey,
         group: Option<CorrelationId>,
-    ) -> Result<Option<Repeated>, StoreError> {
+    ) -> Result<Option<RepeatedMessage>, StoreError> {
         let memos = self.memos(clock.clone());
         let note = memos.get(&[key(queue, group)]).await?.pop().flatten();
-        let Some(repeated) = note.and_then(|note| serde_json::from_str::<Repeated>(&note).ok()) else {
+        let Some(repeated) = note.and_then(|note| serde_json::from_str::<RepeatedMessage>(&note).ok()) else {
             return Ok(None);
         };
         let id = &repeated.sqs_message_id;

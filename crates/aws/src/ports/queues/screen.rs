@@ -7,7 +7,7 @@ use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queue_control::MOVED_BY_HAND;
 
-use super::orders::Orders;
+use super::orders::DeadLetterOrders;
 use super::reject::rejected_letter;
 use super::{Handle, SqsQueues};
 use crate::erasures::RecentErasures;
@@ -18,7 +18,7 @@ impl SqsQueues {
         &self,
         queue: &QueueKey,
         received: Vec<(Handle, Delivery)>,
-        orders: &Orders,
+        orders: &DeadLetterOrders,
     ) -> Result<Vec<(Handle, Delivery)>, StoreError> {
         let erasures = self.cached_erasures(queue).await?;
         let mut checks = Vec::new();
@@ -51,7 +51,7 @@ impl SqsQueues {
         &self,
         queue: &QueueKey,
         erasures: &RecentErasures,
-        orders: &Orders,
+        orders: &DeadLetterOrders,
         handle: &Handle,
         delivery: &Delivery,
     ) -> Result<bool, StoreError> {

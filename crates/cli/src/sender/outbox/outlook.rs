@@ -1,4 +1,4 @@
-//! What becomes of an unfinished message next: what it waits for, and the id of a resend.
+//! The next step of an unfinished message: the reason why it waits, and the id of a resend.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

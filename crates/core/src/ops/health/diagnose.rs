@@ -21,9 +21,9 @@ const PATIENCE_BY_SAMPLES: Duration = Duration::from_secs(600);
 /// CloudWatch measures once a minute, and a consumer may ask only once a minute.
 const PATIENCE_BY_METRIC: Duration = Duration::from_secs(180);
 
-/// What the engine knows of the first messages of a queue.
+/// The first messages of a queue, as far as the engine knows them.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Front {
+pub(super) struct QueueFront {
     pub(super) oldest: Option<Oldest>,
     /// When the oldest message came that is not in flight.
     pub(super) waiting_since: Option<Millis>,
@@ -40,7 +40,7 @@ pub(super) fn consumer(
     connection: &Connection,
     consumer: &Consumer,
     queue: &QueueStatus,
-    front: Front,
+    front: QueueFront,
     evidence: &Evidence,
     push: Option<(&EndpointState, &PushStatus)>,
     now: Millis,
@@ -154,10 +154,10 @@ pub(super) fn keeps_failing(message: Oldest) -> bool {
     message.receive_count > 2
 }
 
-/// What shows sooner than a long visibility timeout allows: other messages wait, or one keeps failing.
+/// Finds a problem before a long visibility timeout ends: other messages wait, or one keeps failing.
 fn problem_while_busy(
     queue: &QueueStatus,
-    front: Front,
+    front: QueueFront,
     evidence: &Evidence,
     reads_sqs: bool,
     now: Millis,

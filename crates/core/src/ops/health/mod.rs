@@ -22,7 +22,7 @@ pub(crate) use evidence::Call;
 pub use evidence::DEPTH_HISTORY;
 pub use refused_snapshots::RefusedStory;
 pub use rhythm::Rhythm;
-pub use sampler::{ALARM_AGE, Alerts, ConsumerDeadLetters};
+pub use sampler::{ALARM_AGE, ConsumerDeadLetters, HealthAlerts};
 pub use traffic::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic, TrafficStep};
 
 /// The most consumers of a page: each may have 180 samples.
@@ -100,7 +100,7 @@ impl Bus {
         let refused = |e| refused_by_store("health", &e);
         let control = &self.ports.queue_control;
         let evidence = self.evidence(&connection.id).await.map_err(refused)?;
-        let mut front = diagnose::Front::default();
+        let mut front = diagnose::QueueFront::default();
         let is_pulled = consumer.push.is_none();
         if queue.oldest_age.is_some() || (is_pulled && queue.visible + queue.in_flight > 0) {
             front.oldest = control.oldest(&key).await.map_err(refused)?;

@@ -42,8 +42,8 @@ struct Acceptance {
     at: Millis,
 }
 
-/// What is left of a story's refusals.
-struct Checked {
+/// A story's refusals, after those that no longer matter are left out.
+struct RemainingRefusals {
     digest: [u8; 16],
     story: Option<NamedStory>,
     open: StoryRefusals,
@@ -104,7 +104,7 @@ impl Bus {
         open: &OpenRefusals,
         stories: impl IntoIterator<Item = [u8; 16]>,
         since: Millis,
-    ) -> Result<Vec<Checked>, StoreError> {
+    ) -> Result<Vec<RemainingRefusals>, StoreError> {
         let stories = Vec::from_iter(stories);
         let mut checked = Vec::with_capacity(stories.len());
         for digests in stories.chunks(AT_ONCE) {
@@ -127,7 +127,7 @@ impl Bus {
         key: StoryKey,
         refusals: StoryRefusals,
         since: Millis,
-    ) -> Result<Checked, StoreError> {
+    ) -> Result<RemainingRefusals, StoreError> {
         let story = match refusals.is_empty() {
             true => None,
             false => self.ports.stories.get(&key).await?,
@@ -137,7 +137,7 @@ impl Bus {
             Some(named) if named.story.state.is_erased() => StoryRefusals::default(),
             Some(named) => self.open_since(&key, named, refusals, since).await?,
         };
-        Ok(Checked {
+        Ok(RemainingRefusals {
             digest: key.digest,
             story,
             open,

@@ -30,9 +30,9 @@ pub struct ConsumerDeadLetters {
     pub newest_at: Millis,
 }
 
-/// What must call an operator.
+/// The problems that need an operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Alerts {
+pub struct HealthAlerts {
     /// The producers whose refusals persist.
     pub refused_producers: Vec<ProducerHealth>,
     /// The consumers that do not take their messages, and whose own alarm may not tell: those with a
@@ -43,9 +43,9 @@ pub struct Alerts {
     pub dead_letters: Vec<ConsumerDeadLetters>,
 }
 
-/// What a round does for each consumer.
+/// The work of a round for each consumer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Visit {
+enum ConsumerVisit {
     Sample,
     SampleAndDiagnose,
 }
@@ -58,7 +58,7 @@ impl Bus {
     ///
     /// The registry cannot be read.
     pub async fn sample_queues(&self, time: Duration) -> Result<Vec<ProducerHealth>, Refusal> {
-        Ok(self.round(time, Visit::Sample).await?.refused_producers)
+        Ok(self.round(time, ConsumerVisit::Sample).await?.refused_producers)
     }
 
     /// The same, with the consumers that need an operator.
@@ -66,11 +66,11 @@ impl Bus {
     /// # Errors
     ///
     /// The registry cannot be read.
-    pub async fn sample_and_find_alerts(&self, time: Duration) -> Result<Alerts, Refusal> {
-        self.round(time, Visit::SampleAndDiagnose).await
+    pub async fn sample_and_find_alerts(&self, time: Duration) -> Result<HealthAlerts, Refusal> {
+        self.round(time, ConsumerVisit::SampleAndDiagnose).await
     }
 
-    async fn round(&self, time: Duration, visit: Visit) -> Result<Alerts, Refusal> {
+    async fn round(&self, time: Duration, visit: ConsumerVisit) -> Result<HealthAlerts, Refusal> {
         let deadline = self.ports.clock.now().plus(time);
         // An alarm depends on the traffic, so the queues must leave time for it.
         let queues_deadline = deadline.minus(time / 2);
@@ -85,7 +85,7 @@ impl Bus {
         }
         // If the time is too short for all, it must not always be the same ones that are left out.
         workspaces.sort_by_cached_key(|_| self.fresh_token().0);
-        let mut alerts = Alerts::default();
+        let mut alerts = HealthAlerts::default();
         'queues: for workspace in &workspaces {
             for consumers in self.consumers_of(workspace).await?.chunks(AT_ONCE) {
                 if self.ports.clock.now() >= queues_deadline {
@@ -111,13 +111,18 @@ impl Bus {
     }
 
     /// A failure is logged, and must not hide what the other store says.
-    async fn visit(&self, workspace: &WorkspaceId, consumer: &Connection, visit: Visit) -> Alerts {
+    async fn visit(
+        &self,
+        workspace: &WorkspaceId,
+        consumer: &Connection,
+        visit: ConsumerVisit,
+    ) -> HealthAlerts {
         let queue = QueueKey {
             workspace: workspace.clone(),
             consumer: consumer.id.clone(),
         };
-        let mut alerts = Alerts::default();
-        if visit == Visit::SampleAndDiagnose {
+        let mut alerts = HealthAlerts::default();
+        if visit == ConsumerVisit::SampleAndDiagnose {
             match self.ports.dead_letters.newest_at(&queue).await {
                 Ok(newest_at) => alerts
                     .dead_letters
@@ -139,7 +144,7 @@ impl Bus {
         &self,
         consumer: &Connection,
         queue: QueueKey,
-        visit: Visit,
+        visit: ConsumerVisit,
     ) -> Result<Option<Health>, Refusal> {
         let counts = self.ports.queues.live_counts(&queue).await;
         let counts = counts.map_err(|e| refused_by_store("sample_queue", &e))?;
@@ -147,7 +152,7 @@ impl Bus {
         if let Err(error) = self.record_depth(&consumer.id, depth).await {
             tracing::warn!(consumer = %consumer.id, %error, "cannot record the depth of a queue");
         }
-        if visit == Visit::Sample || depth == 0 || consumer.is_switched_off() {
+        if visit == ConsumerVisit::Sample || depth == 0 || consumer.is_switched_off() {
             return Ok(None);
         }
         // The metric of the consumer's own alarm may leave out a message that is received again and again.

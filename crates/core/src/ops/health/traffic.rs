@@ -43,9 +43,9 @@ const RULES: usize = 5;
 /// How long a silent producer is remembered.
 const MEMORY: Duration = Duration::from_secs(8 * 24 * 3600);
 
-/// What a count has found.
+/// The result of counting the messages of a period.
 #[derive(Default)]
-struct Counted {
+struct TrafficCount {
     has_any: bool,
     /// The digests of the stories with an accepted or a refused snapshot.
     stories: BTreeSet<[u8; 16]>,
@@ -157,8 +157,14 @@ impl Bus {
         let mut traffic = self.sampled_traffic(workspace).await?;
         let range = self.uncounted(&traffic, Millis(clock.now().0 + 1));
         let mut scan = Scan::within(clock, 4 * CHUNK, Duration::from_millis(40));
-        self.count_refused(workspace, &mut traffic, &mut Counted::default(), range, &mut scan)
-            .await?;
+        self.count_refused(
+            workspace,
+            &mut traffic,
+            &mut TrafficCount::default(),
+            range,
+            &mut scan,
+        )
+        .await?;
         traffic.open_refusals.forget_old_stories(clock.now());
         Ok((traffic.open_refusals, traffic.counted_until))
     }
@@ -233,9 +239,9 @@ impl Bus {
         traffic: &mut Traffic,
         to: Millis,
         scan: &mut Scan<'_>,
-    ) -> Result<Counted, StoreError> {
+    ) -> Result<TrafficCount, StoreError> {
         let range = self.uncounted(traffic, to);
-        let mut counted = Counted::default();
+        let mut counted = TrafficCount::default();
         if range.from < to {
             self.count_accepted(workspace, traffic, &mut counted, range, scan)
                 .await?;
@@ -250,7 +256,7 @@ impl Bus {
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
-        counted: &mut Counted,
+        counted: &mut TrafficCount,
         range: TimeRange,
         scan: &mut Scan<'_>,
     ) -> Result<(), StoreError> {
@@ -300,7 +306,7 @@ impl Bus {
         &self,
         workspace: &WorkspaceId,
         traffic: &mut Traffic,
-        counted: &mut Counted,
+        counted: &mut TrafficCount,
         range: TimeRange,
         scan: &mut Scan<'_>,
     ) -> Result<(), StoreError> {

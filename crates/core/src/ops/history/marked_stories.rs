@@ -52,7 +52,7 @@ impl MarkedStory {
     }
 }
 
-/// What a list asks for.
+/// The filter of a list of marked stories.
 struct MarkSearch<'a> {
     workspace: Workspace,
     detail: StoryDetail,
@@ -173,7 +173,7 @@ impl Bus {
         for (story, marks) in stories.iter_mut().zip(troubles.await?) {
             story.marks = marks;
         }
-        // Only the snapshot tells of a gate.
+        // An open gate shows only in the snapshot.
         let by_gate = search.mark == StoryTrouble::OpenGate;
         stories.retain(|story| {
             by_gate

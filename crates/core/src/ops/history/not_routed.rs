@@ -60,7 +60,7 @@ impl NotRoutedBecause {
         all.into_iter().find(|reason| reason.setting() == name)
     }
 
-    /// What the console and the command line say of any message.
+    /// The text of the console and the command line for any message.
     #[must_use]
     pub fn explanation(self) -> &'static str {
         match self {
@@ -72,7 +72,7 @@ impl NotRoutedBecause {
         }
     }
 
-    /// What the console and the command line say of a story's last snapshot, after the consumer's name.
+    /// The text for a story's last snapshot, which follows the consumer's name.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {

@@ -140,7 +140,7 @@ pub(super) struct QueueStates {
 }
 
 impl QueueStates {
-    /// What one consumer's queue would know without the deliveries that it still has.
+    /// The traces of one consumer, as if its queue were empty.
     pub(super) fn without_deliveries(&self, consumer: &ConnectionId) -> Self {
         let emptied = self.traces.get(consumer).map(|trace| QueueTrace {
             consumer: consumer.clone(),

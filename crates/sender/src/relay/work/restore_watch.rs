@@ -1,4 +1,4 @@
-//! What the loop knows about its checks for a restore of a bus.
+//! The state of the loop's checks for a restore of a bus.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ impl Run<'_> {
         }
     }
 
-    /// What a publish to this target says of restores. `None`: the relay does not resend to it.
+    /// The restore that a publish to this target names. `None`: the relay does not resend to it.
     pub(super) fn known_restore(&self, target: &str) -> Option<KnownRestore> {
         self.work.restores.get(target)?;
         let known = self.watches.known_restores.as_ref()?;

@@ -1,4 +1,4 @@
-//! What the loop holds between its steps, and how a finished request changes that.
+//! The loop's state between its steps, and how a finished request changes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the loop does between two steps.
+//! The loop's wait between two steps.
 
 use std::time::Duration;
 
