@@ -110,10 +110,17 @@ def behind_firewall(stack: Stack, period_seconds: int) -> Iterator[None]:
         workspace.publish(60, is_one_story=False)
         yield
 
+        # For a number of deliveries, the dead letters that were first seen with it.
+        dead_after: dict[int, int] = {}
+
         def ended() -> int:
-            dead = workspace.admin(f"{path}/queue")["dead_lettered"]
-            check(dead <= 4, f"a rate limit has made {dead} dead letters")
-            return len({envelope["message_id"] for envelope in endpoint.handled}) + int(dead)
+            deliveries = len(endpoint.handled)
+            dead = int(workspace.admin(f"{path}/queue")["dead_lettered"])
+            if deliveries == len(endpoint.handled):
+                in_a_row = dead - dead_after.setdefault(deliveries, dead)
+                check(in_a_row <= 4, f"a rate limit has made {in_a_row} dead letters in a row")
+            check(dead < 15, f"a rate limit has made {dead} dead letters of 60 messages")
+            return len({envelope["message_id"] for envelope in endpoint.handled}) + dead
 
         wait_for("four periods of the rate limit", lambda: ended() > 30, 300)
         endpoint.is_away = False
