@@ -62,11 +62,16 @@ def mend(newsroom):
     for vendor in newsroom.vendors:
         newsroom.run_job("redrive", vendor, "--all")
         newsroom.run_job("replay", vendor, "--last=1h")
+    settle(newsroom)
+    require_no_warning(newsroom)
+    for vendor in newsroom.vendors:
         newsroom.bus.command("replay", vendor.name, "--latest")
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a redrive and a replay of everything")
-    require_no_warning(newsroom)
+    # On AWS those jobs run on for 15 minutes, and a page does not vouch for an unfinished replay.
+    if not newsroom.bus.is_shared:
+        require_no_warning(newsroom)
     require_events(newsroom, is_in_order=False)
 
 

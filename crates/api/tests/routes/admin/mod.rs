@@ -14,5 +14,6 @@ mod producers;
 mod races;
 mod roles;
 mod secrets;
+mod story_after_replay;
 mod tenants;
 mod views;

@@ -292,13 +292,8 @@ impl Bus {
             // A queue forgets what is acknowledged. A finished replay counts like a publish at its time.
             let replayed = |queues: &QueueStates, job: &Job| match job.state {
                 JobState::Done => {
-                    let again = Head {
-                        published_at: job.created_at,
-                        ..head.clone()
-                    };
-                    SnapshotOutcome::from_deliveries(
-                        &self.consumer_trace(queues, client, Some(&again)).deliveries,
-                    )
+                    let trace = self.replay_trace(queues, client, head, job.created_at);
+                    SnapshotOutcome::from_deliveries(&trace.deliveries)
                 }
                 _ => SnapshotOutcome::Unknown,
             };

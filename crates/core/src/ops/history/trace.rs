@@ -1,6 +1,7 @@
 //! Where a message is: accepted, archived, and delivered to each consumer.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use storybus_protocol::answer::MessageState;
@@ -396,13 +397,39 @@ impl Bus {
         consumer: &Connection,
         head: Option<&Head>,
     ) -> ConsumerTrace {
+        let settles_in = self.ports.capabilities.filter_settles_in;
+        self.trace_by_filter(queues, consumer, head, settles_in)
+    }
+
+    /// The trace of a message that a replay has selected at `at`. A replay does not pass the topic, so a
+    /// changed filter applies to it at once.
+    pub(super) fn replay_trace(
+        &self,
+        queues: &QueueStates,
+        consumer: &Connection,
+        head: &Head,
+        at: Millis,
+    ) -> ConsumerTrace {
+        let again = Head {
+            published_at: at,
+            ..head.clone()
+        };
+        self.trace_by_filter(queues, consumer, Some(&again), Duration::ZERO)
+    }
+
+    fn trace_by_filter(
+        &self,
+        queues: &QueueStates,
+        consumer: &Connection,
+        head: Option<&Head>,
+        settles_in: Duration,
+    ) -> ConsumerTrace {
         let QueueStates {
             traces,
             deleted,
             kill_recipients,
         } = queues;
-        let (now, settles_in) = (self.ports.clock.now(), self.ports.capabilities.filter_settles_in);
-
+        let now = self.ports.clock.now();
         let left_as = match self.ports.capabilities.sees_waiting {
             _ if deleted.contains(&consumer.id) => DeliveryState::Gone,
             true => DeliveryState::Acknowledged,
