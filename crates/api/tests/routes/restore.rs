@@ -226,6 +226,22 @@ fn an_open_restore_names_the_producers_and_the_stories_that_are_left() {
 }
 
 #[test]
+fn a_restore_that_nobody_closes_marks_outdated_snapshots_only_for_seven_days() {
+    let mut world = World::new();
+    let mut room = world.room();
+    world.accept(&room, &snapshot(1, 9));
+    let restore = note_restore(&world, &room, HOUR);
+    pass(&mut world, &mut room, 6 * 24 * HOUR);
+    assert_eq!(publish(&world, &room, restore, 0, &snapshot(2, 3)).status, 409);
+    assert_eq!(open_restore(&world, &room)["stories"][0]["story_id"], "story-1");
+    assert_eq!(publish(&world, &room, restore, 0, &snapshot(3, 10)).status, 202);
+
+    pass(&mut world, &mut room, 25 * HOUR);
+    assert_eq!(publish(&world, &room, restore, 0, &snapshot(4, 4)).status, 409);
+    assert_eq!(open_restore(&world, &room)["stories"], json!([]));
+}
+
+#[test]
 fn headers_and_members_that_are_not_whole_numbers_are_refused() {
     let world = World::new();
     let room = world.room();

@@ -30,6 +30,12 @@ impl Workspace {
         })
     }
 
+    /// Whether a restore is open, and so recent that producers may still resend what it has lost.
+    pub(crate) fn expects_resends(&self, now: Millis) -> bool {
+        self.open_restore()
+            .is_some_and(|restore| restore.restored_at.until(now) < RESEND_REACH)
+    }
+
     /// How far back a producer must resend that has done so after the restore `known`.
     ///
     /// A later restore can have lost the record of that one. Then all restores count.

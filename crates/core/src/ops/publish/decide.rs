@@ -145,8 +145,8 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
     let judge = |last: Option<&StoryState>| {
         StoryState::judge(last, snapshot.payload, &message.attributes.correlation_id, now)
     };
-    // After a restore, the story's last snapshot may be the one that is out of date.
-    let trusts_last = || snapshot.workspace.open_restore().is_none();
+    // While producers resend after a restore, the story's last snapshot may be the one that is out of date.
+    let trusts_last = || !snapshot.workspace.expects_resends(now);
     let judgement = match snapshot.lost_epoch {
         None => judge(last),
         Some(epoch) => match Some(epoch).cmp(&last.and_then(StoryState::epoch)) {
