@@ -83,6 +83,10 @@ pub(super) fn hints(
         &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND],
     )?
     else {
+        // A bus of release 0.6 gives a consumer no diagnosis of its own.
+        if matches!(access, QueueAccess::Own(..)) {
+            return Ok(Vec::new());
+        }
         let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
         return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
     };
