@@ -147,7 +147,8 @@ upgrade() { # SETTING
   restart
   set_up_clients
   publish before.json accepted
-  . ./backup.sh
+  # The released program may lack a flag of today's backup script.
+  sudo storybus backup /var/lib/storybus /backup/2026-01-01
   . ./install-deb.sh
   publish before.json duplicate
   receive before.json

@@ -1,8 +1,9 @@
 //! `backup`, `restore`, `check` and `repair`: commands on the files of a data directory. They do not disturb a running bus.
 
 mod backup;
+mod backup_series;
 mod check;
-mod mistakes;
+mod former_directory;
 mod repair;
 mod restore;
 
@@ -15,7 +16,7 @@ use storybus_server::data::{BackupError, Copied};
 
 pub use backup::BackupArgs;
 pub use check::CheckArgs;
-pub(crate) use mistakes::refuse_former_data_directory;
+pub(crate) use former_directory::refuse_former_data_directory;
 pub use repair::RepairArgs;
 pub use restore::RestoreArgs;
 

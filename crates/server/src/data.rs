@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use storybus_core::domain::time::Millis;
-pub use storybus_sqlite::{BackupError, Checked, Copied, Finding, OpenError, is_younger_than_backup};
+pub use storybus_sqlite::{
+    BackupError, Checked, Copied, DataContent, DataSummary, Finding, OpenError, summarize,
+};
 
 use crate::backup_times::{BACKUP_TIMES, note_backup};
 use crate::owner::DirectoryOwner;

@@ -54,6 +54,6 @@ pub use store::{Store, StoreOptions};
 pub use upkeep::backup::{BackupError, Copied, backup, restore};
 pub use upkeep::check::{Checked, Finding, check};
 pub use upkeep::repair::repair;
-pub use upkeep::restore_time::is_younger_than_backup;
+pub use upkeep::summary::{DataContent, DataSummary, summarize};
 #[doc(hidden)]
 pub use write::log::SyncHook;

@@ -30,9 +30,9 @@ pub struct BackupArgs {
     /// Directory to create, preferably on another disk. Its parent must exist
     #[arg(value_name = "DEST")]
     destination: PathBuf,
-    /// Back up this bus although the previous dated backup next to DEST is older than the bus itself
+    /// Fail if the bus was created after the newest backup whose name differs from DEST only in its date
     #[arg(long)]
-    new_bus: bool,
+    same_bus: bool,
     /// Print the result as one line of JSON: from, to, files, bytes, seconds, damaged
     #[arg(long)]
     json: bool,
@@ -44,9 +44,7 @@ pub struct BackupArgs {
 ///
 /// The copy could not be made.
 pub fn run(args: &BackupArgs) -> Result<u8, Failure> {
-    if !args.new_bus {
-        super::mistakes::refuse_backup_of_a_new_bus(&args.data, &args.destination)?;
-    }
+    super::backup_series::check_series(&args.data, &args.destination, args.same_bus)?;
     super::copied(
         &args.data,
         &args.destination,

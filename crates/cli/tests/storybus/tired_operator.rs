@@ -8,8 +8,9 @@ use storybus_protocol::restore::STEPS_AFTER_RESTORE;
 use storybus_protocol::time::{Millis, ceil_millis};
 
 use crate::bus::{Bus, Home};
+use crate::client::snapshot;
 use crate::sender::bare;
-use crate::verbs::{told, with_bus};
+use crate::verbs::{command, told, with_bus, write};
 
 fn run(home: &Home, words: &[&str]) -> (i32, String) {
     let (code, out, err) = told(&bare(home, words).output().unwrap());
@@ -88,33 +89,64 @@ fn the_command_the_status_and_the_guide_give_the_same_steps() {
     }
 }
 
+fn publish_a_story(home: &Home) {
+    write(home, "story.json", &snapshot("ferry", 1));
+    let published = told(&command(home, "publish").arg("story.json").output().unwrap());
+    assert_eq!(published.0, 0, "{published:?}");
+}
+
+/// Starts an empty bus in place of this one. Definitions can give it workspaces at once.
+fn on_a_new_disk(home: &Home, bus: Bus) -> Bus {
+    bus.kill();
+    std::fs::remove_dir_all(home.path("data")).unwrap();
+    let bus = home.serve_with(&["--demo"]);
+    std::fs::copy(home.path("given.json"), home.path("kept.json")).unwrap();
+    bus
+}
+
 #[test]
 fn a_bus_that_began_on_an_empty_disk_does_not_continue_the_series_of_backups() {
     let (home, bus) = with_bus(&["--demo"]);
     let back_up = |words: &[&str]| run(&home, &[&["backup", "data"], words].concat());
-    assert_eq!(back_up(&["bus-2026-12-01"]).0, 0);
-    bus.kill();
-    std::fs::remove_dir_all(home.path("data")).unwrap();
-    // Definitions can give the new bus workspaces at once.
-    let bus = home.serve_with(&["--demo"]);
-    let (code, said) = back_up(&["bus-2026-12-02"]);
-    assert!(
-        code == 2 && said.contains("bus-2026-12-01") && said.contains("--new-bus"),
-        "{said}"
-    );
-    assert!(!home.path("bus-2026-12-02").exists());
-    assert_eq!(back_up(&["other-2026-12-02"]).0, 0);
+    let is_refused = |words: &[&str]| {
+        let (code, said) = back_up(words);
+        code == 2 && said.contains("bus-2026-12-01") && !home.path(words[0]).exists()
+    };
+    publish_a_story(&home);
+    assert_eq!(back_up(&["bus-2026-12-01", "--same-bus"]).0, 0);
+    let bus = on_a_new_disk(&home, bus);
+    assert!(is_refused(&["bus-2026-12-02"]));
+    assert_eq!(back_up(&["other-2026-12-02", "--same-bus"]).0, 0);
+    publish_a_story(&home);
+    assert!(is_refused(&["bus-2026-12-02", "--same-bus"]));
 
     bus.kill();
-    std::fs::rename(home.path("data"), home.path("new")).unwrap();
+    std::fs::remove_dir_all(home.path("data")).unwrap();
     assert_eq!(run(&home, &["restore", "bus-2026-12-01", "data"]).0, 0);
-    assert_eq!(
-        back_up(&["bus-2026-12-03"]).0,
-        0,
-        "the restored bus is the old one"
+    let (code, said) = back_up(&["bus-2026-12-03", "--same-bus"]);
+    assert_eq!(code, 0, "the restored bus is the old one: {said}");
+}
+
+#[test]
+fn a_script_that_creates_its_bus_anew_still_gets_its_backups() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let warns = |words: &[&str]| {
+        let (code, said) = run(&home, &[&["backup", "data"], words].concat());
+        assert_eq!(code, 0, "{said}");
+        said.contains("warning")
+    };
+    assert!(!warns(&["29-11-2026"]));
+    let bus = on_a_new_disk(&home, bus);
+    assert!(warns(&["30-11-2026"]), "neither bus has a message");
+    publish_a_story(&home);
+    assert!(!warns(&["01-12-2026", "--same-bus"]));
+    let _bus = on_a_new_disk(&home, bus);
+    publish_a_story(&home);
+    assert!(warns(&["02-12-2026"]), "both have messages");
+    assert!(
+        !warns(&["03-12-2026", "--same-bus"]),
+        "the newest backup need not have the greatest name"
     );
-    assert_eq!(run(&home, &["backup", "new", "bus-2026-12-04", "--new-bus"]).0, 0);
-    assert_eq!(run(&home, &["backup", "new", "bus-2026-12-05"]).0, 0);
 }
 
 #[test]

@@ -6,4 +6,5 @@ pub(crate) mod clock_gap;
 mod read_only;
 pub(crate) mod repair;
 pub(crate) mod restore_time;
+pub(crate) mod summary;
 pub(crate) mod sweep;

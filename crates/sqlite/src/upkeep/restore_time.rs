@@ -8,24 +8,34 @@ use storybus_core::domain::restore::RestoreRecord;
 use storybus_core::domain::time::Millis;
 
 use crate::disk::database_file;
-use crate::error::OpenError;
+use crate::error::{Failure, OpenError};
 use crate::rows::{self, Rows as _};
 use crate::upkeep::clock_gap::latest_time;
-use crate::upkeep::read_only::open_read_only;
 
-const BACKED_UP_AT: &str = "SELECT value FROM meta WHERE name = 'backed_up_at'";
 const TAKE_BACKED_UP_AT: &str = "DELETE FROM meta WHERE name = 'backed_up_at' RETURNING value";
 /// A database with times so long after its backup has been in use. Release 0.6 left the mark of a backup in it.
 const IN_USE_AFTER: Duration = Duration::from_hours(1);
 
-/// Writes into a backup when it began. The copy of a backup keeps that one's time.
-pub(super) fn note_backup(copy: &Connection, now: Millis) -> rusqlite::Result<()> {
-    let sql = "INSERT OR IGNORE INTO meta (name, value) VALUES ('backed_up_at', ?1)";
-    copy.execute(sql, [now.0]).map(drop)
+/// When this database was copied as a backup.
+pub(super) fn backup_mark(database: &Connection) -> Result<Option<Millis>, Failure> {
+    let sql = "SELECT value FROM meta WHERE name = 'backed_up_at'";
+    database.find(sql, [], |row| rows::millis(row, 0))
+}
+
+fn was_used_since(database: &Connection, backed_up_at: Millis) -> bool {
+    last_stored_time(database) > Some(backed_up_at.plus(IN_USE_AFTER))
+}
+
+/// Writes into a backup when it began. The copy of an unused backup keeps that one's time.
+pub(super) fn note_backup(copy: &Connection, now: Millis) -> Result<(), Failure> {
+    let earlier = backup_mark(copy)?.filter(|earlier| !was_used_since(copy, *earlier));
+    let sql = "INSERT OR REPLACE INTO meta (name, value) VALUES ('backed_up_at', ?1)";
+    copy.execute(sql, [earlier.unwrap_or(now).0])?;
+    Ok(())
 }
 
 /// Backups of the first release lack a table that this needs.
-fn last_stored_time(database: &Connection) -> Option<Millis> {
+pub(super) fn last_stored_time(database: &Connection) -> Option<Millis> {
     latest_time(database).ok().filter(|latest| latest.0 > 0)
 }
 
@@ -46,13 +56,13 @@ pub(super) fn note_restore(file: &Path, now: Millis) -> Result<Option<Millis>, O
 
 /// Counts the start on a backup that was copied into place as its restore.
 pub(crate) fn note_copied_backup(database: &Connection, now: Millis) -> Result<(), OpenError> {
-    let Some(backed_up_at) = database.find(BACKED_UP_AT, [], |row| rows::millis(row, 0))? else {
+    let Some(backed_up_at) = backup_mark(database)? else {
         return Ok(());
     };
     let latest = latest_time(database)?;
     let transaction = database.unchecked_transaction()?;
     database.find(TAKE_BACKED_UP_AT, [], |_| Ok(()))?;
-    if latest <= backed_up_at.plus(IN_USE_AFTER) {
+    if !was_used_since(database, backed_up_at) {
         tracing::warn!(
             backed_up_at = backed_up_at.to_rfc3339(),
             "this data directory is a backup, so this start counts as a restore; `storybus status` shows what is left to do"
@@ -76,23 +86,4 @@ pub(super) fn note_loss(database: &Connection, restore: RestoreRecord, by: &str)
     let sql = "INSERT INTO audit (at, actor, action, subject, details) VALUES (?1, ?2, ?3, '[]', ?4)";
     let row = (entry.at.0, entry.actor, entry.action, entry.details.to_string());
     database.execute(sql, row).map(drop)
-}
-
-/// Whether the bus in `data` was first started after `backup` was taken, and that backup has a workspace.
-/// So this is another bus, such as an empty one on a new disk. `false` if either cannot be read.
-#[must_use]
-pub fn is_younger_than_backup(data: &Path, backup: &Path) -> bool {
-    let compare = || {
-        let earlier = open_read_only(backup).ok()?;
-        earlier.find("SELECT 1 FROM workspace", [], |_| Ok(())).ok()??;
-        let backed_up_at = earlier.find(BACKED_UP_AT, [], |row| rows::millis(row, 0)).ok()?;
-        let sql = "SELECT min(at) FROM (SELECT entry ->> '$.created_at' AS at FROM workspace
-            UNION ALL SELECT entry ->> '$.created_at' FROM connection
-            UNION ALL SELECT * FROM (SELECT at FROM audit ORDER BY id LIMIT 1))";
-        let began_at = open_read_only(data)
-            .ok()?
-            .query_row(sql, [], |row| rows::millis(row, 0));
-        Some(began_at.ok()? > backed_up_at.max(last_stored_time(&earlier))?)
-    };
-    compare().unwrap_or(false)
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_sqlite::{BackupError, OpenError, Store, StoreOptions, backup, check, restore};
@@ -205,6 +206,34 @@ fn only_a_whole_backup_is_restored_and_only_into_an_empty_place() {
     let options = StoreOptions::new(std::sync::Arc::new(place.clock.clone()));
     let begun = Store::open(&place.path("part"), options);
     assert!(matches!(begun, Err(OpenError::DatabaseGone { .. })), "{begun:?}");
+    run(place.store.close());
+}
+
+/// Release 0.6 left the time of a backup in a database that was copied into place and then used.
+#[test]
+fn only_the_copy_of_an_unused_backup_keeps_that_ones_time() {
+    let place = Place::new();
+    run(place.world().queue());
+    let first = place.clock.now();
+    let later = first.plus(Duration::from_hours(48));
+    let time_of_copy = |name: &str| {
+        backup(&place.path("first"), &place.path(name), BESIDE, later).unwrap();
+        let restored = restore(
+            &place.path(name),
+            &place.path(&format!("{name}-data")),
+            BESIDE,
+            later,
+        );
+        restored.unwrap().backed_up_at
+    };
+    backup(&place.path("data"), &place.path("first"), BESIDE, first).unwrap();
+    assert_eq!(time_of_copy("unused"), Some(first));
+
+    let database = storybus_sqlite::open_database(&place.path("first/bus.db")).unwrap();
+    let sql = "INSERT OR REPLACE INTO meta (name, value) VALUES ('last_time', ?1)";
+    database.execute(sql, [later.0 - 1]).unwrap();
+    drop(database);
+    assert_eq!(time_of_copy("used"), Some(later));
     run(place.store.close());
 }
 
