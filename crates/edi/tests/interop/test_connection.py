@@ -203,6 +203,15 @@ def test_relays_that_a_timer_starts_try_few_messages_in_an_outage(hub, api):
     hub.drain()
 
 
+def test_the_answer_that_parks_a_message_keeps_its_page(hub, api):
+    rest(hub, api, retry={"max_delay": "1s"})
+    api.handler = lambda it: it.answer(body=b'{"error": "%s"}' % (b"x" * 900), status=500)
+    for key in [1, 2]:
+        hub.send(b"{}", 4, f"--key {key} --max-attempts 2")
+    stored = "SELECT count(body) FROM sender_evidence WHERE kind = 'answer' AND number ="
+    assert hub.sql(f"{stored} 2") == ["2"]
+
+
 def test_commands_select_by_cause_and_name_other_targets(hub, api):
     rest(hub, api, dedupes=False)
     api.script = [lambda it: it.answer(status=415), lambda _: None]

@@ -25,7 +25,12 @@ const EVIDENCE: &str = include_str!("../../migrations/evidence.sql");
 const RESENDS: &str = include_str!("../../migrations/resends.sql");
 const EVIDENCE_RIGHTS: &str = include_str!("../../migrations/postgres/evidence_rights.sql");
 const TRIGGERS: &str = include_str!("../../migrations/postgres/triggers.sql");
+const EVIDENCE_TABLES: [&str; 2] = ["sender_evidence", "sender_database"];
 const RESEND_TABLES: [&str; 2] = ["sender_buses", "sender_story_epochs"];
+
+/// The same rights, on the tables for resends alone. An administrator may have narrowed those on the others.
+static RESEND_RIGHTS: LazyLock<String> =
+    LazyLock::new(|| EVIDENCE_RIGHTS.replace("sender_evidence, sender_database, ", ""));
 
 static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
@@ -238,10 +243,14 @@ async fn add_optional_parts(conn: &mut Conn<'_>) -> Result<bool, OutboxError> {
     }
     lock::part(conn).await?;
     let created = async {
-        if missing.iter().any(|name| !name.starts_with("sender_log_")) {
+        let is_missing = |tables: [&str; 2]| missing.iter().any(|name| tables.contains(&name.as_str()));
+        if is_missing(EVIDENCE_TABLES) {
             conn.script(EVIDENCE, EVIDENCE).await?;
             conn.script(RESENDS, RESENDS).await?;
             conn.script("SELECT 1", EVIDENCE_RIGHTS).await?;
+        } else if is_missing(RESEND_TABLES) {
+            conn.script(RESENDS, RESENDS).await?;
+            conn.script("SELECT 1", &RESEND_RIGHTS).await?;
         }
         // These lock the application out of sender_log for a moment, which the tables for resends do not need.
         if missing.iter().any(|name| !RESEND_TABLES.contains(&name.as_str())) {

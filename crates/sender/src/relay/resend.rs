@@ -27,6 +27,22 @@ pub(super) enum ResendError {
     Outbox(#[from] OutboxError),
     #[error(transparent)]
     Bus(#[from] Error),
+    #[error(
+        "POST /v1/jwt/restore-check got {0}, but not from the bus: let the proxy in front of the bus pass that route"
+    )]
+    CheckBlocked(u16),
+}
+
+impl ResendError {
+    /// A proxy with a list of allowed paths may not know the route of the check.
+    fn of_check(error: Error) -> Self {
+        match error {
+            Error::Rejected(rejection) if rejection.violations.is_empty() => {
+                Self::CheckBlocked(rejection.status)
+            }
+            error => Self::Bus(error),
+        }
+    }
 }
 
 /// Whether the bus itself has refused this message alone, so that the resend goes on with the next.
@@ -75,7 +91,8 @@ impl Relay {
         let mut messages = 0;
         loop {
             let record = self.outbox.bus_record(target).await?;
-            let newest = bus.check_restore(&record.known, record.not_resent).await?;
+            let newest = bus.check_restore(&record.known, record.not_resent).await;
+            let newest = newest.map_err(ResendError::of_check)?;
             let restore = known(&newest);
             if record.known == restore {
                 return Ok(restore);

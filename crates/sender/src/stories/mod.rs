@@ -41,7 +41,9 @@ use crate::message::Target;
 use crate::outbox::{Conn, State, enqueue};
 use crate::ports::{SystemClock, SystemRandom};
 use rows::{EVENT_ROW, SaveOutcome, SavedSnapshot, SnapshotOrigin, StoryRows};
-use state::{HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState, Validator, quoted};
+use state::{
+    HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState, Validator, is_illegal_in_attribute, quoted,
+};
 
 /// Turns a story's present state into its next snapshot, in the program's own transaction.
 ///
@@ -109,9 +111,10 @@ impl StoryOutbox {
             base = rows.last_unrefused().await?;
             // Events may have joined a story whose first snapshot was refused.
             options.correlation_id = Some(refused.snapshot.correlation_id.clone());
-            options
-                .topic
-                .get_or_insert_with(|| refused.snapshot.topic.clone());
+            let topic = &refused.snapshot.topic;
+            if options.topic.is_none() && !topic.contains(is_illegal_in_attribute) {
+                options.topic = Some(topic.clone());
+            }
         }
         let adopted = base.as_ref().filter(|base| base.origin != SnapshotOrigin::Saved);
         let removed = adopted

@@ -415,3 +415,8 @@ fn empty_form(name: &str) -> Option<Value> {
 fn text<'a>(members: &'a Members, name: &str) -> &'a str {
     members.get(name).and_then(Value::as_str).unwrap_or_default()
 }
+
+/// Whether the bus refuses this character in a topic or a system id.
+pub(super) fn is_illegal_in_attribute(character: char) -> bool {
+    matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}')
+}

@@ -57,15 +57,13 @@ fn check_characters(document: &Document<'_>) -> Result<(), SaveError> {
     }
     let root = document.root();
     let system_id = root.get("originating_system").and_then(|it| it.get("system_id"));
-    let is_illegal =
-        |c| matches!(c, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
     for (value, path) in [
         (root.get("topic"), "/topic"),
         (system_id, "/originating_system/system_id"),
     ] {
         if value
             .and_then(|it| it.as_str())
-            .is_some_and(|it| it.contains(is_illegal))
+            .is_some_and(|it| it.contains(super::state::is_illegal_in_attribute))
         {
             return violation(
                 rule::MESSAGE_ILLEGAL_CHARACTER,

@@ -69,3 +69,20 @@ async fn a_role_that_may_not_is_told_so_and_one_that_need_not_is_let_through() {
     owner.run(&format!("DROP OWNED BY {role}")).await;
     owner.run(&format!("DROP ROLE {role}")).await;
 }
+
+#[tokio::test]
+async fn the_tables_for_resends_bring_back_no_right_that_was_revoked() {
+    let db = Db::postgres().await;
+    let role = format!("narrow_{}", role());
+    let mut owner = db.caller().await;
+    owner.run(&format!("CREATE ROLE {role}")).await;
+    owner.run(&format!("GRANT SELECT ON sender_log TO {role}")).await;
+    owner.run("DROP TABLE sender_buses, sender_story_epochs").await;
+    assert_eq!(db.outbox.migrate().await, Ok(Migrated::Updated));
+    for (table, expected) in [("sender_buses", 1), ("sender_evidence", 0)] {
+        let sql = format!("SELECT count(*) WHERE has_table_privilege('{role}', '{table}', 'SELECT')");
+        assert_eq!(owner.int(&sql).await, expected, "{table}");
+    }
+    owner.run(&format!("DROP OWNED BY {role}")).await;
+    owner.run(&format!("DROP ROLE {role}")).await;
+}

@@ -12,6 +12,7 @@ mod watch;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -20,7 +21,7 @@ use storybus_host::signals::Stop;
 use storybus_sender::message::{Key, Message};
 use storybus_sender::outbox::{EnqueueError, Enqueued, OperatorError, Outbox, State};
 use storybus_sender::ports::{SystemClock, SystemRandom};
-use storybus_sender::relay::{Fate, Policy, Relay, Rounds};
+use storybus_sender::relay::{Fate, Policy, RESTORE_CHECK, Relay, Rounds};
 
 use self::input::{Input, Portion};
 use self::maker::Maker;
@@ -42,7 +43,7 @@ const AHEAD: usize = 20_000;
 /// Attempts to enqueue a portion that conflicts with another transaction.
 const TRIES: usize = 5;
 /// Between the rounds of `--patience`.
-const PAUSE: std::time::Duration = std::time::Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(10);
 
 /// `storybus send`.
 #[derive(Debug, Args)]
@@ -66,6 +67,9 @@ pub struct SendArgs {
     /// Retry for this long before a message is parked, such as 10m [default: one round of attempts]
     #[arg(long, value_name = "SPAN", value_parser = patience_span)]
     patience: Option<Span>,
+    /// After a restore of the bus, send at once, without first resending the messages that the bus has lost
+    #[arg(long)]
+    no_resend: bool,
     /// Print one line of JSON for each attempt, without payloads, and nothing else
     #[arg(long)]
     json: bool,
@@ -147,6 +151,11 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
     let relay = Relay::new(outbox.clone(), Arc::new(SystemClock), Arc::new(SystemRandom))
         .limits(limits)
         .policy(policy(args))
+        .restore_check(if args.no_resend {
+            Duration::ZERO
+        } else {
+            RESTORE_CHECK
+        })
         .observer(watch.clone())
         .transport(target.clone(), transport);
     let mut input = Input::open(args, Maker::new(args, &target, edi.clone())?, printer)?;

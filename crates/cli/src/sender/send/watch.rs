@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use storybus_sender::answer::{About, Outcome, Retry};
 use storybus_sender::outbox::OutboxError;
-use storybus_sender::relay::{Attempted, Ended, Observer, StepTaken};
+use storybus_sender::relay::{Attempted, Ended, Observer, ResendEvent, StepTaken};
 
 use super::printer::Printer;
 use crate::sender::events;
@@ -104,6 +104,23 @@ impl Observer for Watch {
 
     fn ended(&self, _: &Ended<'_>) {
         self.printer.done();
+    }
+
+    fn resend(&self, _: &str, event: &ResendEvent<'_>) {
+        self.printer.note(&match *event {
+            ResendEvent::Begun => {
+                "the bus was restored from a backup: first resending the messages that it has lost".to_owned()
+            }
+            ResendEvent::Skipped { key, reason } => format!(
+                "{key}: the restored bus does not get this earlier message: {reason}\n  \
+                 to do: correct the cause, and run storybus outbox resend --delivered-since"
+            ),
+            ResendEvent::Interrupted { reason } => format!(
+                "the resend to the restored bus has stopped, and new messages wait: {reason}\n  \
+                 --no-resend lets them overtake the lost ones"
+            ),
+            _ => return,
+        });
     }
 
     fn troubled(&self, error: &OutboxError) {

@@ -1,5 +1,7 @@
 //! A relay gives a restored bus what it has lost, and nothing to any other.
 
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -43,10 +45,10 @@ fn produce(home: &Home, bus: &Bus, words: &[&str]) -> String {
     err
 }
 
-fn send(home: &Home, bus: &Bus, envelopes: &[Value], flags: &[&str]) {
+fn send(home: &Home, bus: &Bus, envelopes: &[Value], flags: &[&str]) -> String {
     let names = files(home, envelopes);
     let names = Vec::from_iter(names.iter().map(String::as_str));
-    produce(home, bus, &[&["send"], &names[..], flags].concat());
+    produce(home, bus, &[&["send"], &names[..], flags].concat())
 }
 
 fn relay(home: &Home, bus: &Bus, flags: &[&str]) -> String {
@@ -251,6 +253,81 @@ fn a_refused_resend_stays_delivered_and_the_operator_sees_it() {
     assert_eq!(states(&home), ["delivered"; 2]);
     assert_eq!(resend_state(&home, &bus), "incomplete");
     send(&home, &bus, &[snapshot("s", 2)], &[]);
+}
+
+#[test]
+fn send_names_a_lost_message_that_the_bus_refuses() {
+    let lost = [event("s")];
+    let (home, bus) = bus_that_will_lose(&lost);
+    let (bus, _) = restore(&home, bus, "backup");
+    let producer = bus.text("/producer/client_id");
+    operate(
+        &home,
+        &bus,
+        &["producers", "update", producer, "--type", "story.*"],
+    );
+    let said = send(&home, &bus, &[snapshot("s", 1)], &[]);
+    assert!(
+        said.contains(&id(&lost[0])) && said.contains("--delivered-since"),
+        "{said}"
+    );
+}
+
+/// The base URL of a proxy that passes everything but the check for restores.
+fn proxy_without_the_check(bus: &Bus) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}/v1/", listener.local_addr().expect("an address"));
+    let address = bus.address().to_owned();
+    let pass = move |mut client: TcpStream| -> std::io::Result<()> {
+        let mut bus = TcpStream::connect(&address)?;
+        let mut answers = bus.try_clone()?;
+        let mut back = client.try_clone()?;
+        std::thread::spawn(move || std::io::copy(&mut answers, &mut back));
+        let mut buffer = [0; 8192];
+        while let size @ 1.. = client.read(&mut buffer)? {
+            if buffer[..size].starts_with(b"POST /v1/jwt/restore-check") {
+                client
+                    .write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")?;
+                return std::io::copy(&mut client, &mut std::io::sink()).map(drop);
+            }
+            bus.write_all(&buffer[..size])?;
+        }
+        Ok(())
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let pass = pass.clone();
+            std::thread::spawn(move || pass(client));
+        }
+    });
+    url
+}
+
+#[test]
+fn behind_a_proxy_that_blocks_the_check_send_says_so_and_can_go_on() {
+    let all = events(3);
+    let (home, bus) = bus_that_will_lose(&all[..1]);
+    let send_one = |bus: &Bus, index: usize, flags: &[&str]| {
+        let name = files(&home, &all[index..=index]).remove(0);
+        let url = proxy_without_the_check(bus);
+        as_producer(&home, &[&["send", &name, "--url", &url], flags].concat())
+    };
+    let (code, _, said) = told(&send_one(&bus, 1, &PATIENT).output().unwrap());
+    assert_eq!(code, 0, "without a restore, the route is not needed: {said}");
+
+    let (bus, _) = restore(&home, bus, "backup");
+    let mut waiting = Running::start(&home, send_one(&bus, 2, &PATIENT));
+    wait_for("the reason", || {
+        home.read("log")
+            .contains("let the proxy in front of the bus pass")
+            .then_some(())
+    });
+    waiting.stop();
+    assert!(consumed(&home, &bus).is_empty());
+    let mut at_once = send_one(&bus, 2, &PATIENT);
+    let (code, _, said) = told(&at_once.arg("--no-resend").output().unwrap());
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(consumed(&home, &bus), ids(&all[2..]));
 }
 
 #[test]

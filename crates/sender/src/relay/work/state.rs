@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::restore_watch::{FinishedRestoreCheck, RestoreWatch};
-use crate::outbox::Own;
+use crate::outbox::{Own, State};
 use crate::ports::fraction;
 use crate::relay::Relay;
 use crate::relay::attempt::{Made, Standing, millis};
@@ -71,11 +71,14 @@ impl Work {
                 Some(Standing::Bad(failure)) => {
                     let failure = failure_for_goal(failure, goal, id);
                     let now = relay.clock.elapsed();
-                    // An operator needs the whole answer that has left a message in doubt, and those are few.
-                    if !matches!(
+                    // People and programs need the whole answer that has parked a message or left it in doubt.
+                    let is_doubt = matches!(
                         failure.kind,
                         TargetFailureKind::Doubt | TargetFailureKind::GatewayDoubt
-                    ) && let Some(answer) = &mut made.settling.evidence
+                    );
+                    if !is_doubt
+                        && made.settling.image.state == State::Pending
+                        && let Some(answer) = &mut made.settling.evidence
                     {
                         traffic.pages.omit_repeated(answer, &made.key, now);
                     }
