@@ -56,6 +56,10 @@ class SimulatedBus:
         self.faults = set()
         #: Stories in which a fault other than a crash has met a message past half its receives.
         self.troubled = set()
+        #: By the handle of a receive whose handler has failed: in which process, and when.
+        self.failures = {}
+        #: Messages that have lost a receive to the retry of an earlier one, against rule 5.
+        self.dragged = []
         self.history = []
         self._settlements = 0
         self._waiters = []
@@ -109,9 +113,11 @@ class SimulatedBus:
     async def _receive(self, process, query):
         most = int(query["max"])
         end = now() + int(query["wait"])
+        asked_at = now() - self.plan.round_trip / 2
         process.receives.append((now(), most))
         while process.state != "crashed" and "bus_outage" not in self.faults:
             taken = self._take(most)
+            self._note_dragged(process, taken, asked_at)
             for it in taken:
                 it.receives += 1
                 it.received_at = now()
@@ -125,6 +131,14 @@ class SimulatedBus:
             ends = (it.hidden_until for it in self.queue if it.hidden_until > now())
             await self._change(min(end, min(ends, default=math.inf)) - now() + 0.001)
         return httpx.Response(503)
+
+    def _note_dragged(self, process, taken, asked_at):
+        """The exceptions: another process, a receive that was open already, and a late retry."""
+        for place, it in enumerate(taken):
+            failed_in, failed_at = self.failures.get(it.handle, (None, 0))
+            is_late = now() > it.hidden_until + 59
+            if failed_in is process and asked_at > failed_at + 0.01 and not is_late:
+                self.dragged += [later for later in taken[place + 1 :] if later.story == it.story]
 
     def _take(self, most):
         """A hidden message holds back the later ones of its story, and on one machine all."""
@@ -149,6 +163,8 @@ class SimulatedBus:
         if len(handles) > 10:
             return httpx.Response(400)
         named = [self.messages[it.partition("#")[0]] for it in handles]
+        if verb == "nack" and self.failures.keys() & handles:
+            process.retries_due.append(now() + delay)
         if fault := self._next_fault():
             process.has_settlement_fault = True
             self.trouble(named)

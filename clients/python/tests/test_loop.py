@@ -338,15 +338,72 @@ def test_the_messages_of_a_receive_are_acknowledged_together(stories, length, re
     assert seconds / 0.3 / 201 < 0.15
 
 
-def test_a_failure_turns_batches_off_only_until_the_next_success(caplog):
+@pytest.mark.parametrize(("arrival", "size"), [(10, 10), (115, 1), (170, 1), (190, 10)])
+def test_a_failure_turns_batches_off_only_around_its_retry(arrival, size, caplog):
     queue = Fifo(22)
+    for entry in queue.entries[2:]:
+        entry.until = arrival
 
     async def handler(message):
-        if label(message) == "10-1" and message.receive_count == 1:
+        if label(message) == "0-1" and message.receive_count == 1:
             raise OSError
 
-    queue.drain(handler, max_messages=10)
-    assert acks(queue) == [1, 9, 1, 10, 1]
+    queue.drain(handler, max_messages=10, retry_delay=120)
+    assert max(acks(queue)) == size
+
+
+@pytest.mark.parametrize("concurrency", [1, 4])
+@pytest.mark.parametrize("first_fails", [1, 5])
+def test_the_messages_behind_a_failing_one_keep_their_receives(concurrency, first_fails, caplog):
+    queue, seen = Fifo(60, 4), defaultdict(list)
+    for place, entry in enumerate(queue.entries[4:]):
+        entry.until = 1 + place // 4 * 13
+
+    async def handler(message):
+        if label(message).startswith("1-"):
+            calls = seen[label(message)]
+            calls.append(message.receive_count)
+            if len(calls) <= (first_fails if label(message) == "1-1" else 1):
+                raise OSError
+
+    queue.drain(handler, max_messages=10, concurrency=concurrency)
+    assert [seen[f"1-{number}"] for number in (2, 3, 4)] == [[2, 3]] * 3
+
+
+@pytest.mark.parametrize("has_finished", [False, True])
+@pytest.mark.parametrize("is_handler_first", [False, True])
+def test_cancelling_all_tasks_acknowledges_only_a_finished_handler(has_finished, is_handler_first):
+    queue = Fifo(1)
+
+    def cancel_all(handling, spared):
+        tasks = asyncio.all_tasks() - {spared}
+        for task in sorted(tasks, key=lambda it: (it is handling) != is_handler_first):
+            task.cancel()
+
+    async def work():
+        main = asyncio.current_task()
+
+        async def handler(_):
+            asyncio.get_running_loop().call_soon(cancel_all, asyncio.current_task(), main)
+            if not has_finished:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(5)
+
+        await asyncio.wait([asyncio.create_task(queue.consumer.run(handler))])
+
+    simulate(work())
+    assert queue.done == ["0-1"] * has_finished
+
+
+def test_a_handler_that_returns_when_its_time_is_over_has_failed(caplog):
+    queue = Fifo(1)
+
+    async def handler(_):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(20)
+
+    queue.drain(handler, handler_timeout=10)
+    assert queue.dead == ["0-1"]
 
 
 def test_an_extension_also_covers_the_handled_messages_of_its_story():

@@ -62,6 +62,8 @@ class Process:
     receives: list = field(default_factory=list)
     #: When each handler succeeded, its message, and the message's receive count.
     handled: list = field(default_factory=list)
+    #: When the messages that have failed here are due again.
+    retries_due: list = field(default_factory=list)
     consumer: AsyncConsumer = None
     task: asyncio.Task = None
 
@@ -95,6 +97,7 @@ class Simulation:
         await asyncio.sleep(2 * self.plan.visibility + 60)
         check_last_calls(self)
         check_dead_letters(self)
+        check_retries(self)
 
     def require(self, holds, text):
         if not holds:
@@ -219,8 +222,10 @@ class Simulation:
         if is_away or (process.release == "bad" and is_affected):
             bus.trouble([message])
             self.has_handler_failed = True
-            if is_away and plan.handler_timeout:
-                await asyncio.sleep(plan.handler_timeout)
+            hangs = plan.handler_timeout if is_away and plan.handler_timeout else 0
+            bus.failures[f"{message.name}#{received.receive_count}"] = process, now() + hangs
+            if hangs:
+                await asyncio.sleep(hangs)
             raise ConnectionError
         process.handled.append((now(), message, received.receive_count))
 
@@ -282,7 +287,10 @@ async def check_new_story(simulation):
 
 
 async def check_backlog(simulation):
-    """Rule 4, for quick handlers. The exception: a message past half its receives came lately."""
+    """Rule 4, for quick handlers.
+
+    The exceptions: a message past half its receives came lately, or a failed message is due.
+    """
     bus, plan = simulation.bus, simulation.plan
     if plan.max_messages == 1 or plan.handler_seconds >= 1:
         return
@@ -295,9 +303,22 @@ async def check_backlog(simulation):
     for process in simulation.processes:
         # A process takes batches once it has seen that its handler is quick.
         since = min((at for at, *_ in process.handled if at >= began), default=math.inf)
-        sizes = [most for at, most in process.receives if at > since + plan.round_trip]
+        sizes = [
+            most
+            for at, most in process.receives
+            if at > since + plan.round_trip
+            and not any(due - 32 < at < due + 62 for due in process.retries_due)
+        ]
         holds = all(it == plan.max_messages for it in sizes)
         simulation.require(holds, f"rule 4: {process.name} receives a backlog singly")
+
+
+def check_retries(simulation):
+    """Rule 5. The bus knows the exceptions, but for these: it was away, or took no settlement."""
+    if simulation.plan.bus_outage or any(it.has_settlement_fault for it in simulation.processes):
+        return
+    for it in simulation.bus.dragged:
+        simulation.require(False, f"rule 5: {it.name} has lost a receive to an earlier one's retry")
 
 
 def report_of(simulation):

@@ -141,6 +141,7 @@ export class Loop {
     }
     if (this.#queue.postponed.length > 0 && !this.#schedule.isFailing && !this.#returns.has(null)) {
       const delayMs = this.settings.delayMsAfter(Math.max(this.#queue.maxReceives - 1, 1));
+      this.#schedule.expectRetry(now + delayMs, now);
       this.#spawn(this.#returns, null, this.#queue.recallPostponed(delayMs, this.#close.signal));
     }
     ready.sort(byFailure);
@@ -275,6 +276,7 @@ export class Loop {
 
   async #return(story: HeldStory): Promise<void> {
     if (this.#handled.length > 0) await this.#ackHandled();
+    if (story.first.failure) this.#schedule.expectRetry(story.first.dueAt, performance.now());
     await this.#queue.nack([story], delayOf(story.first), this.#close.signal);
   }
 

@@ -15,6 +15,7 @@
 // |-----------------------------------|--------------------------------------------------------|
 // | a receive did not have to wait    | open one more; after any other, keep only one          |
 // | quick                             | receive and acknowledge batches                        |
+// | a failed message is held, or due  | receive singly: a batch would use its story's receives |
 // | a message waits long in its batch | return it, unless it has used half its receives        |
 // | a settlement fails                | return the rest of the story                           |
 // | a handler fails                   | return the story with a delay; last receive: reject    |
@@ -38,6 +39,9 @@ const QUICK_MS = 1000;
 // A receive that takes longer has waited, so there is no backlog.
 const WAITED_MS = 500;
 const CAREFUL_MS = 30_000;
+// Around the time when a failed message is due: a receive may be open for the time before it, and
+// the rest of its story follows in the time after it.
+const [BEFORE_RETRY_MS, AFTER_RETRY_MS] = [30_000, 60_000];
 // Suspects are spread over so many times, a third of the visibility timeout apart.
 const OFFSETS = 16;
 // So many suspects may still meet at their last receive, because a restart has taken long.
@@ -49,6 +53,8 @@ export class Schedule {
   #rejections = 0;
   #failedAt = -Infinity;
   readonly #failedHere = new Set<string>();
+  /** When failed messages are due again, rounded down to seconds. */
+  readonly #retriesDue = new Set<number>();
   #probeAt = -Infinity;
   #openReceives = 1;
   #isQuick = false;
@@ -118,7 +124,9 @@ export class Schedule {
   }
 
   batchSize(now: number): number {
-    return this.#isQuick && !this.#isCareful(now) ? this.settings.maxMessages : 1;
+    const most = this.settings.maxMessages;
+    if (most === 1 || !this.#isQuick || this.#isCareful(now) || this.#isRetryNear(now)) return 1;
+    return most;
   }
 
   /** Whether another message of its receive will soon be handled too. */
@@ -171,6 +179,18 @@ export class Schedule {
     }
     if (!this.isFailing || it.receives + 1 < this.queue.maxReceives) return "return";
     return this.#hasRoom() ? "keep" : "postpone";
+  }
+
+  /** A failed message goes back to the bus. */
+  expectRetry(dueAt: number, now: number): void {
+    if (this.settings.maxMessages === 1) return;
+    for (const it of this.#retriesDue) if (now >= it + AFTER_RETRY_MS) this.#retriesDue.delete(it);
+    this.#retriesDue.add(Math.floor(Math.max(dueAt, now) / 1000) * 1000);
+  }
+
+  #isRetryNear(now: number): boolean {
+    const isNear = (it: number) => now - AFTER_RETRY_MS < it && it <= now + BEFORE_RETRY_MS;
+    return [...this.#retriesDue].some(isNear) || this.queue.failed().length > 0;
   }
 
   #hasRoom(): boolean {

@@ -309,11 +309,46 @@ test("the messages of a receive are acknowledged together", async () => {
   }
 });
 
-test("a failure turns batches off only until the next success", async () => {
-  const queue = new Fifo(22);
-  const handler = (it) => assert(label(it) !== "10-1" || it.receiveCount > 1);
+test("while a failed message may come again, messages are received one by one", async () => {
+  const queue = new Fifo(30);
+  const handler = (it) => assert(label(it) !== "0-1" || it.receiveCount > 1);
   await queue.drain(handler, { maxMessages: 10 });
-  assert.deepEqual(queue.acks, [1, 9, 1, 10, 1]);
+  assert.deepEqual(queue.acks, Array(30).fill(1));
+});
+
+test("a failure turns batches off only around its retry", async () => {
+  for (const [arrival, size] of Object.entries({ 10: 10, 115: 1, 170: 1, 190: 10 })) {
+    const queue = new Fifo(22);
+    for (const entry of [...queue.entries].slice(2)) entry.until = Number(arrival);
+    const handler = (it) => assert(label(it) !== "0-1" || it.receiveCount > 1);
+    await queue.drain(handler, { maxMessages: 10, retryDelaySeconds: 120 });
+    assert.equal(Math.max(...queue.acks), size, arrival);
+  }
+});
+
+test("the messages behind a failing one keep their receives", async () => {
+  for (const concurrency of [1, 4]) {
+    for (const firstFails of [1, 5]) {
+      const queue = new Fifo(60, 4);
+      const seen = { "1-1": [], "1-2": [], "1-3": [], "1-4": [] };
+      for (const [place, entry] of [...queue.entries].slice(4).entries()) {
+        entry.until = 1 + Math.floor(place / 4) * 13;
+      }
+      const handler = (it) => {
+        const calls = seen[label(it)]?.push(it.receiveCount) ?? Infinity;
+        assert(calls > (label(it) === "1-1" ? firstFails : 1));
+      };
+      await queue.drain(handler, { maxMessages: 10, concurrency });
+      assert.deepEqual(Object.values(seen).slice(1), Array(3).fill([2, 3]));
+    }
+  }
+});
+
+test("a handler that returns when its time is over has failed", async () => {
+  const queue = new Fifo(1);
+  const handler = ({ signal }) => new Promise((end) => signal.addEventListener("abort", end));
+  await queue.drain(handler, { handlerTimeoutSeconds: 10 });
+  assert.deepEqual(queue.dead, ["0-1"]);
 });
 
 // Otherwise a late acknowledgment could fail for those, and succeed for later ones.

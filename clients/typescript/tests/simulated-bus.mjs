@@ -27,6 +27,10 @@ export class SimulatedBus {
   faults = new Set();
   /** Stories in which a fault other than a crash has met a message past half its receives. */
   troubled = new Set();
+  /** By the handle of a receive whose handler has failed: in which process, and when. */
+  failures = new Map();
+  /** Messages that have lost a receive to the retry of an earlier one, against rule 5. */
+  dragged = [];
   history = [];
   #settlements = 0;
   #waiters = new Set();
@@ -91,9 +95,11 @@ export class SimulatedBus {
   async #receive(process, query, hasLeft) {
     const most = Number(query.get("max"));
     const end = now() + Number(query.get("wait"));
+    const askedAt = now() - this.plan.round_trip / 2;
     process.receives.push({ at: now(), most });
     while (!hasLeft() && !this.faults.has("bus_outage")) {
       const taken = this.#take(most);
+      this.#noteDragged(process, taken, askedAt);
       for (const it of taken) {
         it.receives += 1;
         it.receivedAt = now();
@@ -108,6 +114,16 @@ export class SimulatedBus {
       await this.#change(Math.min(end, ...ends) - now());
     }
     return answer(503);
+  }
+
+  /** The exceptions: another process, a receive that was open already, and a late retry. */
+  #noteDragged(process, taken, askedAt) {
+    for (const [place, it] of taken.entries()) {
+      const failure = this.failures.get(handleOf(it));
+      const isLate = now() > it.hiddenUntil + 59;
+      if (failure?.process !== process || askedAt <= failure.at + 0.01 || isLate) continue;
+      this.dragged.push(...taken.slice(place + 1).filter(({ story }) => story === it.story));
+    }
   }
 
   /** A hidden message holds back the later ones of its story, and on one machine all of them. */
@@ -131,6 +147,9 @@ export class SimulatedBus {
   async #settle(process, verb, { receipt_handles: handles, delay_seconds: delay }) {
     if (handles.length > 10) return answer(400);
     const named = handles.map((it) => this.messages.find(({ name }) => it.startsWith(`${name}#`)));
+    if (verb === "nack" && handles.some((it) => this.failures.has(it))) {
+      process.retriesDue.push(now() + delay);
+    }
     const fault = this.#nextFault();
     if (fault) {
       process.hasSettlementFault = true;

@@ -56,6 +56,7 @@ class Simulation {
     await wait(2 * plan.visibility + 60);
     checkLastCalls(this);
     checkDeadLetters(this);
+    checkRetries(this);
   }
 
   require(holds, text) {
@@ -148,6 +149,7 @@ class Simulation {
       stop: new AbortController(),
       receives: [],
       handled: [],
+      retriesDue: [],
     };
     this.processes.push(process);
     const consumer = new Consumer({
@@ -208,7 +210,9 @@ class Simulation {
     if (isAway || (process.release === "bad" && isAffected)) {
       bus.trouble([message]);
       this.hasHandlerFailed = true;
-      if (isAway && plan.handler_timeout) await wait(plan.handler_timeout);
+      const hangs = (isAway && plan.handler_timeout) || 0;
+      bus.failures.set(`${messageId}#${receiveCount}`, { process, at: now() + hangs });
+      if (hangs) await wait(hangs);
       throw new Error("it fails");
     }
     process.handled.push({ message, receiveCount, at: now() });
@@ -269,7 +273,11 @@ async function checkNewStory(simulation) {
   simulation.require(waited <= limit, `rule 4: a new story has waited ${waited} s, not ${limit}`);
 }
 
-/** Rule 4, for quick handlers. The exception: a message past half its receives came lately. */
+/**
+ * Rule 4, for quick handlers.
+ *
+ * The exceptions: a message past half its receives came lately, or a failed message is due.
+ */
 async function checkBacklog(simulation) {
   const { bus, plan } = simulation;
   if (plan.max_messages === 1 || plan.handler_seconds >= 1) return;
@@ -278,11 +286,22 @@ async function checkBacklog(simulation) {
   await bus.until(() => backlog.every((it) => it.state !== "queued"));
   const isWorn = (it) => it.receives > 1 && it.receives * 2 > plan.max_receives;
   if (bus.messages.some((it) => isWorn(it) && it.receivedAt > began - 32)) return;
-  for (const { name, handled, receives } of simulation.processes) {
+  for (const { name, handled, receives, retriesDue } of simulation.processes) {
     // A process takes batches once it has seen that its handler is quick.
     const since = handled.find((it) => it.at >= began)?.at + plan.round_trip;
-    const singles = receives.filter((it) => it.at > since && it.most < plan.max_messages);
+    const singles = receives
+      .filter((it) => it.at > since && it.most < plan.max_messages)
+      .filter(({ at }) => !retriesDue.some((due) => due - 32 < at && at < due + 62));
     simulation.require(singles.length === 0, `rule 4: ${name} receives a backlog singly`);
+  }
+}
+
+/** Rule 5. The bus knows the exceptions, but for these: it was away, or took no settlement. */
+function checkRetries(simulation) {
+  const { bus, plan, processes } = simulation;
+  if (plan.bus_outage || processes.some((it) => it.hasSettlementFault)) return;
+  for (const { name } of bus.dragged) {
+    simulation.require(false, `rule 5: ${name} has lost a receive to an earlier one's retry`);
   }
 }
 

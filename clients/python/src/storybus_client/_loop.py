@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import math
+import sys
 import traceback
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -144,6 +145,7 @@ class Loop:
                     self._spawn(self._returns, story.id, partial(self._return, story))
         if self._queue.postponed and not self._schedule.is_failing and None not in self._returns:
             delay = self._settings.delay_after(max(self._queue.max_receives - 1, 1))
+            self._schedule.expect_retry(now + delay, now)
             self._spawn(self._returns, None, partial(self._queue.recall_postponed, delay))
         # New messages first, which must not lose their receive behind retries.
         ready.sort(key=lambda it: it.first.failed_at)
@@ -259,6 +261,9 @@ class Loop:
         Message.__init__(message, delivery.message)
         began, call = self._runtime.now(), self._start_handler(message)
         self._calls.add(ended := self._runtime.future())
+        # Callbacks run in order. So this one has run if the call ends before a cancellation.
+        ended_first = self._runtime.future()
+        call.add_done_callback(lambda _: resolve(ended_first))
         try:
             await self._runtime.wait([call], warn_after)
             if not call.done():
@@ -271,7 +276,9 @@ class Loop:
         except asyncio.CancelledError:
             # The loop is aborted just after the handler has succeeded. `close` acknowledges that.
             has_returned = call.done() and not call.cancelled() and call.exception() is None
-            if has_returned and call.result() is None:
+            # A handler that was cancelled too may have caught that, and left its work undone.
+            is_complete = ended_first.done() or not _may_be_interrupted(call)
+            if has_returned and is_complete and call.result() is None:
                 self._note_handled(story)
                 self._begin_ack()
             raise
@@ -316,6 +323,8 @@ class Loop:
 
     async def _return(self, story: HeldStory) -> None:
         await self._ack()
+        if story.first.failure:
+            self._schedule.expect_retry(story.first.due_at, self._runtime.now())
         await self._queue.nack([story], self._delay(story.first))
 
     async def _reject(self, story: HeldStory, reason: str) -> None:
@@ -347,6 +356,13 @@ class Loops:
         each = [loop.health() for loop in self._loops.copy()] or [ConsumerHealth("starting")]
         worst = min(each, key=lambda it: get_args(State).index(it.state))
         return replace(worst, in_progress=sum(it.in_progress for it in each))
+
+
+def _may_be_interrupted(call: Future[Any]) -> bool:
+    """Nothing interrupts a thread. A task of Python 3.10 does not count its cancellations."""
+    if not isinstance(call, asyncio.Task):
+        return False
+    return sys.version_info < (3, 11) or call.cancelling() > 0
 
 
 def _as_reason(text: str) -> str:

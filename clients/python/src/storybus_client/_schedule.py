@@ -15,6 +15,7 @@ message is a *suspect*: it has used over half its receives, and has not failed i
 |-----------------------------------|--------------------------------------------------------|
 | a receive did not have to wait    | open one more; after any other, keep only one          |
 | quick                             | receive and acknowledge batches                        |
+| a failed message is held, or due  | receive singly: a batch would use its story's receives |
 | a message waits long in its batch | return it, unless it has used half its receives        |
 | a settlement fails                | return the rest of the story                           |
 | a handler fails                   | return the story with a delay; last receive: reject    |
@@ -43,6 +44,9 @@ _QUICK_SECONDS = 1
 # A receive that takes longer has waited, so there is no backlog.
 _WAITED_SECONDS = 0.5
 _CAREFUL_SECONDS = 30
+# Around the time when a failed message is due: a receive may be open for the seconds before it,
+# and the rest of its story follows in those after it.
+_BEFORE_RETRY_SECONDS, _AFTER_RETRY_SECONDS = 30, 60
 # Suspects are spread over so many times, a third of the visibility timeout apart.
 _OFFSETS = 16
 # So many suspects may still meet at their last receive, because a restart has taken long.
@@ -59,6 +63,8 @@ class Schedule:
         self._failures = self._rejections = 0
         self._failed_at = -math.inf
         self._failed_here: dict[tuple[str, str | None], None] = {}
+        #: The seconds in which failed messages are due again.
+        self._retries_due: set[int] = set()
         self._probe_at = -math.inf
         self._open_receives = 1
         self._is_quick = False
@@ -123,7 +129,10 @@ class Schedule:
         return 0 if is_isolating else self._open_receives
 
     def batch_size(self, now: float) -> int:
-        return self._settings.max_messages if self._is_quick and not self._is_careful(now) else 1
+        most = self._settings.max_messages
+        if most == 1 or not self._is_quick or self._is_careful(now) or self._is_retry_near(now):
+            return 1
+        return most
 
     def can_ack_later(self, story: HeldStory) -> bool:
         """Whether another message of its receive will soon be handled too."""
@@ -179,6 +188,17 @@ class Schedule:
         if not self.is_failing or it.receives + 1 < self._queue.max_receives:
             return "return"
         return "keep" if self._has_room() else "postpone"
+
+    def expect_retry(self, due_at: float, now: float) -> None:
+        """A failed message goes back to the bus."""
+        if self._settings.max_messages > 1:
+            self._retries_due = {it for it in self._retries_due if now < it + _AFTER_RETRY_SECONDS}
+            self._retries_due.add(math.floor(max(due_at, now)))
+
+    def _is_retry_near(self, now: float) -> bool:
+        earliest, latest = now - _AFTER_RETRY_SECONDS, now + _BEFORE_RETRY_SECONDS
+        is_due = any(earliest < it <= latest for it in self._retries_due)
+        return is_due or bool(self._queue.failed())
 
     def _has_room(self) -> bool:
         sizes = [len(it.message.body) for story in self._queue.failed() for it in story.waiting]
