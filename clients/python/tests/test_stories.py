@@ -74,7 +74,7 @@ class Scenario:
             if "held" in step:
                 parked = "SELECT key FROM sender_log WHERE turn = 'first' AND target"
                 [holder] = db.execute(f"{parked} = '{self.target}'").fetchone()
-                detail = f"it waits for the parked message {holder}: why"
+                rule, detail = None, f"it waits for the parked message {holder}: why"
             assert found == (step["status"] and (step["status"], step["number"], rule, detail))
             assert (it and it.held_by) == holder
         elif "problems" in step:
@@ -287,3 +287,32 @@ def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_mu
     for members in ({"headline": "é" * 120_000}, {"story_id": "other"}):
         with pytest.raises(InvalidMessage):
             snapshot_from_state(last, STATE | members, system=SYSTEM)
+
+
+@pytest.mark.parametrize(
+    ("topic", "inherited"),
+    [
+        ("som.sport\x0b", "som.story.context"),
+        ("som.sport\uffff", "som.story.context"),
+        ("som.sport\t🔥", "som.sport\t🔥"),
+    ],
+)
+def test_a_refused_first_save_passes_on_only_a_topic_that_a_bus_takes(topic, inherited):
+    db, stories = sqlite3.connect(outbox("outbox.db", "migrate")), StoryOutbox(SYSTEM)
+    stories.create_table(db)
+    stories.save(db, STATE, topic=topic)
+    db.execute(f"UPDATE sender_log SET {CASES['outcomes']['refused']}, turn = NULL")
+    assert stories.save(db, STATE).envelope["topic"] == inherited
+
+
+def test_the_size_counts_only_for_a_snapshot_that_is_sent():
+    db, stories = sqlite3.connect(outbox("outbox.db", "migrate")), StoryOutbox(SYSTEM)
+    stories.create_table(db)
+    room = 240_000 - len(snapshot_from_state(None, STATE, system=SYSTEM).body)
+    full = STATE | {"slug": STATE["slug"] + "x" * (room - 10)}
+    first = stories.save(db, full)
+    # A cause makes the envelope longer.
+    assert snapshot_from_state(first, full, system=SYSTEM, cause=first) is None
+    assert stories.save(db, full, cause=first) is None
+    with pytest.raises(InvalidMessage, match="bytes"):
+        stories.save(db, full | {"story_type": "KILLED"}, cause=first)

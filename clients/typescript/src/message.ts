@@ -5,9 +5,11 @@ import { InvalidMessageError } from "./errors.js";
 import { newId } from "./ids.js";
 import type { Envelope, OriginatingSystem, Payloads, StoryContext } from "./som.js";
 import { SYSTEM_TYPES } from "./som.js";
-import { decode, hasLoneSurrogate, isObject, type Members, reasonOf } from "./text.js";
+import { decode, isObject, type Members, reasonOf } from "./text.js";
 
 export const MOST_BYTES = 240_000;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: a bus refuses these characters
+export const NOT_IN_ATTRIBUTES = /[\0-\x08\v\f\x0e-\x1f\ufffe\uffff\p{Surrogate}]/u;
 export const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const TIME = /^(\d{4}-\d\d-\d\dT\d\d:\d\d):(\d\d(?:\.\d+)?)(Z|[+-]\d\d:\d\d)$/i;
 // A later `updated_at` is a typing error, and the bus lets the next snapshot go back from it.
@@ -241,9 +243,8 @@ function textOf(content: MessageLike): string {
   } catch {
     throw new InvalidMessageError("the message is not valid Unicode: save it as UTF-8");
   }
-  let text: string;
   try {
-    text = JSON.stringify(content, (_, value: unknown) => {
+    return JSON.stringify(content, (_, value: unknown) => {
       // JSON.stringify would write null.
       if (typeof value === "number" && !Number.isFinite(value)) throw Error(`it has ${value}`);
       return value;
@@ -251,14 +252,6 @@ function textOf(content: MessageLike): string {
   } catch (error) {
     throw new InvalidMessageError(`the message is not JSON: ${reasonOf(error)}`);
   }
-  // JSON.stringify gives undefined for a function, which the constructor refuses.
-  if (text && hasLoneSurrogate(text)) {
-    throw new InvalidMessageError(
-      "the message is not valid Unicode, since a text has half of a character: cut texts with" +
-        " Array.from(text).slice, or repair them with toWellFormed",
-    );
-  }
-  return text;
 }
 
 /** Milliseconds since 1970, or NaN. `Date.parse` alone takes local times, and no leap second. */

@@ -19,13 +19,20 @@ import {
 } from "./drivers.js";
 import { InvalidMessageError, StoryConflictError } from "./errors.js";
 import { storyKey, uuidKey } from "./keys.js";
-import { asMessage, Message, type MessageLike, type PayloadOf } from "./message.js";
+import {
+  asMessage,
+  Message,
+  type MessageLike,
+  NOT_IN_ATTRIBUTES,
+  type PayloadOf,
+} from "./message.js";
 import type { Logger } from "./settings.js";
 import type { OriginatingSystem, Payloads, StoryState } from "./som.js";
 import {
   followingSnapshot,
   isSameState,
   quoted,
+  refuseOversized,
   removedEntries,
   type SaveOptions,
   storyIdOf,
@@ -42,6 +49,7 @@ import {
   type StoryProblem,
 } from "./story-status.js";
 import { inTurn } from "./story-turns.js";
+import { hasLoneSurrogate } from "./text.js";
 
 const COLUMNS =
   "target TEXT NOT NULL, story_id TEXT NOT NULL, sequence_number BIGINT NOT NULL," +
@@ -134,13 +142,18 @@ export class StoryOutbox {
       const base = isRefused ? yield* rows.read(LAST_UNREFUSED) : last;
       // Events may have joined a story whose first snapshot was refused.
       const correlationId = last?.snapshot.correlationId ?? options.correlationId;
-      const topic = options.topic ?? last?.snapshot.envelope.topic;
+      const topic = options.topic ?? (last && acceptableTopic(last.snapshot));
       const { cause } = options;
       const settings = { system, cause, topic, correlationId, validate };
       const message = followingSnapshot(base?.snapshot, state, settings);
+      const isSkipped = last && !last.needsSuccessor && isSameState(last.snapshot, message);
+      if (!isSkipped) {
+        refuseOversized(message);
+        refuseHalfCharacters(message);
+      }
       if (isRefused) yield* rows.delete(base ? numberOf(base.snapshot) + 1 : 0);
       if (base?.outcome === "delivered") yield* rows.delete(0, numberOf(base.snapshot) - 1);
-      if (last && !last.needsSuccessor && isSameState(last.snapshot, message)) return;
+      if (isSkipped) return;
       yield* rows.insert(message);
       yield* writeToOutbox(driver, message, target);
       if (base?.isAdopted) warnOfRemovals(logger, base.snapshot, state);
@@ -174,6 +187,7 @@ export class StoryOutbox {
       const { correlationId } = last.snapshot;
       const message = Message.create(messageType, payload, { system, cause, topic, correlationId });
       validate?.(message);
+      refuseHalfCharacters(message);
       yield* writeToOutbox(driver, message, target);
       yield [NOTE_EVENT, ...rows.key, message.messageId];
       return message;
@@ -253,6 +267,20 @@ function* lock(driver: Driver, target: string, storyId: string): Work<StoryRows>
   yield* requireTransaction(driver);
   yield [LOCK, ...rows.key];
   return rows;
+}
+
+/** The bus may have refused the snapshot for its topic. */
+function acceptableTopic({ envelope }: Message): string | undefined {
+  return NOT_IN_ATTRIBUTES.test(envelope.topic) ? undefined : envelope.topic;
+}
+
+/** The bus would refuse it as invalid JSON, and could not tell which story to mark. */
+function refuseHalfCharacters(message: Message): void {
+  if (!hasLoneSurrogate(message.body)) return;
+  throw new InvalidMessageError(
+    "the message is not valid Unicode, since a text has half of a character: cut texts with" +
+      " Array.from(text).slice, or repair them with toWellFormed",
+  );
 }
 
 function warnOfRemovals(logger: Logger, adopted: Message, state: StoryState): void {

@@ -67,10 +67,12 @@ export function snapshotFromState(
   options: SnapshotOptions,
 ): Message | undefined {
   const message = followingSnapshot(last, state, options);
-  return last && isSameState(last, message) ? undefined : message;
+  if (last && isSameState(last, message)) return undefined;
+  refuseOversized(message);
+  return message;
 }
 
-/** `snapshotFromState`, even for an unchanged state. */
+/** `snapshotFromState`, even for an unchanged state, and of any size. */
 export function followingSnapshot(
   last: Message | undefined,
   state: StoryState,
@@ -100,14 +102,17 @@ export function followingSnapshot(
   if (last?.story) follow(last.story, payload);
   const message = build();
   validate?.(message);
-  const bytes = Buffer.byteLength(message.body);
+  return message;
+}
+
+export function refuseOversized(snapshot: Message): void {
+  const bytes = Buffer.byteLength(snapshot.body);
   if (bytes > MOST_BYTES) {
     throw new InvalidMessageError(
       `the snapshot has ${bytes} bytes, and a bus takes at most ${MOST_BYTES}:` +
         " put references into it, not content",
     );
   }
-  return message;
 }
 
 export function storyIdOf(state: unknown): string {

@@ -17,21 +17,24 @@ const ROWS =
   " LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id" +
   " LEFT JOIN sender_log AS h ON o.state = 'pending' AND h.target = o.target" +
   " AND h.order_group = o.order_group AND h.turn = 'first' AND h.state = 'parked'";
+const OWN_RULE = "COALESCE(o.last_rule, s.refusal_rule)";
 const DELIVERY =
-  `${OUTCOME} AS outcome, COALESCE(h.last_rule, o.last_rule, s.refusal_rule) AS rule,` +
+  `${OUTCOME} AS outcome,` +
   " COALESCE(h.last_detail, o.last_detail, s.refusal_detail) AS detail, h.key AS holder";
 const LAST_SAVE =
   "FROM storybus_stories AS l WHERE l.target = s.target AND l.story_id = s.story_id" +
   " AND l.sequence_number >= 0 ORDER BY l.sequence_number DESC LIMIT 1";
 const STATUS =
-  `SELECT s.snapshot, ${DELIVERY} FROM ${ROWS} WHERE s.target = ? AND s.story_id = ?` +
+  `SELECT s.snapshot, ${OWN_RULE} AS rule, ${DELIVERY} FROM ${ROWS}` +
+  " WHERE s.target = ? AND s.story_id = ?" +
   " AND s.sequence_number >= 0 ORDER BY s.sequence_number DESC LIMIT 1";
 // The key of a long id is its hash, so the id comes from a snapshot.
 // CASE keeps the search for the last save to the rows with a problem.
 const PROBLEMS =
   "SELECT s.story_id, s.sequence_number, s.message_id," +
   ` CASE WHEN substr(s.story_id, 1, 6) = 'sha256' THEN (SELECT l.snapshot ${LAST_SAVE}) END` +
-  ` AS snapshot, ${DELIVERY} FROM ${ROWS} WHERE s.target = ?` +
+  ` AS snapshot, COALESCE(h.last_rule, ${OWN_RULE}) AS rule, ${DELIVERY}` +
+  ` FROM ${ROWS} WHERE s.target = ?` +
   ` AND CASE WHEN ${OUTCOME} NOT IN ('delivered', 'pending') OR h.key IS NOT NULL` +
   ` THEN s.sequence_number = ${EVENT_ROW} AND EXISTS (SELECT 1 ${LAST_SAVE})` +
   ` OR s.sequence_number = (SELECT l.sequence_number ${LAST_SAVE}) END` +
@@ -52,7 +55,11 @@ export interface SaveStatus extends Delivery {
   snapshot: Message;
 }
 
-/** A story's last save or event that is refused, is parked, or waits for a parked message. */
+/**
+ * A story's last save or event that is refused, is parked, or waits for a parked message.
+ *
+ * With `heldBy`, its rule is that of the parked message.
+ */
 export interface StoryProblem extends Delivery {
   storyId: string;
   kind: "save" | "event";
@@ -79,7 +86,7 @@ export function* readProblems(target: string): Work<StoryProblem[]> {
 }
 
 function deliveryOf(columns: unknown[]): Delivery {
-  const [outcome, rule, detail, heldBy] = columns as [Outcome, ...(string | null)[]];
+  const [rule, outcome, detail, heldBy] = columns as [string | null, Outcome, ...(string | null)[]];
   if (outcome === "delivered") return { state: outcome, rule: undefined, detail: undefined };
   const state = outcome === "in_doubt" ? "refused" : outcome;
   if (!heldBy) return { state, rule: rule ?? undefined, detail: detail ?? undefined };

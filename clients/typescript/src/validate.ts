@@ -2,15 +2,13 @@
 
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
 import { RuleViolationError } from "./errors.js";
-import { asMessage, type MessageLike, MOST_BYTES, UUID } from "./message.js";
+import { asMessage, type MessageLike, MOST_BYTES, NOT_IN_ATTRIBUTES, UUID } from "./message.js";
 import { SCHEMA_OF_TYPE, SCHEMAS } from "./schemas.js";
 import { hasLoneSurrogate, isObject } from "./text.js";
 
 const MOST_DEPTH = 128;
 const LONGEST_REASON = 400;
 const OWN_NAMESPACES = /^(story|telling|link|delivery|system|skill\.warning)\./;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: a bus refuses these characters
-const NOT_IN_ATTRIBUTES = /[\0-\x08\v\f\x0e-\x1f\ufffe\uffff]/;
 const DATE_TIME =
   /^(\d{4})-(0[1-9]|1[0-2])-(\d\d)T([01]\d|2[0-3]):([0-5]\d):([0-5]\d|60)(?:\.\d+)?(?:Z|([+-])([01]\d|2[0-3]):([0-5]\d))$/i;
 const STRINGS = /"[^"\\]*(?:\\.[^"\\]*)*"/g;

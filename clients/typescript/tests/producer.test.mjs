@@ -171,3 +171,14 @@ test("many calls wait for a slow bus, but not for a frozen one", async () => {
     });
   }
 });
+
+test("the bus refuses half of a character, and takes the other messages", async (t) => {
+  const producer = new Producer((await startBus(t)).producer.login);
+  const envelopes = ["a", "b", "c"].map((id) => JSON.parse(story(id).body));
+  envelopes[1].payload.headline = "🔥".slice(0, 1);
+  const error = await failure(producer.publishAll(envelopes));
+  assert(error instanceof BatchError);
+  const refused = error.results.map((it) => it instanceof RefusedError);
+  assert.deepEqual(refused, [false, true, false]);
+  await assert.rejects(producer.publish(envelopes[1]), RefusedError);
+});

@@ -51,7 +51,7 @@ async function follow({ db, query, address }, target, steps) {
       const parked = `SELECT key FROM sender_log WHERE turn = 'first' AND target = '${target}'`;
       const holder = step.held && (await query(parked))[0].key;
       const detail = holder ? `it waits for the parked message ${holder}: why` : step.rule && "why";
-      assert.deepEqual(found, [step.status, step.number, step.rule, detail]);
+      assert.deepEqual(found, [step.status, step.number, holder ? undefined : step.rule, detail]);
       assert.equal(it?.heldBy, holder);
     } else if (step.problems) {
       const found = (await stories.problems(db)).map((it) => [
@@ -170,23 +170,59 @@ for (const isSqlite of [true, false]) {
   });
 }
 
-test("half of a character is never enqueued, and a whole one is", async (t) => {
+test("the story outbox enqueues a whole character, and never half of one", async (t) => {
   const { db, query } = await open(t, true);
   const stories = new StoryOutbox(system);
   stories.createTable(db);
   query("BEGIN");
-  const first = stories.save(db, { ...state, headline: "🔥 \\ud83d \u0001" });
+  stories.save(db, { ...state, headline: "🔥 \\ud83d \u0001" });
   for (const half of ["🔥".slice(0, 1), "🔥".slice(1), "\\\ud83d"]) {
     const calls = [
       () => stories.save(db, { ...state, headline: half }),
       () => stories.save(db, { ...state, story_id: half }),
       () => stories.enqueueEvent(db, "harbour", "desk.note", { [half]: 1 }),
-      () => enqueue(db, { ...story().envelope, topic: `som.${half}` }),
-      () => first.nextSnapshot({ slug: half }),
     ];
     for (const call of calls) assert.throws(call, { name: "InvalidMessageError", message: /half/ });
   }
   assert.equal(query("SELECT 1 FROM sender_log").length, 1);
+});
+
+test("half of a character is left to the target outside of the story outbox", async (t) => {
+  const { db, query } = await open(t, true);
+  const slug = "🔥".slice(0, 1);
+  query("BEGIN");
+  assert(enqueue(db, story().nextSnapshot({ slug }), { target: "partner" }));
+  assert.equal(snapshotFromState(undefined, { ...state, slug }, { system }).story.slug, slug);
+});
+
+test("a refused first save passes on only a topic that a bus takes", async (t) => {
+  const { db, query } = await open(t, true);
+  const stories = new StoryOutbox(system);
+  stories.createTable(db);
+  query("BEGIN");
+  const inherited = ["\v", "\uffff", "HALF", "\t🔥"].map((end, number) => {
+    const own = { ...state, story_id: `s${number}` };
+    stories.save(db, own, { topic: `som.sport${end}` });
+    // An earlier release could store half of a character.
+    query("UPDATE storybus_stories SET snapshot = replace(snapshot, 'HALF', '\\ud83d')");
+    query(`UPDATE sender_log SET ${cases.outcomes.refused}, turn = NULL`);
+    return stories.save(db, own).envelope.topic;
+  });
+  assert.deepEqual(inherited, [...Array(3).fill("som.story.context"), "som.sport\t🔥"]);
+});
+
+test("the size counts only for a snapshot that is sent", async (t) => {
+  const { db, query } = await open(t, true);
+  const stories = new StoryOutbox(system);
+  stories.createTable(db);
+  query("BEGIN");
+  const room = 240_000 - Buffer.byteLength(snapshotFromState(undefined, state, { system }).body);
+  const full = { ...state, slug: state.slug + "x".repeat(room - 10) };
+  // A cause makes the envelope longer.
+  const cause = stories.save(db, full);
+  assert.equal(snapshotFromState(cause, full, { system, cause }), undefined);
+  assert.equal(stories.save(db, full, { cause }), undefined);
+  assert.throws(() => stories.save(db, { ...full, story_type: "KILLED" }, { cause }), /bytes/);
 });
 
 test("validation must be a function, and takes any tags", () => {

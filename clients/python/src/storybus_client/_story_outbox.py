@@ -20,7 +20,14 @@ from ._keys import story_key, uuid_key
 from ._message import Message, MessageLike, as_message
 from ._retry import log
 from ._runtime import ASYNCIO, BLOCKING, complete
-from ._story_state import following_snapshot, is_same_state, quoted, removed_entries, story_id_of
+from ._story_state import (
+    following_snapshot,
+    is_same_state,
+    quoted,
+    refuse_oversized,
+    removed_entries,
+    story_id_of,
+)
 from ._story_status import (
     EVENT_ROW,
     OUTCOME,
@@ -31,7 +38,7 @@ from ._story_status import (
     values_of,
 )
 from ._transactions import create_tables, exclusive_transaction, joined_or_committed
-from ._validation import check_built, require_validator
+from ._validation import NOT_IN_ATTRIBUTES, check_built, require_validator
 
 _CREATE = (
     "CREATE TABLE IF NOT EXISTS storybus_stories (target TEXT NOT NULL, story_id TEXT NOT NULL,"
@@ -214,7 +221,7 @@ class AsyncStoryOutbox:
                 base = await rows.read(_LAST_UNREFUSED)
                 # Events may have joined a story whose first snapshot was refused.
                 correlation_id = last.snapshot.correlation_id
-                topic = topic if topic is not None else last.snapshot.envelope["topic"]
+                topic = topic if topic is not None else _acceptable_topic(last.snapshot)
             message = following_snapshot(
                 base.snapshot if base else None,
                 state,
@@ -224,12 +231,15 @@ class AsyncStoryOutbox:
                 correlation_id=correlation_id,
                 validate=self._validate,
             )
+            may_skip = last and not last.needs_successor
+            is_skipped = base and may_skip and is_same_state(base.snapshot.payload, message.payload)
+            if not is_skipped:
+                refuse_oversized(message)
             if base is not last:
                 await rows.delete(first=_number(base.snapshot) + 1 if base else 0)
             if base and base.outcome == "delivered":
                 await rows.delete(last=_number(base.snapshot) - 1)
-            may_skip = last and not last.needs_successor
-            if base and may_skip and is_same_state(base.snapshot.payload, message.payload):
+            if is_skipped:
                 return None
             await rows.insert(message)
             await write_to_outbox(rows.database, message, self._target)
@@ -311,6 +321,12 @@ class AsyncStoryOutbox:
 
 class _BlockingStoryOutbox(AsyncStoryOutbox):
     _runtime = BLOCKING
+
+
+def _acceptable_topic(refused: Message) -> str | None:
+    """The bus may have refused the snapshot for its topic."""
+    topic = refused.envelope["topic"]
+    return None if NOT_IN_ATTRIBUTES.search(topic) else topic
 
 
 def _warn_of_removals(adopted: Message, state: som.StoryState) -> None:

@@ -70,7 +70,10 @@ def snapshot_from_state(
         correlation_id=correlation_id,
         validate=validate,
     )
-    return None if last and is_same_state(last.payload, message.payload) else message
+    if last and is_same_state(last.payload, message.payload):
+        return None
+    refuse_oversized(message)
+    return message
 
 
 def following_snapshot(
@@ -83,7 +86,7 @@ def following_snapshot(
     correlation_id: str | uuid.UUID | None,
     validate: bool,
 ) -> Message:
-    """`snapshot_from_state`, even for an unchanged state."""
+    """`snapshot_from_state`, even for an unchanged state, and of any size."""
     story_id = story_id_of(state)
     if last and (last.story is None or last.story.get("story_id") != story_id):
         raise InvalidMessage("the last message is no snapshot of this story: give its own")
@@ -116,12 +119,15 @@ def following_snapshot(
     message = build()
     if validate:
         check_built(message)
-    if len(message.body) > MOST_BYTES:
+    return message
+
+
+def refuse_oversized(snapshot: Message) -> None:
+    if len(snapshot.body) > MOST_BYTES:
         raise InvalidMessage(
-            f"the snapshot has {len(message.body)} bytes, and a bus takes at most {MOST_BYTES}:"
+            f"the snapshot has {len(snapshot.body)} bytes, and a bus takes at most {MOST_BYTES}:"
             " put references into it, not content"
         )
-    return message
 
 
 def story_id_of(state: object) -> str:

@@ -24,8 +24,9 @@ _ROWS = (
     " LEFT JOIN sender_log AS h ON o.state = 'pending' AND h.target = o.target"
     " AND h.order_group = o.order_group AND h.turn = 'first' AND h.state = 'parked'"
 )
+_OWN_RULE = "COALESCE(o.last_rule, s.refusal_rule)"
 _DELIVERY = (
-    f"{OUTCOME} AS outcome, COALESCE(h.last_rule, o.last_rule, s.refusal_rule) AS rule,"
+    f"{OUTCOME} AS outcome,"
     " COALESCE(h.last_detail, o.last_detail, s.refusal_detail) AS detail, h.key AS held_by"
 )
 _LAST_SAVE = (
@@ -33,7 +34,8 @@ _LAST_SAVE = (
     " AND l.sequence_number >= 0 ORDER BY l.sequence_number DESC LIMIT 1"
 )
 _STATUS = (
-    f"SELECT s.snapshot, {_DELIVERY} FROM {_ROWS} WHERE s.target = ? AND s.story_id = ?"
+    f"SELECT s.snapshot, {_OWN_RULE} AS rule, {_DELIVERY} FROM {_ROWS}"
+    " WHERE s.target = ? AND s.story_id = ?"
     " AND s.sequence_number >= 0 ORDER BY s.sequence_number DESC LIMIT 1"
 )
 # The key of a long id is its hash, so the id comes from a snapshot.
@@ -41,7 +43,8 @@ _STATUS = (
 _PROBLEMS = (
     "SELECT s.story_id, s.sequence_number, s.message_id,"
     f" CASE WHEN substr(s.story_id, 1, 6) = 'sha256' THEN (SELECT l.snapshot {_LAST_SAVE}) END"
-    f" AS snapshot, {_DELIVERY} FROM {_ROWS} WHERE s.target = ?"
+    f" AS snapshot, COALESCE(h.last_rule, {_OWN_RULE}) AS rule, {_DELIVERY}"
+    f" FROM {_ROWS} WHERE s.target = ?"
     f" AND CASE WHEN {OUTCOME} NOT IN ('delivered', 'pending') OR h.key IS NOT NULL"
     f" THEN s.sequence_number = {EVENT_ROW} AND EXISTS (SELECT 1 {_LAST_SAVE})"
     f" OR s.sequence_number = (SELECT l.sequence_number {_LAST_SAVE}) END"
@@ -70,7 +73,7 @@ class StoryProblem:
     story_id: str
     kind: Literal["save", "event"]
     message_id: str
-    #: These are as in `SaveStatus`.
+    #: These are as in `SaveStatus`, but with `held_by`, the rule is that of the parked message.
     state: Literal["pending", "delivered", "refused", "parked"]
     rule: str | None
     detail: str | None
@@ -107,7 +110,7 @@ def values_of(row: Any) -> list[Any]:
 
 
 def _delivery(columns: Sequence[Any]) -> _Delivery:
-    outcome, rule, detail, held_by = columns
+    rule, outcome, detail, held_by = columns
     if outcome == "delivered":
         return _Delivery("delivered", None, None, None)
     if held_by:

@@ -16,7 +16,7 @@ _MOST_DEPTH = 128
 _LONGEST_REASON = 400
 _VERSION = re.compile(r"([0-9]+)\.([0-9]+)\.[0-9]+")
 _OWN_NAMESPACES = ("story.", "telling.", "link.", "delivery.", "system.", "skill.warning.")
-_NOT_IN_ATTRIBUTES = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
+NOT_IN_ATTRIBUTES = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 _DATE_TIME = re.compile(
     r"(\d{4})-(0[1-9]|1[0-2])-(\d\d)T([01]\d|2[0-3]):([0-5]\d):([0-5]\d|60)(?:\.\d+)?"
     r"(?:Z|([+-])([01]\d|2[0-3]):([0-5]\d))",
@@ -48,7 +48,7 @@ def check_built(message: Message) -> None:
         "/originating_system/system_id": envelope["originating_system"]["system_id"],
     }
     for path, text in attributes.items():
-        if _NOT_IN_ATTRIBUTES.search(text):
+        if NOT_IN_ATTRIBUTES.search(text):
             raise _violation("message.illegal_character", path, "remove its control characters")
     if schema := SCHEMA_OF_TYPE.get(message_type):
         _check_schema(schema, is_later, message.payload, "/payload")
