@@ -74,7 +74,7 @@ class Scenario:
             if "held" in step:
                 parked = "SELECT key FROM sender_log WHERE turn = 'first' AND target"
                 [holder] = db.execute(f"{parked} = '{self.target}'").fetchone()
-                rule, detail = None, f"it waits for the parked message {holder}: why"
+                detail = f"it waits for the parked message {holder}: why"
             assert found == (step["status"] and (step["status"], step["number"], rule, detail))
             assert (it and it.held_by) == holder
         elif "problems" in step:

@@ -51,7 +51,7 @@ async function follow({ db, query, address }, target, steps) {
       const parked = `SELECT key FROM sender_log WHERE turn = 'first' AND target = '${target}'`;
       const holder = step.held && (await query(parked))[0].key;
       const detail = holder ? `it waits for the parked message ${holder}: why` : step.rule && "why";
-      assert.deepEqual(found, [step.status, step.number, holder ? undefined : step.rule, detail]);
+      assert.deepEqual(found, [step.status, step.number, step.rule, detail]);
       assert.equal(it?.heldBy, holder);
     } else if (step.problems) {
       const found = (await stories.problems(db)).map((it) => [

@@ -16,15 +16,15 @@ const ROWS: &str = "storybus_stories AS s
     LEFT JOIN sender_log AS o ON o.target = s.target AND o.key = s.message_id
     LEFT JOIN sender_log AS h ON o.state = 'pending' AND h.target = o.target
         AND h.order_group = o.order_group AND h.turn = 'first' AND h.state = 'parked'";
-const REASON: &str = "COALESCE(h.last_rule, o.last_rule, s.refusal_rule),
-    COALESCE(h.last_detail, o.last_detail, s.refusal_detail), h.key";
+const OWN_RULE: &str = "COALESCE(o.last_rule, s.refusal_rule)";
+const DETAIL_AND_HOLDER: &str = "COALESCE(h.last_detail, o.last_detail, s.refusal_detail), h.key";
 const SAVES_OF_STORY: &str =
     "FROM storybus_stories AS l WHERE l.target = s.target AND l.story_id = s.story_id
     AND l.sequence_number >= 0 ORDER BY l.sequence_number DESC LIMIT 1";
 
 static STATUS: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
-        "SELECT {OUTCOME}, {REASON}, s.snapshot FROM {ROWS}
+        "SELECT {OUTCOME}, {OWN_RULE}, {DETAIL_AND_HOLDER}, s.snapshot FROM {ROWS}
          WHERE s.target = $1 AND s.story_id = $2 AND s.sequence_number >= 0
          ORDER BY s.sequence_number DESC LIMIT 1"
     ))
@@ -33,7 +33,8 @@ static STATUS: LazyLock<Sql> = LazyLock::new(|| {
 /// `CASE` keeps the search for the last save to the rows with a problem.
 static PROBLEMS: LazyLock<Sql> = LazyLock::new(|| {
     Sql::new(&format!(
-        "SELECT {OUTCOME}, {REASON}, s.story_id, s.sequence_number, s.message_id,
+        "SELECT {OUTCOME}, COALESCE(h.last_rule, {OWN_RULE}), {DETAIL_AND_HOLDER},
+            s.story_id, s.sequence_number, s.message_id,
             CASE WHEN substr(s.story_id, 1, 6) = 'sha256' THEN (SELECT l.snapshot {SAVES_OF_STORY}) END
          FROM {ROWS}
          WHERE s.target = $1 AND CASE WHEN {OUTCOME} NOT IN ('delivered', 'pending') OR h.key IS NOT NULL
@@ -80,7 +81,7 @@ pub struct StoryProblem {
     pub message_id: String,
     /// The message's state in the outbox.
     pub state: State,
-    /// Why it is not delivered: the id of a rule.
+    /// Why it is not delivered: the id of a rule. With `held_by`, it is the parked message's.
     pub rule: Option<String>,
     /// The same as a text for people.
     pub detail: Option<String>,

@@ -123,7 +123,7 @@ impl Scenario<'_> {
                 .status(conn, "harbour")
                 .await?
                 .map_or(json!([null, null, null]), |it| {
-                    assert_eq!(it.detail.is_some(), it.rule.is_some());
+                    assert_eq!(it.detail.is_some(), it.rule.is_some() || holder.is_some());
                     assert_eq!(it.held_by, holder);
                     if let Some(key) = &holder {
                         assert_eq!(
