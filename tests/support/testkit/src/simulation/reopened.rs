@@ -14,7 +14,7 @@ use crate::clock::FakeClock;
 use crate::executor::run;
 use crate::faulty::Call;
 use crate::memory::Claims;
-use crate::suite::{Ability, Factory};
+use crate::suite::{Ability, Engine, Factory};
 
 /// What has happened before a schedule begins.
 #[derive(Debug, Clone, Default)]
@@ -50,7 +50,7 @@ pub fn wander_over(
             break;
         }
         let mut choices = Choices::drawn(seed);
-        on_fresh(factory, prologue, &mut explored, |fixture| {
+        on_fresh(factory, prologue, &mut explored, |fixture, _| {
             play(fixture, cast, limits, &mut choices)
         });
     }
@@ -68,11 +68,13 @@ pub fn sequence_over(
     let mut explored = Explored::default();
     let mut choices = Choices::all();
     loop {
-        on_fresh(factory, prologue, &mut explored, |fixture| {
+        on_fresh(factory, prologue, &mut explored, |fixture, engine| {
             for number in 0..attempts {
                 if number > 0 {
                     let pauses = pauses(fixture);
                     fixture.advance(pauses[choices.pick(pauses.len())]);
+                    // Otherwise a sweeper could delete a record between an attempt and its dry run.
+                    run(engine.expire());
                 }
                 let message = &messages[choices.pick(messages.len())];
                 attempt(fixture, message, usize::from(number == 0), &mut choices)?;
@@ -90,7 +92,7 @@ fn on_fresh(
     factory: &dyn Factory,
     prologue: &Prologue,
     explored: &mut Explored,
-    schedule: impl FnOnce(&mut Fixture) -> Result<(), Breach>,
+    schedule: impl FnOnce(&mut Fixture, &dyn Engine) -> Result<(), Breach>,
 ) {
     let lacks = |ability| factory.lacks().contains(&ability);
     let claims = if lacks(Ability::Claims) {
@@ -106,7 +108,7 @@ fn on_fresh(
     }
     fixture.advance(prologue.age);
     explored.schedules += 1;
-    let result = schedule(&mut fixture)
+    let result = schedule(&mut fixture, &*engine)
         .and_then(|()| fixture.check())
         .and_then(|()| {
             if !lacks(Ability::Reopen) {
