@@ -72,8 +72,9 @@ fn without_a_file_the_data_directory_keeps_the_credentials() {
     assert!(first["operator"]["client_secret"].is_string() && first.get("tenant").is_none());
     let mut child = home.serve_command(&["--demo"]).spawn().unwrap();
     let later = wait_for("credentials", || read().filter(|c| c.get("consumer").is_some()));
+    // The program's path stands before each verb, in quotes if it has a space.
     let told = wait_for("words", || {
-        Some(home.read("out")).filter(|out| out.contains("storybus pull"))
+        Some(home.read("out")).filter(|out| out.contains(" pull --credentials-file"))
     });
     child.kill().unwrap();
     child.wait().unwrap();
@@ -83,11 +84,7 @@ fn without_a_file_the_data_directory_keeps_the_credentials() {
         std::fs::metadata(&own).unwrap().permissions().mode() & 0o777,
         0o600
     );
-    assert!(
-        told.contains("storybus publish --credentials-file")
-            && told.contains("storybus pull --credentials-file"),
-        "{told}"
-    );
+    assert!(told.contains(" publish --credentials-file"), "{told}");
     for client in ["operator", "producer", "consumer"] {
         let secret = later[client]["client_secret"].as_str().unwrap();
         assert!(
@@ -215,7 +212,7 @@ fn a_lost_operator_s_secret_is_replaced() {
     command.arg(home.path("given.json"));
     let mut child = command.spawn().unwrap();
     let out = wait_for("words", || {
-        Some(home.read("out")).filter(|out| out.contains("storybus secrets create"))
+        Some(home.read("out")).filter(|out| out.contains(" secrets create"))
     });
     // Not killed: the last lines of the log would be lost.
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
