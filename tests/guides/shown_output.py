@@ -1,6 +1,7 @@
 """Compares the output that a page shows with what the program prints."""
 
 import http.server
+import itertools
 import queue
 import re
 import threading
@@ -10,6 +11,7 @@ VARIES = re.compile(
     r"\d{4}-\d\d-\d\dT[\d:.]+Z|\b\d{10}\b|\b[pc][a-z0-9]{20}\b"
     r"|\b(?!0199b3d0)[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b"
 )
+BEGINS_WITH_CLIENT_ID = re.compile(r"[pc][a-z0-9]{20} ")
 
 
 def plain(line: str) -> str:
@@ -17,10 +19,19 @@ def plain(line: str) -> str:
     return " ".join(VARIES.sub("*", line).split())
 
 
+def lines_in_fixed_order(text: str) -> list[str]:
+    """A table of clients is in the order of their random ids, so its rows are sorted again."""
+    lines: list[str] = []
+    groups = itertools.groupby(text.splitlines(), lambda it: bool(BEGINS_WITH_CLIENT_ID.match(it)))
+    for is_table, group in groups:
+        lines += sorted(group, key=plain) if is_table else group
+    return lines
+
+
 def first_missing_line(shown: str, printed: str) -> str | None:
     """The first shown line that was not printed in its turn. `…` stands for any text."""
-    lines = iter(printed.splitlines())
-    for line in shown.splitlines():
+    lines = iter(lines_in_fixed_order(printed))
+    for line in lines_in_fixed_order(shown):
         if line.strip(" …"):
             pattern = ".*".join(map(re.escape, plain(line).split("…")))
             if not any(re.fullmatch(pattern, plain(candidate)) for candidate in lines):
