@@ -111,6 +111,8 @@ async fn whatever_happens_to_an_attempt_the_guarantees_hold() {
             sent += outcome.sent.len();
             let faults = verdict::faults(&stack, outcome, &delivered).await;
             if !faults.is_empty() {
+                // At once, because the whole proof takes long and may be interrupted.
+                println!("WRONG {}: {}", outcome.trial.name(), faults.join("; "));
                 let told: Vec<String> = outcome
                     .sent
                     .iter()
