@@ -204,7 +204,7 @@ def test_relays_that_a_timer_starts_try_few_messages_in_an_outage(hub, api):
 
 
 def test_the_answer_that_parks_a_message_keeps_its_page(hub, api):
-    rest(hub, api, retry={"max_delay": "1s"})
+    rest(hub, api)
     api.handler = lambda it: it.answer(body=b'{"error": "%s"}' % (b"x" * 900), status=500)
     for key in [1, 2]:
         hub.send(b"{}", 4, f"--key {key} --max-attempts 2")
