@@ -45,6 +45,9 @@ class Deployment:
         self.token = self.command("token").strip()
 
     def command(self, *words, variables=None, codes=(0,)):
+        # A busy emulator answers 503 for longer than a command retries by default.
+        if self.is_shared and variables is None and words[0] != "token":
+            words += ("--patience", "5m")
         done = subprocess.run(
             [self.program, *map(str, words)],
             cwd=self.where,
@@ -66,11 +69,15 @@ class Deployment:
 
     def read(self, route, **query):
         """A route of the workspace. None if it knows no such thing."""
-        answer = HTTP.get(
-            f"{self.url}admin/tenants/{self.tenant}/{route}",
-            params=query,
-            headers={"authorization": f"Bearer {self.token}"},
-        )
+        for _ in range(60):
+            answer = HTTP.get(
+                f"{self.url}admin/tenants/{self.tenant}/{route}",
+                params=query,
+                headers={"authorization": f"Bearer {self.token}"},
+            )
+            if answer.status_code != 503:
+                break
+            time.sleep(1)
         return None if answer.status_code == 404 else answer.raise_for_status().json()
 
 
