@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use storybus_server::data::{DataContent, DataSummary, summarize};
+use storybus_server::data::{DataContent, summarize};
 
 use crate::exit::Failure;
 use crate::output;
@@ -15,8 +15,27 @@ use crate::output;
 /// Some scripts create their bus anew for each run. So without `same_bus`, only a bus that has no messages
 /// is refused, and only if that backup has some.
 pub(super) fn check_series(data: &Path, destination: &Path, same_bus: bool) -> Result<(), Failure> {
-    // The backup itself reports a directory that cannot be read.
-    let (Some((path, newest)), Ok(bus)) = (newest_in_series(destination), summarize(data)) else {
+    // A backup that could not be compared is better than none.
+    let read = |directory: &Path| match summarize(directory) {
+        Ok(summary) => Some(summary),
+        Err(error) if same_bus => {
+            output::note(&format!(
+                "warning: --same-bus leaves {} out of its comparison, because it cannot be read: {error}",
+                directory.display()
+            ));
+            None
+        }
+        Err(_) => None,
+    };
+    let newest = series_of(destination)
+        .into_iter()
+        .filter_map(|path| read(&path).map(|summary| (path, summary)))
+        .filter(|(_, summary)| summary.content != DataContent::Nothing && summary.ends_at.is_some())
+        .max_by_key(|(_, summary)| summary.ends_at);
+    let Some((path, newest)) = newest else {
+        return Ok(());
+    };
+    let Some(bus) = read(data) else {
         return Ok(());
     };
     if bus.began_at <= newest.ends_at {
@@ -40,18 +59,21 @@ pub(super) fn check_series(data: &Path, destination: &Path, same_bus: bool) -> R
     Ok(())
 }
 
-/// Among the neighbours whose names differ only in digits, the newest backup that has a workspace. Only
-/// a name with as many digits as a date belongs to a series.
-fn newest_in_series(destination: &Path) -> Option<(PathBuf, DataSummary)> {
-    let destination = std::path::absolute(destination).ok()?;
-    let own = name_pattern(&destination).filter(|own| own.matches('0').count() >= "20261230".len())?;
-    let neighbours = std::fs::read_dir(destination.parent()?).ok()?.flatten();
+/// The neighbours whose names differ only in digits. Only a name with as many digits as a date belongs
+/// to a series.
+fn series_of(destination: &Path) -> Vec<PathBuf> {
+    let Ok(destination) = std::path::absolute(destination) else {
+        return Vec::new();
+    };
+    let own = name_pattern(&destination).filter(|own| own.matches('0').count() >= "20261230".len());
+    let (Some(own), Some(Ok(neighbours))) = (own, destination.parent().map(std::fs::read_dir)) else {
+        return Vec::new();
+    };
     neighbours
+        .flatten()
         .map(|entry| entry.path())
-        .filter(|path| name_pattern(path).as_ref() == Some(&own))
-        .filter_map(|path| summarize(&path).ok().map(|summary| (path, summary)))
-        .filter(|(_, summary)| summary.content != DataContent::Nothing && summary.ends_at.is_some())
-        .max_by_key(|(_, summary)| summary.ends_at)
+        .filter(|path| *path != destination && name_pattern(path).as_ref() == Some(&own))
+        .collect()
 }
 
 /// The last part of a path, with 0 for each digit.

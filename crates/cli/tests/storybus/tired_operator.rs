@@ -150,6 +150,23 @@ fn a_script_that_creates_its_bus_anew_still_gets_its_backups() {
 }
 
 #[test]
+fn an_earlier_backup_that_cannot_be_read_is_named_and_stops_no_backup() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let back_up = |words: &[&str]| {
+        let (code, said) = run(&home, &[&["backup", "data"], words].concat());
+        assert_eq!(code, 0, "{said}");
+        said
+    };
+    std::fs::create_dir(home.path("2026-12-01")).unwrap();
+    let said = back_up(&["2026-12-01", "--same-bus"]);
+    assert!(!said.contains("warning"), "an empty destination: {said}");
+    std::fs::write(home.path("2026-12-01/bus.db"), "not a database").unwrap();
+    let said = back_up(&["2026-12-02", "--same-bus"]);
+    assert!(said.contains("2026-12-01 out of its comparison"), "{said}");
+    assert!(!back_up(&["2026-12-03"]).contains("warning"));
+}
+
+#[test]
 fn a_backup_is_overdue_only_by_the_rhythm_of_earlier_ones() {
     let (home, bus) = with_bus(&["--demo"]);
     let never = status_json(&home, &bus);
