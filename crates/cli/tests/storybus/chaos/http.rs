@@ -32,28 +32,35 @@ impl Raw {
     }
 }
 
-/// Reads one message. `None`: the other side has ended, before it or in the middle of it.
-pub(crate) async fn read(stream: &mut TcpStream) -> io::Result<Option<Raw>> {
+/// Reads up to the end of a message's head. `None`: the other side has ended before that.
+async fn read_head(stream: &mut TcpStream) -> io::Result<Option<Raw>> {
     let mut bytes = Vec::with_capacity(8 * 1024);
-    let body = loop {
+    loop {
         if let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") {
-            break end + 4;
+            return Ok(Some(Raw { bytes, body: end + 4 }));
         }
-        if stream.read_buf(&mut bytes).await? == 0 {
-            return Ok(None);
-        }
-    };
-    let head = String::from_utf8_lossy(&bytes[..body]).to_ascii_lowercase();
-    let length: usize = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length:"))
-        .map_or(0, |length| length.trim().parse().expect("a length"));
-    while bytes.len() < body + length {
         if stream.read_buf(&mut bytes).await? == 0 {
             return Ok(None);
         }
     }
-    Ok(Some(Raw { bytes, body }))
+}
+
+/// Reads one message. `None`: the other side has ended, before it or in the middle of it.
+pub(crate) async fn read(stream: &mut TcpStream) -> io::Result<Option<Raw>> {
+    let Some(mut message) = read_head(stream).await? else {
+        return Ok(None);
+    };
+    let head = message.head().to_ascii_lowercase();
+    let length: usize = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length:"))
+        .map_or(0, |length| length.trim().parse().expect("a length"));
+    while message.body().len() < length {
+        if stream.read_buf(&mut message.bytes).await? == 0 {
+            return Ok(None);
+        }
+    }
+    Ok(Some(message))
 }
 
 /// A request as bytes.
@@ -68,7 +75,11 @@ pub(crate) fn request(method: &str, path: &str, headers: &str, body: &[u8]) -> V
 /// Sends a request. Its answer, or `None` when the connection ends first.
 pub(crate) async fn exchange(stream: &mut TcpStream, request: &[u8]) -> io::Result<Option<Raw>> {
     stream.write_all(request).await?;
-    read(stream).await
+    // The answer to a relay's probe names a length, and has no body.
+    match request.starts_with(b"HEAD ") {
+        true => read_head(stream).await,
+        false => read(stream).await,
+    }
 }
 
 /// The request for an access token.

@@ -367,8 +367,7 @@ impl Inner {
             None => TcpStream::connect(&self.bus).await?,
         };
         stream.set_nodelay(true)?;
-        stream.write_all(&request.bytes).await?;
-        let answer = http::read(&mut stream).await?;
+        let answer = http::exchange(&mut stream, &request.bytes).await?;
         let answer = answer.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::UnexpectedEof))?;
         *bus = Some(stream);
         Ok(answer.bytes)
