@@ -186,13 +186,14 @@ impl Storm {
         let delivered = "SELECT count(*) FROM sender_log WHERE state = 'delivered' AND turn IS NULL AND lease_owner IS NULL";
         assert_eq!(desk.number(count).await, i64::from(self.messages));
         assert_eq!(desk.number(delivered).await, i64::from(self.messages));
+        let published = direct.len();
+        written.insert(desk::correlation(direct::STORY), direct);
+        consumer::assert_delivered_once(bus, &written).await;
+        // Second, because a busy machine can cause it, and must not hide a lost or doubled message.
         let longest = desk
             .number("SELECT max(finished_at - first_attempt_at) FROM sender_log")
             .await;
         assert!(longest < REMEMBERED, "a message was tried for {longest} ms");
-        let published = direct.len();
-        written.insert(desk::correlation(direct::STORY), direct);
-        consumer::assert_delivered_once(bus, &written).await;
         // There was a storm.
         let attempts = desk
             .number("SELECT CAST(sum(attempts) AS BIGINT) FROM sender_log")
