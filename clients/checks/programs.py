@@ -61,16 +61,18 @@ def started(
         process.wait()
 
 
-def run(command: Command, where: Path, variables: Variables | None = None) -> str:
-    """The output of a command, which has to succeed."""
+def run(
+    command: Command, where: Path, variables: Variables | None = None, minutes: int = 30
+) -> str:
+    """The output of a command, which has to succeed within so many minutes."""
     with tempfile.NamedTemporaryFile() as log:
         with started(command, where, Path(log.name), variables) as process:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(15 * PATIENCE)
+                process.wait(60 * minutes)
             code = process.returncode
         output = log.read().decode(errors="replace")
     if code != 0:
-        end = "did not end" if code is None else f"ended with {code}"
+        end = f"did not end in {minutes} minutes" if code is None else f"ended with {code}"
         raise Failed(f"{output}\n{' '.join(map(str, command))[:500]}\n{end}")
     return output
 
