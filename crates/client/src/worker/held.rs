@@ -15,6 +15,8 @@ use crate::producer::message_id_of;
 const DEFAULT_MAX_RECEIVES: u32 = 5;
 /// A message for which the loop has no room stays away for the outage that it must survive.
 const POSTPONED: Duration = Duration::from_secs(3600);
+/// So long its handle is used to recall it. The last minute is left for that request.
+pub(super) const RECALLABLE: Duration = POSTPONED.saturating_sub(Duration::from_mins(1));
 const LONGEST_VISIBILITY: Duration = Duration::from_secs(43_200);
 /// On AWS, a message can be rejected only when the archive has it.
 const ARCHIVE_WAITS: [u64; 4] = [1, 2, 4, 8];

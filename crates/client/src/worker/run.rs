@@ -106,7 +106,7 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
         tokio::select! {
             biased;
             () = &mut stop, if end.is_none() => end = Some(Ok(())),
-            Some((postponed, took)) = settling.next() => schedule.settled(postponed, took),
+            Some((postponed, took)) = settling.next() => schedule.settled(postponed, took, now(clock)),
             Some(_) = returning.next() => {}
             Some(handled) = running.next() => {
                 let settlement = note(handled, &mut schedule, settings, vitals, now(clock));
@@ -132,9 +132,9 @@ pub(super) async fn run<F: Future<Output = Result<(), HandlerFailure>>>(
     };
     let last_calls = async {
         while let Some((postponed, took)) = settling.next().await {
-            schedule.settled(postponed, took);
+            schedule.settled(postponed, took, now(clock));
         }
-        for settlement in schedule.into_settlements() {
+        for settlement in schedule.into_settlements(now(clock)) {
             returning.push(settlement.send(&consumer));
             if returning.len() >= MOST_RETURNS {
                 returning.next().await;

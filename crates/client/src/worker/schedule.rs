@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use storybus_protocol::time::Millis;
 
-use super::held::{DeliveryKey, HeldMessage, Settlement, key_of, max_receives_of};
+use super::held::{DeliveryKey, HeldMessage, RECALLABLE, Settlement, key_of, max_receives_of};
 use super::receiving::ReceivePace;
 use super::settings::WorkerSettings;
 use crate::consumer::Message;
@@ -61,8 +61,10 @@ pub(super) struct WorkerSchedule {
     rejections: usize,
     /// In the order of their last failures, with the reason for a dead letter.
     kept: VecDeque<(HeldMessage, String)>,
-    /// The handles of messages that were returned for a long time, and their usual delay.
-    postponed: (Vec<String>, Duration),
+    /// The handles of messages that were returned for a long time, each with the end of its use.
+    postponed: VecDeque<(String, Millis)>,
+    /// The usual delay of those messages.
+    recall_delay: Duration,
     failed_here: VecDeque<DeliveryKey>,
     probe_at: Millis,
     last_offset: u8,
@@ -192,7 +194,7 @@ impl WorkerSchedule {
                 None
             }
             _ => {
-                self.postponed.1 = delay;
+                self.recall_delay = delay;
                 Some(Settlement::Postpone(held))
             }
         }
@@ -204,10 +206,19 @@ impl WorkerSchedule {
     }
 
     /// `postponed` is the handle of the message, if the settlement has postponed it.
-    pub(super) fn settled(&mut self, postponed: Option<String>, took: Duration) {
+    pub(super) fn settled(&mut self, postponed: Option<String>, took: Duration, now: Millis) {
         self.pace.note_round_trip(took);
-        self.postponed.0.extend(postponed);
-        self.postponed.0.truncate(MOST_POSTPONED);
+        let until = now.plus(RECALLABLE.saturating_sub(took));
+        self.postponed.extend(postponed.map(|handle| (handle, until)));
+        self.postponed.truncate(MOST_POSTPONED);
+    }
+
+    /// A postponed message comes again by itself in the end, and then has another handle.
+    fn next_recall(&mut self, delay: Duration, now: Millis) -> Option<Settlement> {
+        let oldest_first = std::iter::from_fn(|| self.postponed.pop_front());
+        let usable = oldest_first.filter_map(|(handle, until)| (now < until).then_some(handle));
+        let handles: Vec<_> = usable.take(MOST_HANDLES).collect();
+        (!handles.is_empty()).then_some(Settlement::Recall(handles, delay))
     }
 
     /// In a pause, from time to time, the kept message that failed longest ago. Otherwise one that has
@@ -237,15 +248,14 @@ impl WorkerSchedule {
             return None;
         }
         let spare = self.take(|held| held.receives_left() > 0);
-        spare.map(|held| held.into_nack(now)).or_else(|| {
-            let (handles, delay) = &mut self.postponed;
-            let last = handles.split_off(handles.len().saturating_sub(MOST_HANDLES));
-            (!last.is_empty()).then_some(Settlement::Recall(last, *delay))
-        })
+        spare
+            .map(|held| held.into_nack(now))
+            .or_else(|| self.next_recall(self.recall_delay, now))
     }
 
     /// At the end. A message that has failed at its last receive cannot come again, so it gets a reason.
-    pub(super) fn into_settlements(self) -> Vec<Settlement> {
+    pub(super) fn into_settlements(mut self, now: Millis) -> Vec<Settlement> {
+        let recalls: Vec<_> = std::iter::from_fn(|| self.next_recall(Duration::ZERO, now)).collect();
         let (spare, spent): (Vec<_>, _) = self
             .kept
             .into_iter()
@@ -253,8 +263,6 @@ impl WorkerSchedule {
         let returns = spare
             .into_iter()
             .map(|(held, _)| Settlement::Nack(held, Duration::ZERO));
-        let portions = self.postponed.0.chunks(MOST_HANDLES);
-        let recalls = portions.map(|handles| Settlement::Recall(handles.to_vec(), Duration::ZERO));
         let rejections = spent
             .into_iter()
             .map(|(held, reason)| Settlement::Reject(held, reason));
