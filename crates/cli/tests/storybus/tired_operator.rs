@@ -157,9 +157,8 @@ fn an_earlier_backup_that_cannot_be_read_is_named_and_stops_no_backup() {
         assert_eq!(code, 0, "{said}");
         said
     };
-    std::fs::create_dir(home.path("2026-12-01")).unwrap();
     let said = back_up(&["2026-12-01", "--same-bus"]);
-    assert!(!said.contains("warning"), "an empty destination: {said}");
+    assert!(!said.contains("warning"), "{said}");
     std::fs::write(home.path("2026-12-01/bus.db"), "not a database").unwrap();
     let said = back_up(&["2026-12-02", "--same-bus"]);
     assert!(said.contains("2026-12-01 out of its comparison"), "{said}");
