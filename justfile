@@ -122,7 +122,7 @@ test-java: (ci "program")
     clients/check-java target/quick/storybus
 
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
-libraries-released COMMIT="1a70b337": (ci "program")
+libraries-released COMMIT="c3d7eae7": (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
 # The serverless example on the emulator of AWS, in both languages, while its functions are killed
@@ -192,7 +192,7 @@ bench-sender *ARGS:
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
 # How fast the libraries' loops catch up, next to those of a commit; takes eight minutes
-bench-loops COMMIT="1a70b337": (ci "program")
+bench-loops COMMIT="c3d7eae7": (ci "program")
     clients/bench target/quick/storybus {{ COMMIT }} --catch-up
 
 # A save of a story next to an enqueue, in three languages and with up to 100,000 stories
