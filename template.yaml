@@ -448,8 +448,8 @@ Resources:
             Action: sqs:SendMessage
             Resource: !GetAtt ArchiveQueue.Arn
             Condition:
-              ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
-              StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
+              ArnLike: {"aws:SourceArn": !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
+              StringEquals: {"aws:SourceAccount": !Ref "AWS::AccountId"}
 
   ArchiveUndeliveredPolicy:
     Type: AWS::SQS::QueuePolicy
@@ -464,8 +464,8 @@ Resources:
             Action: sqs:SendMessage
             Resource: !GetAtt ArchiveUndelivered.Arn
             Condition:
-              ArnLike: {aws:SourceArn: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
-              StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
+              ArnLike: {"aws:SourceArn": !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"}
+              StringEquals: {"aws:SourceAccount": !Ref "AWS::AccountId"}
 
   # Each sweep sends a probe this way to the function archive. The alarm Stopped rings when none arrives.
   WatchdogTopic:
@@ -494,13 +494,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: publish
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PublishLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt PublishLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -552,13 +552,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: pull
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PullLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt PullLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -610,13 +610,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: push
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt PushLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt PushLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -660,17 +660,17 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: token
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt TokenLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt TokenLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem, dynamodb:UpdateItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              - {Effect: Allow, Action: [secretsmanager:GetSecretValue], Resource: !Ref SigningKeys}
+              - {Effect: Allow, Action: ["secretsmanager:GetSecretValue"], Resource: !Ref SigningKeys}
               # Secrets Manager adds six characters to the name.
               - Effect: Allow
                 Action: [secretsmanager:GetSecretValue]
@@ -713,13 +713,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: admin
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt AdminLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt AdminLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -738,7 +738,7 @@ Resources:
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:PurgeQueue, sqs:TagQueue]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
               # The tags of the stack, for what the bus creates. This call returns no key.
-              - {Effect: Allow, Action: [secretsmanager:DescribeSecret], Resource: !Ref SigningKeys}
+              - {Effect: Allow, Action: ["secretsmanager:DescribeSecret"], Resource: !Ref SigningKeys}
               # The console judges each request of a user of single sign-on by the present settings.
               - Effect: Allow
                 Action: [secretsmanager:GetSecretValue]
@@ -761,20 +761,20 @@ Resources:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
               # CloudWatch has no metric among its resources that a policy could name.
-              - {Effect: Allow, Action: [cloudwatch:GetMetricStatistics], Resource: "*"}
+              - {Effect: Allow, Action: ["cloudwatch:GetMetricStatistics"], Resource: "*"}
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - {Effect: Allow, Action: [lambda:ListEventSourceMappings, lambda:GetAccountSettings], Resource: "*"}
+              - {Effect: Allow, Action: ["lambda:ListEventSourceMappings", "lambda:GetAccountSettings"], Resource: "*"}
               - Effect: Allow
                 Action: [lambda:GetFunctionConcurrency]
                 Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"
-                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+                Condition: {ArnEquals: {"lambda:FunctionArn": !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
               - Effect: Allow
                 Action: [lambda:UpdateEventSourceMapping, lambda:DeleteEventSourceMapping]
                 Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*"
-                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+                Condition: {ArnEquals: {"lambda:FunctionArn": !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
 
   AdminFunction:
     Type: AWS::Serverless::Function
@@ -817,13 +817,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: replay
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ReplayLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt ReplayLogs.Arn}
               # It also erases stories, gives those of earlier releases their last snapshots, and keeps how far the archive surely is.
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
@@ -841,15 +841,15 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
                   - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_correlation"
-              - {Effect: Allow, Action: [sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
+              - {Effect: Allow, Action: ["sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
               # CloudWatch has no metric among its resources that a policy could name.
-              - {Effect: Allow, Action: [cloudwatch:GetMetricStatistics], Resource: "*"}
+              - {Effect: Allow, Action: ["cloudwatch:GetMetricStatistics"], Resource: "*"}
               - Effect: Allow
                 Action: [sqs:SendMessage]
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt ReplayQueue.Arn
-              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt ReplayQueue.Arn}
+              - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt ReplayQueue.Arn}
 
   ReplayFunction:
     Type: AWS::Serverless::Function
@@ -885,13 +885,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: redrive
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt RedriveLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt RedriveLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -900,7 +900,7 @@ Resources:
                 Resource:
                   - !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
                   - !GetAtt RedriveQueue.Arn
-              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt RedriveQueue.Arn}
+              - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt RedriveQueue.Arn}
 
   RedriveFunction:
     Type: AWS::Serverless::Function
@@ -936,13 +936,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: archive
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ArchiveLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt ArchiveLogs.Arn}
               # How long a workspace keeps a story's last snapshot.
               - Effect: Allow
                 Action: [dynamodb:GetItem]
@@ -950,7 +950,7 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
-              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
+              - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
 
   ArchiveFunction:
     Type: AWS::Serverless::Function
@@ -984,17 +984,17 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: dead-letters
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt DeadLettersLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt DeadLettersLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              - {Effect: Allow, Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes], Resource: !GetAtt DeadLetters.Arn}
+              - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt DeadLetters.Arn}
 
   DeadLettersFunction:
     Type: AWS::Serverless::Function
@@ -1028,13 +1028,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: activity
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt ActivityLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt ActivityLogs.Arn}
               - Effect: Allow
                 Action: [dynamodb:BatchWriteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
@@ -1099,13 +1099,13 @@ Resources:
       ManagedPolicyArns: !If [Traces, [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSXRayDaemonWriteAccess"], !Ref AWS::NoValue]
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
-        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: sts:AssumeRole}]
+        Statement: [{Effect: Allow, Principal: {Service: lambda.amazonaws.com}, Action: "sts:AssumeRole"}]
       Policies:
         - PolicyName: setup
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              - {Effect: Allow, Action: [logs:CreateLogStream, logs:PutLogEvents], Resource: !GetAtt SetupLogs.Arn}
+              - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt SetupLogs.Arn}
               # Last snapshots, deleted workspaces, and how far the archive surely is.
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem]
@@ -1119,9 +1119,9 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:DeleteItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              - {Effect: Allow, Action: [sns:Publish], Resource: !Ref WatchdogTopic}
-              - {Effect: Allow, Action: [sqs:GetQueueAttributes], Resource: !GetAtt ArchiveQueue.Arn}
-              - {Effect: Allow, Action: [secretsmanager:GetSecretValue, secretsmanager:PutSecretValue, secretsmanager:DescribeSecret], Resource: !Ref SigningKeys}
+              - {Effect: Allow, Action: ["sns:Publish"], Resource: !Ref WatchdogTopic}
+              - {Effect: Allow, Action: ["sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
+              - {Effect: Allow, Action: ["secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue", "secretsmanager:DescribeSecret"], Resource: !Ref SigningKeys}
               - Effect: Allow
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:TagQueue, sqs:UntagQueue, sqs:ListQueueTags]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
@@ -1135,7 +1135,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
                   - !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo:*"
               # None of them can be narrowed: CloudWatch has no metric, and a list no topic, queue or alarm for a policy to name.
-              - {Effect: Allow, Action: [sns:ListTopics, sqs:ListQueues, cloudwatch:GetMetricStatistics, cloudwatch:DescribeAlarms], Resource: "*"}
+              - {Effect: Allow, Action: ["sns:ListTopics", "sqs:ListQueues", "cloudwatch:GetMetricStatistics", "cloudwatch:DescribeAlarms"], Resource: "*"}
               - Effect: Allow
                 Action: [cloudwatch:PutMetricAlarm, cloudwatch:DeleteAlarms, cloudwatch:TagResource, cloudwatch:UntagResource]
                 Resource: !Sub "arn:${AWS::Partition}:cloudwatch:${AWS::Region}:${AWS::AccountId}:alarm:${AWS::StackName}-c*"
@@ -1145,18 +1145,18 @@ Resources:
                   - !GetAtt ReplayQueue.Arn
                   - !GetAtt RedriveQueue.Arn
               # The queue of a push consumer feeds the function push, and no other. A list and a new mapping have no resource to name.
-              - {Effect: Allow, Action: [lambda:ListEventSourceMappings, lambda:GetAccountSettings], Resource: "*"}
+              - {Effect: Allow, Action: ["lambda:ListEventSourceMappings", "lambda:GetAccountSettings"], Resource: "*"}
               - Effect: Allow
                 Action: [lambda:GetFunctionConcurrency]
                 Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"
               - Effect: Allow
                 Action: [lambda:CreateEventSourceMapping]
                 Resource: "*"
-                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+                Condition: {ArnEquals: {"lambda:FunctionArn": !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
               - Effect: Allow
                 Action: [lambda:UpdateEventSourceMapping, lambda:DeleteEventSourceMapping]
                 Resource: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:event-source-mapping:*"
-                Condition: {ArnEquals: {lambda:FunctionArn: !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
+                Condition: {ArnEquals: {"lambda:FunctionArn": !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-push"}}
 
   SetupFunction:
     Type: AWS::Serverless::Function
@@ -1186,7 +1186,7 @@ Resources:
             Action: [dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:BatchWriteItem]
             Resource: "*"
             Condition:
-              ForAnyValue:StringLike: {dynamodb:LeadingKeys: [KEYS, SEAL]}
+              ForAnyValue:StringLike: {"dynamodb:LeadingKeys": [KEYS, SEAL]}
 
   ProtectClients:
     Type: AWS::IAM::Policy
@@ -1201,7 +1201,7 @@ Resources:
             Action: [dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:BatchWriteItem]
             Resource: "*"
             Condition:
-              ForAnyValue:StringLike: {dynamodb:LeadingKeys: ["CONN*", "ROLE#*", "SYSTEM#*", OPERATORS, "WORKSPACES*"]}
+              ForAnyValue:StringLike: {"dynamodb:LeadingKeys": ["CONN*", "ROLE#*", "SYSTEM#*", OPERATORS, "WORKSPACES*"]}
 
   # The services use the operator's key in the name of their callers.
   KeyUse:
@@ -1292,7 +1292,7 @@ Resources:
       AssumeRolePolicyDocument:
         Version: "2012-10-17"
         Statement:
-          - {Effect: Allow, Principal: {Service: codedeploy.amazonaws.com}, Action: sts:AssumeRole}
+          - {Effect: Allow, Principal: {Service: codedeploy.amazonaws.com}, Action: "sts:AssumeRole"}
       Policies:
         - PolicyName: release
           PolicyDocument:
@@ -1309,7 +1309,7 @@ Resources:
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-token:*"
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-admin"
                   - !Sub "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${AWS::StackName}-admin:*"
-              - {Effect: Allow, Action: [cloudwatch:DescribeAlarms], Resource: "*"}
+              - {Effect: Allow, Action: ["cloudwatch:DescribeAlarms"], Resource: "*"}
 
   # Each judges the new version alone. A 503 is no error here: the bus uses it to ask for a retry.
   ReleasePublish:
@@ -1333,7 +1333,7 @@ Resources:
         - Id: errors
           ReturnData: false
           MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
-            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish},
+            {Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: publish},
             {Name: Version, Value: !GetAtt PublishFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
@@ -1361,7 +1361,7 @@ Resources:
         - Id: errors
           ReturnData: false
           MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
-            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: pull},
+            {Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: pull},
             {Name: Version, Value: !GetAtt PullFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
@@ -1389,7 +1389,7 @@ Resources:
         - Id: errors
           ReturnData: false
           MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
-            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: token},
+            {Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: token},
             {Name: Version, Value: !GetAtt TokenFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
@@ -1417,7 +1417,7 @@ Resources:
         - Id: errors
           ReturnData: false
           MetricStat: {Stat: Sum, Period: 300, Metric: {Namespace: StoryBus, MetricName: InternalErrors, Dimensions: [
-            {Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: admin},
+            {Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: admin},
             {Name: Version, Value: !GetAtt AdminFunction.Version.Version}]}}
       EvaluationPeriods: 1
       Threshold: 0.01
@@ -1492,7 +1492,7 @@ Resources:
     Properties:
       ApiId: !Ref Api
       IntegrationType: AWS_PROXY
-      ResponseParameters: {"401": {ResponseParameters: [{Destination: overwrite:header.www-authenticate, Source: $response.header.x-storybus-authenticate}]}}
+      ResponseParameters: {"401": {ResponseParameters: [{Destination: "overwrite:header.www-authenticate", Source: $response.header.x-storybus-authenticate}]}}
       IntegrationUri: !Ref PublishFunction.Alias
       PayloadFormatVersion: "2.0"
       TimeoutInMillis: 20000
@@ -1520,7 +1520,7 @@ Resources:
     Properties:
       ApiId: !Ref Api
       IntegrationType: AWS_PROXY
-      ResponseParameters: {"401": {ResponseParameters: [{Destination: overwrite:header.www-authenticate, Source: $response.header.x-storybus-authenticate}]}}
+      ResponseParameters: {"401": {ResponseParameters: [{Destination: "overwrite:header.www-authenticate", Source: $response.header.x-storybus-authenticate}]}}
       IntegrationUri: !Ref PullFunction.Alias
       PayloadFormatVersion: "2.0"
       TimeoutInMillis: 29000
@@ -1547,7 +1547,7 @@ Resources:
     Properties:
       ApiId: !Ref Api
       IntegrationType: AWS_PROXY
-      ResponseParameters: {"401": {ResponseParameters: [{Destination: overwrite:header.www-authenticate, Source: $response.header.x-storybus-authenticate}]}}
+      ResponseParameters: {"401": {ResponseParameters: [{Destination: "overwrite:header.www-authenticate", Source: $response.header.x-storybus-authenticate}]}}
       IntegrationUri: !Ref TokenFunction.Alias
       PayloadFormatVersion: "2.0"
       TimeoutInMillis: 20000
@@ -1574,7 +1574,7 @@ Resources:
     Properties:
       ApiId: !Ref Api
       IntegrationType: AWS_PROXY
-      ResponseParameters: {"401": {ResponseParameters: [{Destination: overwrite:header.www-authenticate, Source: $response.header.x-storybus-authenticate}]}}
+      ResponseParameters: {"401": {ResponseParameters: [{Destination: "overwrite:header.www-authenticate", Source: $response.header.x-storybus-authenticate}]}}
       IntegrationUri: !Ref AdminFunction.Alias
       PayloadFormatVersion: "2.0"
       TimeoutInMillis: 29000
@@ -1760,7 +1760,7 @@ Resources:
             Principal: {Service: scheduler.amazonaws.com}
             Action: sts:AssumeRole
             Condition:
-              StringEquals: {aws:SourceAccount: !Ref AWS::AccountId}
+              StringEquals: {"aws:SourceAccount": !Ref "AWS::AccountId"}
       Policies:
         - PolicyName: sweep
           PolicyDocument:
@@ -1801,7 +1801,7 @@ Resources:
       AlarmDescription: No probe has passed SNS and SQS for 15 minutes. Finish an interrupted restore, check the KMS key, and read the log of `setup`. A new stack can fire it in its first minutes.
       Namespace: StoryBus
       MetricName: Probes
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: archive}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 3
@@ -1817,7 +1817,7 @@ Resources:
       AlarmDescription: SNS accepted messages and did not deliver them. The log of `setup` names the workspace. Check the KMS key and the queues' policies, then replay.
       Namespace: StoryBus
       MetricName: TopicsDropping
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2006,7 +2006,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-publish
-      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation. If a restore still holds the producers, run `storybus restore-stack STACK --admit-producers` instead.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -2265,7 +2265,7 @@ Resources:
       AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: archive}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: archive}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2281,7 +2281,7 @@ Resources:
       AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: dead-letters}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: dead-letters}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2297,7 +2297,7 @@ Resources:
       AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: replay}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: replay}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2313,7 +2313,7 @@ Resources:
       AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: redrive}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: redrive}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2329,7 +2329,7 @@ Resources:
       AlarmDescription: The function panicked. Its log says where; the messages come again.
       Namespace: StoryBus
       MetricName: Panics
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: push}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: push}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2345,7 +2345,7 @@ Resources:
       AlarmDescription: SNS rejected a publication. The producer got 503, and nothing was recorded. The log of `publish` has the topic and the reason, such as a denied action or a KMS key. A deleted topic is back within minutes.
       Namespace: StoryBus
       MetricName: PublicationsRefused
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: publish}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2361,7 +2361,7 @@ Resources:
       AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished. Do nothing if its producer retries, as an outbox does. The log of `publish` has its `message_id` and `connection`.
       Namespace: StoryBus
       MetricName: RecordsLeft
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: publish}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: publish}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2377,7 +2377,7 @@ Resources:
       AlarmDescription: A stored message does not match its checksum, and was left out. Search the functions' logs for `storybus::damaged`. Replay a damaged dead letter; restore a damaged archive.
       Namespace: StoryBus
       MetricName: MessagesDamaged
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2393,7 +2393,7 @@ Resources:
       AlarmDescription: Queues or topics belong to no consumer or workspace, as after a restore. Run `storybus orphans STACK --remove`.
       Namespace: StoryBus
       MetricName: Orphans
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2409,7 +2409,7 @@ Resources:
       AlarmDescription: The bus has refused at least three messages of a producer, and has accepted none in the ten minutes since the first. `storybus status` and the log of `setup` name the producer and the rule.
       Namespace: StoryBus
       MetricName: ProducersRefused
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2426,7 +2426,7 @@ Resources:
       AlarmDescription: A story is still live, because the bus has refused its kill, spike or archiving. `storybus status` names it, and its producer must send the snapshot again. See docs/troubleshooting.md#a-kill-was-refused.
       Namespace: StoryBus
       MetricName: RefusedKills
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2443,7 +2443,7 @@ Resources:
       AlarmDescription: A kill was refused in the last 15 minutes, and `storybus status` names its story. This fires even while older ones keep `kill-refused` firing.
       Namespace: StoryBus
       MetricName: NewRefusedKills
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2460,7 +2460,7 @@ Resources:
       AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive them with `--skip-outdated`, or delete them.
       Namespace: StoryBus
       MetricName: ConsumersWithDeadLetters
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2477,7 +2477,7 @@ Resources:
       AlarmDescription: A message has become a dead letter in the last ten minutes. This fires even while older ones keep `dead-letters` firing.
       Namespace: StoryBus
       MetricName: ConsumersWithNewDeadLetters
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 2
@@ -2494,7 +2494,7 @@ Resources:
       AlarmDescription: A message keeps failing, a push endpoint is down or gone, or messages wait for a consumer with a long visibility timeout. `storybus status` and the log of `setup` name the consumer.
       Namespace: StoryBus
       MetricName: ConsumersStalled
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 3
@@ -2511,7 +2511,7 @@ Resources:
       AlarmDescription: A replay or redrive made no progress for 20 minutes. `storybus jobs list` and the log of `setup` name it, and that of `replay` or `redrive` says why.
       Namespace: StoryBus
       MetricName: JobsStuck
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2527,7 +2527,7 @@ Resources:
       AlarmDescription: The bus could not finish creating or deleting something, and tries again every five minutes. The log of `setup` says what and why.
       Namespace: StoryBus
       MetricName: PendingLeft
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1
@@ -2543,7 +2543,7 @@ Resources:
       AlarmDescription: The bus replaced a topic, queue or subscription that had been deleted. The log of `setup` names it. Replay the period.
       Namespace: StoryBus
       MetricName: MadeAnew
-      Dimensions: [{Name: Deployment, Value: !Ref AWS::StackName}, {Name: Function, Value: setup}]
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300
       EvaluationPeriods: 1

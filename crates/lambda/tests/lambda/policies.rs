@@ -117,7 +117,7 @@ fn allowed(role: &str) -> Allowed {
     for line in statements.by_ref().skip(4).flat_map(members) {
         let text = line.trim();
         if let Some(list) = text.strip_prefix("Action: [").and_then(|t| t.strip_suffix(']')) {
-            actions = list.split(", ").collect();
+            actions = list.split(", ").map(|action| action.trim_matches('"')).collect();
         } else if let Some(on) = text
             .strip_prefix("Resource: ")
             .or(text.strip_prefix("- !").map(|_| &text[2..]))
@@ -127,7 +127,7 @@ fn allowed(role: &str) -> Allowed {
                 let new = all.insert(((*action).to_owned(), on.to_owned()));
                 assert!(new, "{role} is granted {action} on {on} twice");
             }
-        } else if text.starts_with("Condition: {ArnEquals: {lambda:FunctionArn: ") {
+        } else if text.starts_with(r#"Condition: {ArnEquals: {"lambda:FunctionArn": "#) {
             assert!(
                 actions
                     .iter()
