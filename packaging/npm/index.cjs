@@ -142,6 +142,7 @@ async function busOf(data, log, stop) {
     example: async (messageType = "story.context", systemId = "demo-ncs") =>
       JSON.parse(await run({}, ["example", messageType, "--system-id", systemId])),
     loseAnswer: (on, options) => order("lose_answer", options, { on }),
+    interruptPublish: (options) => order("interrupt_publish", options),
     refusePublish: (rule, options) =>
       order("refuse_publish", options, { rule, retry_after: options?.retryAfter }),
     refuseToken: (options) => order("refuse_token", options),
@@ -156,13 +157,14 @@ async function busOf(data, log, stop) {
  * @param {Options} [options]
  * @returns {Promise<Bus>}
  */
-async function server({ definitions, sqs = false, args = [], timeoutMs = 60_000 } = {}) {
+async function server({ definitions, sqs = false, inFlightSeconds, args = [], timeoutMs = 60_000 } = {}) {
   const program = binary();
   const folder = fs.mkdtempSync(join(tmpdir(), "storybus-"));
   const [data, logFile] = [join(folder, "data"), join(folder, "log")];
   const file = typeof definitions === "object" ? join(folder, "bus.json") : definitions;
   if (file && file !== definitions) fs.writeFileSync(file, JSON.stringify(definitions));
   const flags = [...(file ? ["--definitions", file] : ["--demo"]), ...(sqs ? ["--sqs"] : [])];
+  if (inFlightSeconds !== undefined) flags.push("--in-flight-seconds", String(inFlightSeconds));
   const descriptor = fs.openSync(logFile, "w");
   const child = spawn(program, ["serve", "--data", data, ...flags, ...args], {
     env: environment({ STORYBUS_ADDR: "127.0.0.1:0", STORYBUS_ALLOW_FAULTS: "true" }),

@@ -7,6 +7,8 @@ export interface Options {
   definitions?: string | Json;
   /** Lets AWS SDKs read the queues. */
   sqs?: boolean;
+  /** After how many seconds a retry takes over an interrupted publish: 30. */
+  inFlightSeconds?: number;
   /** More flags of `storybus serve`. */
   args?: string[];
   /** How long the start may take: 60,000. */
@@ -59,6 +61,8 @@ export interface Bus extends AsyncDisposable {
   example(messageType?: string, systemId?: string): Promise<Json>;
   /** The bus carries out the next request, and closes the connection without an answer. */
   loseAnswer(on?: "publish" | "receive" | "ack", options?: FaultOptions): Promise<void>;
+  /** The bus records the next message, publishes nothing, and closes the connection. */
+  interruptPublish(options?: FaultOptions): Promise<void>;
   /** The bus refuses the next publish with this rule, or `rate.exceeded`, and stores nothing. */
   refusePublish(rule?: string, options?: FaultOptions & { retryAfter?: number }): Promise<void>;
   /** The bus answers the next publish, receive or ack with 401, as for an expired token. */

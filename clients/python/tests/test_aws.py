@@ -210,6 +210,18 @@ def test_relays_side_by_side_keep_the_order_and_what_is_refused(client, table, b
     assert '"refused": 1' in capsys.readouterr().out
 
 
+@pytest.mark.storybus(in_flight_seconds=10)
+def test_a_later_run_of_the_relay_finishes_an_interrupted_publish(client, table, bus):
+    outbox = DynamoOutbox(table, client=client)
+    for message in A:
+        outbox.commit(message)
+    bus.interrupt_publish()
+    impatient = outbox_handler(outbox, Producer(**bus.producer.login, patience=0))
+    assert impatient({}, None) == {"published": 0, "refused": 0, "delayed": 1}
+    assert outbox_handler(outbox, Producer(**bus.producer.login))({}, None)["published"] == 3
+    assert bus.consumer.pull() == [it.envelope for it in A]
+
+
 def test_the_order_is_that_of_the_commits_whatever_clock_and_stream_say(client, table, monkeypatch):
     outbox, sent = DynamoOutbox(table, client=client), []
     spaced = Message(json.dumps(A[2].envelope, indent=1))

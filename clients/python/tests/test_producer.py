@@ -21,6 +21,21 @@ def test_a_retry_is_a_duplicate_and_a_refusal_has_its_rules(bus):
     assert bus.consumer.pull() == [second.envelope]
 
 
+def test_the_default_retries_outlast_an_interrupted_publish_and_batch(bus):
+    producer = AsyncProducer(**bus.producer.login)
+    single = story("a")
+    batch = snapshots(2, "b") + snapshots(2, "c")
+    bus.interrupt_publish(times=2)
+
+    async def publish():
+        await asyncio.gather(producer.publish(single), producer.publish_all(batch))
+
+    asyncio.run(publish())
+    received = sorted(bus.consumer.pull(), key=lambda it: it["payload"]["story_id"])
+    assert received == [it.envelope for it in (single, *batch)]
+    assert bus.log().count("interrupted a publish") == 2
+
+
 def test_tasks_keep_each_story_in_order_also_on_a_second_event_loop(bus):
     producer = AsyncProducer(**bus.producer.login)
 

@@ -165,6 +165,20 @@ test("relays side by side keep the order and what is refused", async (t) => {
   assert((await outbox.discard(bad.messageId)) && (await outbox.refused().next()).done);
 });
 
+test("a later run of the relay finishes an interrupted publish", async (t) => {
+  const { outbox } = await createTable();
+  const bus = await startBus(t, { inFlightSeconds: 10 });
+  for (const message of a) await outbox.commit(message);
+  await bus.interruptPublish();
+  const relay = (options) => {
+    const producer = new Producer({ ...bus.producer.login, ...options });
+    return outboxHandler(outbox, { producer, logger })({});
+  };
+  assert.deepEqual(await relay({ patienceMs: 0 }), { published: 0, refused: 0, delayed: 1 });
+  assert.equal((await relay({})).published, 3);
+  assert.deepEqual((await bus.consumer.pull()).map(label), a.map(label));
+});
+
 test("the order is that of the commits, whatever clock and stream say", async (t) => {
   const [{ client, outbox, once }, sent] = [await createTable(), []];
   const spaced = JSON.stringify(a[2], null, 1);

@@ -182,3 +182,15 @@ test("the bus refuses half of a character, and takes the other messages", async 
   assert.deepEqual(refused, [false, true, false]);
   await assert.rejects(producer.publish(envelopes[1]), RefusedError);
 });
+
+test("the default retries outlast an interrupted publish and batch", async (t) => {
+  const bus = await startBus(t);
+  const producer = new Producer(bus.producer.login);
+  const batch = [...snapshots(2, "b"), ...snapshots(2, "c")];
+  await bus.interruptPublish({ times: 2 });
+  await Promise.all([producer.publish(story("a")), producer.publishAll(batch)]);
+  const received = (await bus.consumer.pull()).map(label);
+  received.sort((one, other) => one[0].localeCompare(other[0]));
+  assert.deepEqual(received, ["a1", "b1", "b2", "c1", "c2"]);
+  assert.equal(bus.log().match(/interrupted a publish/g).length, 2);
+});

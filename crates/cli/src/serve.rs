@@ -82,7 +82,7 @@ pub struct ServeArgs {
     /// Let storybus apply set fixed IDs and secrets, as --definitions does; for tests
     #[arg(long)]
     pub allow_fixed_secrets: bool,
-    /// Let admins order lost answers, refusals and second deliveries; for tests
+    /// Let admins order lost answers, interrupted publishes, refusals and second deliveries; for tests
     #[arg(long, env = "STORYBUS_ALLOW_FAULTS", value_parser = clap::builder::BoolishValueParser::new())]
     pub allow_faults: bool,
     /// Let AWS SDKs read every consumer's queue as an SQS queue, with any credentials; for tests

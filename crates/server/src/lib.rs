@@ -14,6 +14,7 @@ mod definitions_route;
 #[cfg(feature = "faults")]
 mod faults;
 mod first_start;
+mod interrupted_publish;
 mod jobs;
 pub mod layers;
 pub mod limits;

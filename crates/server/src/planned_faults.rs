@@ -19,6 +19,7 @@ use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
 use crate::definitions_route::admin_of_all;
+use crate::interrupted_publish;
 
 const ROUTE: &str = "/v1/testing/faults";
 const MOST_PLANNED: usize = 1000;
@@ -37,6 +38,7 @@ const ORDERED: &str = "a test has ordered this refusal";
 #[serde(rename_all = "snake_case")]
 enum FaultKind {
     LoseAnswer,
+    InterruptPublish,
     RefusePublish,
     RefuseToken,
     DeliverTwice,
@@ -63,6 +65,10 @@ struct Fault {
 }
 
 impl Fault {
+    fn is_for(&self, client: &ConnectionId) -> bool {
+        self.client_id.as_ref().is_none_or(|id| id == client)
+    }
+
     fn refusal(&self) -> Option<Refusal> {
         let wanted = self.rule.as_deref().unwrap_or(rule::RATE_EXCEEDED);
         let (rule, kind) = REFUSALS.into_iter().find(|(rule, _)| *rule == wanted)?;
@@ -81,11 +87,17 @@ impl PlannedFaults {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn next_kind(&self, client: &ConnectionId, applies: impl Fn(&Fault) -> bool) -> Option<FaultKind> {
+        let faults = self.faults();
+        let next = faults.iter().find(|fault| fault.is_for(client) && applies(fault));
+        next.map(|fault| fault.fault)
+    }
+
     fn take(&self, client: &ConnectionId, applies: impl Fn(&Fault) -> bool) -> Option<Fault> {
         let mut faults = self.faults();
         let place = faults
             .iter()
-            .position(|fault| fault.client_id.as_ref().is_none_or(|id| id == client) && applies(fault))?;
+            .position(|fault| fault.is_for(client) && applies(fault))?;
         let fault = &mut faults[place];
         fault.times = fault.times.and_then(|times| NonZeroU32::new(times.get() - 1));
         Some(if fault.times.is_some() {
@@ -179,11 +191,24 @@ async fn disturb(
         return next.run(Request::from_parts(head, body)).await;
     };
     let is_publish = operation == Operation::Publish;
-    let fault = planned.take(&client, |fault| match fault.fault {
+    let applies = |fault: &Fault| match fault.fault {
         FaultKind::LoseAnswer | FaultKind::RefuseToken => fault.on.is_none_or(|on| on == operation),
-        FaultKind::RefusePublish => is_publish,
+        FaultKind::RefusePublish | FaultKind::InterruptPublish => is_publish,
         FaultKind::DeliverTwice => false,
-    });
+    };
+    let interrupts = |fault: &Fault| fault.fault == FaultKind::InterruptPublish;
+    if planned.next_kind(&client, applies) == Some(FaultKind::InterruptPublish) {
+        // Only a request that records a message uses this fault up.
+        let take_fault = move || planned.take(&client, interrupts).is_some();
+        let request = Request::from_parts(head, body);
+        if let Some(response) = interrupted_publish::handle(&bus, request, take_fault).await {
+            return response;
+        }
+        tracing::warn!("interrupted a publish after recording it, as a test has ordered");
+        close(&connection).await;
+        return StatusCode::SERVICE_UNAVAILABLE.into_response();
+    }
+    let fault = planned.take(&client, |fault| applies(fault) && !interrupts(fault));
     let unauthenticated = if is_publish {
         rule::PRODUCER_UNAUTHENTICATED
     } else {
@@ -196,7 +221,7 @@ async fn disturb(
             unauthenticated,
             ORDERED,
         )),
-        FaultKind::LoseAnswer | FaultKind::DeliverTwice => None,
+        FaultKind::LoseAnswer | FaultKind::InterruptPublish | FaultKind::DeliverTwice => None,
     });
     if let Some(refusal) = refusal {
         return storybus_api::refuse(&head.method, head.uri.path(), refusal.of_client(&client))
@@ -204,9 +229,13 @@ async fn disturb(
     }
     let response = next.run(Request::from_parts(head, body)).await;
     if fault.is_some() {
-        connection.close();
-        // The connection's task ends only when it next waits.
-        tokio::task::yield_now().await;
+        close(&connection).await;
     }
     response
+}
+
+async fn close(connection: &Client) {
+    connection.close();
+    // The connection's task ends only when it next waits.
+    tokio::task::yield_now().await;
 }

@@ -164,6 +164,10 @@ class Bus:
         """The bus carries out the next request, and closes the connection without an answer."""
         self._order("lose_answer", client, times=times, on=on)
 
+    def interrupt_publish(self, *, times: int = 1, client: Client | None = None) -> None:
+        """The bus records the next message, publishes nothing, and closes the connection."""
+        self._order("interrupt_publish", client, times=times)
+
     def refuse_publish(
         self,
         rule: str = "rate.exceeded",
@@ -204,13 +208,15 @@ def server(
     definitions: Mapping[str, Any] | str | os.PathLike[str] | None = None,
     *,
     sqs: bool = False,
+    in_flight_seconds: int | None = None,
     args: Sequence[str] = (),
     timeout: float = 60,
 ) -> Iterator[Bus]:
     """Runs an empty bus on a free port, and removes it afterwards.
 
     `definitions` is the path of a definitions file, or its content as a dictionary. Without it the
-    bus has one producer and one consumer. `args` are more flags of `storybus serve`.
+    bus has one producer and one consumer. `in_flight_seconds` shortens the 30 seconds after which
+    a retry takes over an interrupted publish. `args` are more flags of `storybus serve`.
     """
     with tempfile.TemporaryDirectory(prefix="storybus-") as name:
         folder = Path(name)
@@ -220,6 +226,8 @@ def server(
         command = [binary(), "serve", "--data", str(folder / "data"), *args]
         command += ["--demo"] if definitions is None else ["--definitions", os.fspath(definitions)]
         command += ["--sqs"] if sqs else []
+        if in_flight_seconds is not None:
+            command += ["--in-flight-seconds", str(in_flight_seconds)]
         env = _environment() | {"STORYBUS_ADDR": "127.0.0.1:0", "STORYBUS_ALLOW_FAULTS": "true"}
         with _started(command, env, folder / "data/credentials.json", folder / "log", timeout):
             yield Bus(folder)

@@ -15,7 +15,8 @@ _LOG_LINES = 100
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
-        "markers", "storybus(definitions, sqs, args, timeout): options of the fixture storybus_bus"
+        "markers",
+        "storybus(definitions, sqs, in_flight_seconds, args, timeout): options of storybus_bus",
     )
 
 
