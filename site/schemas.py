@@ -27,7 +27,7 @@ NAMES = {
     "Consumer": "ConsumerInfo",
     "HandoverMembers": "Handover",
     "LastAnswer": "PushAnswer",
-    "MessageTrace": "MessageWay",
+    "TracedMessage": "MessageWay",
     "RateMembers": "RateLimit",
 }
 # Each list with its member and the type of its entries.

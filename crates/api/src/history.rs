@@ -4,7 +4,9 @@ use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::time::{Millis, ceil_millis};
 use storybus_core::ops::history::{self, ActivityQuery, ConsumerWay, MessageWay, WayState, WayStop};
-use storybus_protocol::admin::{Activity, AuditEntry, ConsumerTrace, Delivery, DeliveryState, MessageTrace};
+use storybus_protocol::admin::{
+    Activity, AuditEntry, ConsumerTrace, Delivery, DeliveryState, MessageTrace, TracedMessage,
+};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
 use crate::answer::{Answer, json, list, raw};
@@ -84,13 +86,13 @@ pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome)
     list("activity", found.entries.into_iter().map(activity), found.next)
 }
 
-fn trace(way: MessageWay) -> MessageTrace {
+fn trace(way: MessageWay) -> TracedMessage {
     let archived = way.archived.is_some();
     let (attributes, about) = way.archived.map(|head| (head.attributes, head.about)).unzip();
     let (message_type, correlation_id) = attributes
         .map(|attributes| (attributes.message_type, attributes.correlation_id))
         .unzip();
-    MessageTrace {
+    let trace = MessageTrace {
         message_id: way.message_id,
         state: way.state,
         recorded_at: way.recorded_at,
@@ -101,7 +103,8 @@ fn trace(way: MessageWay) -> MessageTrace {
         story_id: about.and_then(|about| about.story_id),
         producer_id: way.producer,
         consumers: way.consumers.into_iter().map(consumer_trace).collect(),
-    }
+    };
+    TracedMessage::new(trace, way.is_interrupted)
 }
 
 pub(crate) fn consumer_trace(way: ConsumerWay) -> ConsumerTrace {

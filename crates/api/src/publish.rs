@@ -100,6 +100,7 @@ pub(crate) async fn state(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
     let status = bus.message_state(&caller, message_id).await?;
     outcome.message_id = Some(status.message_id.to_string());
     let mut state = MessageStatus::new(status.message_id, status.state, status.recorded_at);
+    state.interrupted = status.is_interrupted;
     state.published_at = status.published_at;
     json(StatusCode::OK, &state)
 }

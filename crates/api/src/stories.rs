@@ -15,12 +15,18 @@ use crate::extract::{Call, Outcome, Query, authorized, object, page};
 use crate::history::consumer_trace;
 use crate::members::refuse_all;
 
-fn titled(TitledStory { named, title }: TitledStory) -> Story {
+fn titled(
+    TitledStory {
+        named,
+        title,
+        is_takedown_interrupted,
+    }: TitledStory,
+) -> Story {
     Story {
         headline: title.headline,
         slug: title.slug,
         phase: title.phase,
-        ..story(named)
+        ..story(named, is_takedown_interrupted)
     }
 }
 
@@ -32,7 +38,7 @@ fn marked(found: MarkedStory) -> Story {
     }
 }
 
-fn story(named: NamedStory) -> Story {
+fn story(named: NamedStory, is_interrupted: bool) -> Story {
     let state = &named.story.state;
     Story {
         head: named.story.head,
@@ -47,7 +53,7 @@ fn story(named: NamedStory) -> Story {
         owner: state.owner().cloned(),
         reset: state.is_reset(),
         story_id: named.story_id,
-        marks: Vec::new(),
+        marks: Vec::from_iter(is_interrupted.then(|| StoryTrouble::Interrupted.name().to_owned())),
         refused_snapshot: None,
     }
 }
@@ -105,7 +111,7 @@ pub(crate) async fn story_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
         story: match found.story {
             Some(named) => TimelineStory::Known(Story {
                 story_id: Some(story_id),
-                ..story(named)
+                ..story(named, found.is_takedown_interrupted)
             }),
             None => TimelineStory::Named { story_id },
         },

@@ -135,6 +135,7 @@ pub(crate) async fn get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer
     let answer = value!({
         "headline": last["headline"].as_str(),
         "refused_snapshot": status.refused,
+        "interrupted_snapshot": status.interrupted.map(|head| head.message_id),
         "refusals": Vec::from_iter(refusals.into_iter().map(activity)),
         "open": open,
         "decisions": Vec::from_iter(status.decisions.iter().map(decision)),

@@ -189,6 +189,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("queue_control", grants::QUEUE_DELIVER),
             ("dead_letters", grants::DEAD_LETTERS_TAKE),
             ("stories", grants::STORY_ONE),
+            ("snapshots, after an interrupted publish", grants::SNAPSHOT_ONE),
             ("jobs", grants::JOBS_STEP),
             ("connections", grants::REGISTRY_LOOK),
             ("messages of its queue", grants::FED_BY_REDRIVES),

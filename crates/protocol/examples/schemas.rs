@@ -20,7 +20,7 @@ fn main() -> serde_json::Result<()> {
     // Each brings the types of its members.
     describe! {
         Tenant, TenantMembers, Limits, Ticket, Secret, IssuedSecret, AuditEntry<JsonObject>,
-        Producer, ProducerMembers, Issued<Producer>, Activity, RuleCounts, MessageTrace,
+        Producer, ProducerMembers, Issued<Producer>, Activity, RuleCounts, TracedMessage,
         Consumer, ConsumerMembers, Issued<Consumer>, Health, PushAttempt, PushSecret,
         Operator, OperatorMembers, Issued<Operator>,
         Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,

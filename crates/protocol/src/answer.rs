@@ -72,6 +72,9 @@ pub struct MessageStatus {
     /// When it was published.
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
     pub published_at: Option<Millis>,
+    /// Present if the state is `in_flight`, but the attempt has ended. The producer must send it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
 }
 
 impl MessageStatus {
@@ -83,6 +86,7 @@ impl MessageStatus {
             state,
             recorded_at,
             published_at: None,
+            interrupted: false,
         }
     }
 }

@@ -158,7 +158,11 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
             ]);
         }
     }
-    table.print(why_no_consumer(&trace))?;
+    if answered["interrupted"] == true {
+        table.print(INTERRUPTED)?;
+    } else {
+        table.print(why_no_consumer(&trace))?;
+    }
     if handed_over {
         output::note(HANDED_OVER);
     }
@@ -239,8 +243,14 @@ fn show_own(api: &Api, own: &OwnMessages, message_id: &str, json: bool) -> Resul
         ("state", Cell::value(&status.state)),
         ("recorded", Cell::time(status.recorded_at)),
         ("published", Cell::time(status.published_at)),
-    ])
+    ])?;
+    if status.interrupted {
+        output::note(INTERRUPTED);
+    }
+    Ok(())
 }
+
+const INTERRUPTED: &str = "the publish was interrupted, so consumers may lack this message. The producer must send it again, unless a newer snapshot has replaced it";
 
 /// What `delivered` says on AWS.
 const HANDED_OVER: &str = "handed over: the topic has passed it to the queue, and it is not a dead letter. SQS does not report whether it was received, or lost with a deleted queue";
@@ -248,7 +258,7 @@ const HANDED_OVER: &str = "handed over: the topic has passed it to the queue, an
 fn why_no_consumer(trace: &MessageTrace) -> &'static str {
     match (trace.archived, trace.state) {
         (false, MessageState::Superseded) => {
-            "delivered to no consumer: a newer snapshot superseded it before it was published"
+            "a newer snapshot superseded it, and the archive shows no delivery of it"
         }
         (false, _) => {
             "the archive does not have it: a new message is there within a minute, one of an erased story never"

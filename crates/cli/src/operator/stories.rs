@@ -2,14 +2,14 @@
 
 use clap::Subcommand;
 use storybus_core::ops::history::StoryTrouble;
-use storybus_protocol::admin::{Producer, TimelineStory};
+use storybus_protocol::admin::{Producer, Story, TimelineStory};
 use storybus_protocol::rule;
 
 use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
 use super::{story_actions, story_status};
 use crate::exit::Failure;
-use crate::output::{self, Cell, Fields, Table, Yes};
+use crate::output::{self, Cell, Fields, Table, Tone, Yes};
 
 #[derive(Debug, Subcommand)]
 pub enum StoriesVerb {
@@ -128,7 +128,7 @@ fn list(api: &Api, mark: Option<&str>, paging: &Paging, json: bool) -> Result<()
     for story in &all.entries {
         let mut row = vec![
             Cell::value(&story.story_id),
-            Cell::value(&story.story_type),
+            type_cell(story),
             Cell::value(&story.sequence_number),
             Cell::value(&story.updated_at),
             Cell::time(story.begun_at),
@@ -194,6 +194,19 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     Ok(())
 }
 
+fn type_cell(story: &Story) -> Cell {
+    let is_interrupted = story
+        .marks
+        .iter()
+        .any(|mark| mark == StoryTrouble::Interrupted.name());
+    match &story.story_type {
+        Some(story_type) if is_interrupted => {
+            Cell::new(format!("{story_type} (interrupted)")).toned(Tone::Bad)
+        }
+        story_type => Cell::value(story_type),
+    }
+}
+
 fn fields(story_id: &str, story: &TimelineStory) -> Fields {
     let story = match story {
         TimelineStory::Known(story) => Some(story),
@@ -201,7 +214,10 @@ fn fields(story_id: &str, story: &TimelineStory) -> Fields {
     };
     vec![
         ("story", Cell::new(story_id)),
-        ("type", Cell::value(&story.map(|story| &story.story_type))),
+        (
+            "type",
+            story.map_or_else(|| Cell::value(&None::<&str>), type_cell),
+        ),
         (
             "sequence",
             Cell::value(&story.map(|story| &story.sequence_number)),

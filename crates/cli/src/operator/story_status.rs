@@ -8,6 +8,12 @@ use crate::output::{self, Cell, Fields, Table, Tone};
 
 pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
     let mut fields = vec![("headline", Cell::value(&status.headline))];
+    if let Some(message) = status.interrupted_snapshot {
+        let text = format!(
+            "the publish of its last snapshot was interrupted, so consumers may lack it. The producer must send {message} again, or a snapshot with a higher number"
+        );
+        fields.push(("warning", Cell::new(text).toned(Tone::Bad)));
+    }
     if let Some(refused) = &status.refused_snapshot {
         let id = refused.producer_id.as_str();
         let (what, effect) = match refused.ending_in_words() {

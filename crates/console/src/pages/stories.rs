@@ -61,13 +61,23 @@ impl Row {
         }
     }
 
-    fn begun(v: &Visit, TitledStory { named, title }: TitledStory) -> Self {
+    fn begun(
+        v: &Visit,
+        TitledStory {
+            named,
+            title,
+            is_takedown_interrupted,
+        }: TitledStory,
+    ) -> Self {
         let (row, state) = (
             Self::new(v, named.story_id.as_deref(), named.story.head, title),
             &named.story.state,
         );
         Self {
-            state: row.state.or(state.story_type().map(str::to_owned)),
+            state: row
+                .state
+                .or(state.story_type().map(str::to_owned))
+                .filter(|_| !is_takedown_interrupted),
             number: state.sequence_number().unwrap_or_default().to_owned(),
             at: named.begun_at,
             ..row
@@ -192,6 +202,7 @@ fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {
     match trouble {
         StoryTrouble::Refused => ("Snapshot refused", "bad"),
         StoryTrouble::KillRefused => ("Kill refused", "bad"),
+        StoryTrouble::Interrupted => ("Publish interrupted", "bad"),
         StoryTrouble::OpenGate => ("Open gate", "warn"),
         StoryTrouble::Hold => ("Hold", "bad"),
         StoryTrouble::Suppressed => ("Suppressed", "bad"),

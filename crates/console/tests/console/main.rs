@@ -9,6 +9,7 @@ mod erasure;
 mod find;
 mod flow;
 mod forms;
+mod interrupted;
 mod one_message;
 mod pages;
 mod provider;

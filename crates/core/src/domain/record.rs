@@ -108,6 +108,12 @@ impl Record {
     pub fn in_flight(&self, now: Millis, window: Duration) -> bool {
         self.state == RecordState::Recorded && now < self.recorded_at.plus(window)
     }
+
+    /// Whether its attempt has ended without marking it as published.
+    #[must_use]
+    pub fn is_left_over(&self, now: Millis, window: Duration) -> bool {
+        self.state == RecordState::Recorded && !self.in_flight(now, window)
+    }
 }
 
 /// A story as its last accepted snapshot left it.

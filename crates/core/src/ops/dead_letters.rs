@@ -152,9 +152,10 @@ impl Bus {
             About::of_message(&letter.body, attributes).story
         };
         let stories: Vec<_> = letters.iter().map(story).collect();
-        let heads = self
-            .story_heads(workspace, stories.iter().flatten().copied().collect())
-            .await?;
+        let snapshots =
+            (stories.iter().zip(letters)).filter_map(|(story, it)| Some(((*story)?, it.message_id)));
+        let snapshots = Vec::from_iter(snapshots);
+        let heads = self.newest_published_of(workspace, &snapshots).await?;
         let is_outdated = |(letter, story): (&DeadLetter, Option<[u8; 16]>)| {
             story
                 .and_then(|story| heads.get(&story))

@@ -17,6 +17,8 @@ pub struct MessageStatus {
     pub message_id: MessageId,
     /// Its state.
     pub state: MessageState,
+    /// Whether it is not known to be published, and its attempt has ended.
+    pub is_interrupted: bool,
     /// When it was recorded, or last claimed.
     pub recorded_at: Millis,
     /// When it was published.
@@ -61,6 +63,7 @@ impl Bus {
         Ok(MessageStatus {
             message_id,
             state,
+            is_interrupted: record.is_left_over(self.ports.clock.now(), self.settings.window),
             recorded_at: record.recorded_at,
             published_at: record.published_at,
         })

@@ -6,6 +6,7 @@ pub mod dead_letters;
 mod free_story;
 pub mod health;
 pub mod history;
+pub mod interruption;
 pub mod jobs;
 pub mod message_state;
 pub mod publish;

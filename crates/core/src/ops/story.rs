@@ -24,7 +24,7 @@ use crate::ports::audit::AuditEntry;
 use crate::ports::ledger::Written;
 use crate::ports::stories::NamedStory;
 
-const READS_AT_ONCE: usize = 50;
+pub(super) const READS_AT_ONCE: usize = 50;
 
 /// `404 story.not_found`.
 pub(crate) fn story_not_found() -> Refusal {
@@ -113,7 +113,7 @@ impl Bus {
         Ok(found.filter(|named| !named.story.state.is_erased()))
     }
 
-    /// The last accepted snapshot of each of these stories that the ledger has.
+    /// The last recorded snapshot of each of these stories that the ledger has. It may not be published.
     pub(crate) async fn story_heads(
         &self,
         workspace: &WorkspaceId,

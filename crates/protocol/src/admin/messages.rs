@@ -157,3 +157,24 @@ impl StandIn for MessageState {
 impl StandIn for DeliveryState {
     const FOR_UNKNOWN: Self = Self::Delivered;
 }
+
+/// Where a message is, for each consumer, and whether its publish was interrupted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct TracedMessage {
+    /// The members that every release has.
+    #[serde(flatten)]
+    pub trace: MessageTrace,
+    /// Present if the state is `in_flight`, but the attempt has ended. The producer must send it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
+}
+
+impl TracedMessage {
+    /// The answer with this trace.
+    #[must_use]
+    pub fn new(trace: MessageTrace, interrupted: bool) -> Self {
+        Self { trace, interrupted }
+    }
+}

@@ -50,7 +50,8 @@ pub struct Story {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reset: bool,
     /// In a list that is filtered by a mark: all its marks. `not_checked` means that the time was too
-    /// short to find out, so it may lack the wanted one.
+    /// short to find out, so it may lack the wanted one. Elsewhere only `interrupted`, for a kill or a
+    /// spike that is not known to be published.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marks: Vec<String>,
     /// In such a list: the refusal that marks it.

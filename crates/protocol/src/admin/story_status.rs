@@ -19,6 +19,10 @@ pub struct StoryStatus {
     /// stays until the story ends, or until its producer's next snapshot is accepted. Deleting the
     /// producer ends it too, and so does a reset of a story that the producer does not own.
     pub refused_snapshot: Option<RefusedSnapshot>,
+    /// The message of its last snapshot, if that publish was interrupted: it is recorded, but not known
+    /// to be published.
+    #[serde(default)]
+    pub interrupted_snapshot: Option<MessageId>,
     /// Its last five refused messages, the newest first.
     pub refusals: Vec<Activity>,
     /// Up to 50 warnings and links, holds first, then the open gates and flags of its last snapshot.

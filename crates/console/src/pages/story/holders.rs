@@ -66,6 +66,9 @@ impl HolderGroup {
                     "warn",
                     "The kill was purged or deleted, or is too old or too new to trace. A replay of the latest delivers it again.",
                 ),
+                SnapshotStatus::Unknown if group[0].is_interrupted() => {
+                    ("Not known", "warn", "The publish of the last snapshot was interrupted.")
+                }
                 SnapshotStatus::Unknown => (
                     "Not known",
                     "plain",

@@ -19,6 +19,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory, StoryStatus};
 use storybus_protocol::admin::RefusedSnapshot;
+use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use self::changes::Changes;
@@ -72,6 +73,8 @@ struct Story<'a> {
     last: Option<&'a Head>,
     present: Option<Present>,
     refused_snapshot: Option<&'a RefusedSnapshot>,
+    /// The last snapshot, if its publish was interrupted. Only the first page has it.
+    interrupted: Option<MessageId>,
     /// Of the newest messages. Only the first page has it.
     reach: Option<Reach<'a>>,
     holders: SnapshotHolders<'a>,
@@ -248,6 +251,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             last: last.as_ref().map(|last| &last.head),
             present,
             refused_snapshot: status.refused.as_ref(),
+            interrupted: status.interrupted.map(|head| head.message_id),
             reach,
             holders: SnapshotHolders::new(v, status.consumers, history.is_erased),
             names,

@@ -17,6 +17,7 @@ use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
+use crate::ops::interruption::InterruptedHead;
 use crate::ops::refused_by_store;
 use crate::ports::stories::NamedStory;
 
@@ -63,11 +64,27 @@ impl HeldSnapshot {
     #[must_use]
     pub fn reason(&self) -> Option<&'static str> {
         match self.last_outcome? {
+            SnapshotOutcome::Interrupted => Some("the publish of the last snapshot was interrupted"),
             SnapshotOutcome::NotRouted => self.not_routed.map(NotRoutedBecause::words),
             SnapshotOutcome::Unknown => Some("the last snapshot was purged or deleted, or cannot be traced"),
             SnapshotOutcome::DeadLetter => Some("the last snapshot is a dead letter"),
             SnapshotOutcome::Pending => Some("the last snapshot waits in its queue"),
             SnapshotOutcome::Queued | SnapshotOutcome::Acknowledged => None,
+        }
+    }
+
+    /// Whether its status is unknown because the publish of the last snapshot was interrupted.
+    #[must_use]
+    pub fn is_interrupted(&self) -> bool {
+        self.last_outcome == Some(SnapshotOutcome::Interrupted)
+    }
+
+    /// A consumer that has the snapshot before an interrupted one is not known to be current.
+    fn note_interruption(&mut self) {
+        use SnapshotStatus::{Current, Queued, Unknown};
+        if matches!(self.status, Current | Queued | Unknown) {
+            self.status = Unknown;
+            self.last_outcome = Some(SnapshotOutcome::Interrupted);
         }
     }
 
@@ -81,6 +98,7 @@ impl HeldSnapshot {
 /// What became of one snapshot at one consumer. Of several deliveries, the greatest counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SnapshotOutcome {
+    Interrupted,
     NotRouted,
     Unknown,
     Queued,
@@ -188,10 +206,14 @@ impl Bus {
         key: &StoryKey,
         story: &NamedStory,
         index: &StoryIndex,
+        interrupted: Option<&InterruptedHead>,
     ) -> Result<Vec<HeldSnapshot>, Refusal> {
         let refused = |e| refused_by_store("held_snapshots", &e);
         let audience = self.audience(key.workspace.clone()).await?;
-        let mut snapshots = Vec::from_iter(self.message_find(&key.workspace, story.story.head).await?);
+        let last = interrupted
+            .and_then(|it| it.last_published)
+            .unwrap_or(story.story.head);
+        let mut snapshots = Vec::from_iter(self.message_find(&key.workspace, last).await?);
         let (mut outcomes, mut jobs) = (
             self.snapshot_outcomes(&audience, &snapshots, &[]).await?,
             Vec::new(),
@@ -204,7 +226,7 @@ impl Bus {
                 .snapshots
                 .iter()
                 .rev()
-                .skip_while(|(_, id)| *id != story.story.head)
+                .skip_while(|(_, id)| *id != last)
                 .skip(1);
             let reads: Vec<_> = earlier
                 .map(|(position, _)| self.ports.archive.get(&key.workspace, position))
@@ -244,6 +266,9 @@ impl Bus {
                 .is_some_and(|(kill, _)| client.created_at <= kill.published_at);
             if gets_no_kill && existed_then && may_have_events(client, key, &jobs) {
                 held.status = SnapshotStatus::TellByHand;
+            }
+            if interrupted.is_some() {
+                held.note_interruption();
             }
             held
         });
@@ -315,7 +340,10 @@ impl Bus {
                         .find(|outcome| *outcome >= SnapshotOutcome::Queued)
                         .unwrap_or(live)
                 }
-                SnapshotOutcome::Queued | SnapshotOutcome::Pending | SnapshotOutcome::Acknowledged => live,
+                SnapshotOutcome::Interrupted
+                | SnapshotOutcome::Queued
+                | SnapshotOutcome::Pending
+                | SnapshotOutcome::Acknowledged => live,
             }
         });
         Ok(outcomes.collect())

@@ -26,6 +26,8 @@ pub struct StoryTimeline {
     pub story: Option<NamedStory>,
     /// Everything with its `story_id`, or with its first correlation id, as far back as the archive goes.
     pub messages: TimelinePage,
+    /// As in [`TitledStory`].
+    pub is_takedown_interrupted: bool,
 }
 
 /// Messages, oldest first.
@@ -38,6 +40,8 @@ pub struct TitledStory {
     pub named: NamedStory,
     /// Its title.
     pub title: Title,
+    /// Whether its last snapshot kills or spikes it, and the publish of that was interrupted.
+    pub is_takedown_interrupted: bool,
 }
 
 impl TitledStory {
@@ -131,7 +135,31 @@ impl Bus {
         if detail == StoryDetail::Metadata {
             (title.headline, title.slug) = (None, None);
         }
-        Ok(TitledStory { named, title })
+        Ok(TitledStory {
+            is_takedown_interrupted: self.is_takedown_interrupted(workspace, &named).await?,
+            named,
+            title,
+        })
+    }
+
+    /// A list checks only the few stories that it would show as taken down, since each check is a read.
+    async fn is_takedown_interrupted(
+        &self,
+        workspace: &WorkspaceId,
+        named: &NamedStory,
+    ) -> Result<bool, Refusal> {
+        let (Some("KILLED" | "SPIKED"), Some(story_id)) = (named.story.state.story_type(), &named.story_id)
+        else {
+            return Ok(false);
+        };
+        let key = StoryKey {
+            workspace: workspace.clone(),
+            digest: story_digest(story_id),
+        };
+        let interrupted = self.interrupted_head(&key, named.story.head).await;
+        Ok(interrupted
+            .map_err(|e| refused_by_store("story_list", &e))?
+            .is_some())
     }
 
     /// Up to `limit` stories of a workspace, the one begun last first, behind the place `after`.
@@ -185,7 +213,9 @@ impl Bus {
             digest: story_digest(story_id),
         };
         let mut story = self.story_find(&key).await?;
+        let mut is_takedown_interrupted = false;
         if let Some(named) = &mut story {
+            is_takedown_interrupted = self.is_takedown_interrupted(&key.workspace, named).await?;
             named.story.state.take_title();
         }
         let correlation = story
@@ -202,7 +232,11 @@ impl Bus {
             return Err(story_not_found());
         }
         let messages = Page::of(heads, limit, |head| head.position.0.clone());
-        Ok(StoryTimeline { story, messages })
+        Ok(StoryTimeline {
+            story,
+            messages,
+            is_takedown_interrupted,
+        })
     }
 }
 

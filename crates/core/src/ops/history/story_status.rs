@@ -18,6 +18,7 @@ use crate::domain::message::About;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
+use crate::ops::interruption::InterruptedHead;
 use crate::ops::refused_by_store;
 use crate::ops::story::story_key;
 use crate::ports::archive::HeadQuery;
@@ -65,6 +66,8 @@ pub struct StoryStatus {
     pub is_erased: bool,
     /// The refusal that marks it.
     pub refused: Option<RefusedSnapshot>,
+    /// Its last snapshot, if the publish of that was interrupted.
+    pub interrupted: Option<InterruptedHead>,
     /// Empty if the story has no snapshot.
     pub consumers: Vec<HeldSnapshot>,
     /// Holds first, then the newest. Not for viewers.
@@ -87,6 +90,8 @@ pub enum StoryTrouble {
     Refused,
     /// Its kill was refused, or another snapshot that would have ended it, and it is still live.
     KillRefused,
+    /// The publish of its last snapshot was interrupted.
+    Interrupted,
     /// It has a skill's hold or a blocked link that no decision has cleared. Not for viewers.
     Hold,
     /// The last decision about an asset, a link or a telling suppresses it. Not for viewers.
@@ -106,9 +111,10 @@ pub enum StoryTrouble {
 
 impl StoryTrouble {
     /// Those that a list can be filtered by.
-    pub const FILTERS: [Self; 8] = [
+    pub const FILTERS: [Self; 9] = [
         Self::KillRefused,
         Self::Refused,
+        Self::Interrupted,
         Self::Hold,
         Self::Suppressed,
         Self::Withheld,
@@ -123,6 +129,7 @@ impl StoryTrouble {
         match self {
             Self::Refused => "refused",
             Self::KillRefused => "kill_refused",
+            Self::Interrupted => "interrupted",
             Self::Hold => "hold",
             Self::Suppressed => "suppressed",
             Self::Withheld => "withheld",
@@ -197,7 +204,13 @@ impl Bus {
         };
         if let Some(story) = &story {
             status.is_erased = story.story.state.is_erased();
-            status.consumers = self.held_snapshots(&key, story, &index).await?;
+            status.interrupted = self
+                .interrupted_head(&key, story.story.head)
+                .await
+                .map_err(refused)?;
+            status.consumers = self
+                .held_snapshots(&key, story, &index, status.interrupted.as_ref())
+                .await?;
         }
         if detail == StoryDetail::Metadata {
             return Ok(status);
@@ -365,11 +378,21 @@ impl Bus {
                     && matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight);
             }
         }
+        let mut interrupted = None;
+        if index
+            .snapshots
+            .last()
+            .is_none_or(|(_, id)| *id != story.story.head)
+        {
+            let checked = self.interrupted_head(&key, story.story.head).await;
+            interrupted = checked.map_err(|e| refused_by_store("story_troubles", &e))?;
+        }
         let may_read = search.detail == StoryDetail::Content;
         let is_held = index.open.values().any(|entry| entry.uncleared.is_some());
         let restrictions = index.decisions.values().filter_map(|entry| entry.restriction);
         let restriction = restrictions.max().filter(|_| may_read);
         let troubles = [
+            (interrupted.is_some(), StoryTrouble::Interrupted),
             (may_read && is_held, StoryTrouble::Hold),
             (
                 restriction == Some(EditorialRestriction::Suppressed),

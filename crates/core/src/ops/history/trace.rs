@@ -39,6 +39,8 @@ pub struct MessageTrace {
     pub message_id: MessageId,
     /// What became of its publication.
     pub state: MessageState,
+    /// Whether it is not known to be published, and its attempt has ended.
+    pub is_interrupted: bool,
     /// When it was recorded, or claimed last; the record is kept for 7 days.
     pub recorded_at: Option<Millis>,
     /// When it was published.
@@ -212,6 +214,10 @@ impl Bus {
         Ok(MessageTrace {
             message_id,
             state: state(record.as_ref(), head.as_ref()),
+            is_interrupted: head.is_none()
+                && record
+                    .as_ref()
+                    .is_some_and(|r| r.is_left_over(now, self.settings.window)),
             recorded_at: record.as_ref().map(|r| r.recorded_at),
             published_at: published_at.or(record.and_then(|r| r.published_at)),
             consumers,

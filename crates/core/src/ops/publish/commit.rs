@@ -94,7 +94,9 @@ impl Bus {
             let mut give_up = patience;
             let in_the_way = match decide(message, &reading, now, self.settings.window) {
                 Step::Duplicate => return Ok(duplicate(message, self.first_epoch(message, &reading).await)),
-                Step::Refuse(refusal) => return Err(self.explain_expiry(message, &reading, refusal).await),
+                Step::Refuse(refusal) => {
+                    return Err(self.explain_unreadable_head(message, &reading, refusal).await);
+                }
                 Step::InFlight(until) => {
                     // An attempt past its publish limit does nothing more: waiting for it is pointless.
                     let limit = until
@@ -221,7 +223,9 @@ impl Bus {
         let (reading, now) = self.read(message).await?;
         let tolerated = match decide(message, &reading, now, self.settings.window) {
             Step::Duplicate => return Ok(duplicate(message, None)),
-            Step::Refuse(refusal) => return Err(self.explain_expiry(message, &reading, refusal).await),
+            Step::Refuse(refusal) => {
+                return Err(self.explain_unreadable_head(message, &reading, refusal).await);
+            }
             Step::InFlight(until) => return Err(in_flight(self.ports.clock.now(), until)),
             Step::Contended => return Err(contention()),
             Step::Supersede { .. } => return Err(superseded()),

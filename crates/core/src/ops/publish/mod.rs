@@ -10,11 +10,11 @@ mod batch;
 mod check;
 mod commit;
 mod decide;
-mod expired;
 mod kill;
 mod late_retry;
 mod offline;
 mod refused;
+mod unreadable_head;
 
 use storybus_json::Value;
 use storybus_protocol::answer::{Accepted, Duplicate};

@@ -136,10 +136,14 @@ impl Principal {
         };
         let workspace = self.bus.tenant_get(tenant).await?.id;
         let key = StoryKey { workspace, digest };
-        let newest = self.bus.story_stored(&key).await?.map(|named| named.story.head);
-        let Some(newest) = newest.filter(|newest| *newest != trace.message_id) else {
+        let Some(named) = self.bus.story_stored(&key).await? else {
             return Ok(None);
         };
+        let newest = self.bus.newest_published(&key, named.story.head).await;
+        let newest = newest.map_err(|error| refused_by_store("newer_snapshot", &error))?;
+        if newest == trace.message_id {
+            return Ok(None);
+        }
         let found = self.bus.ports.archive.find(&key.workspace, newest).await;
         let found = found.map_err(|error| refused_by_store("newer_snapshot", &error))?;
         Ok(Some((newest, !found.is_empty())))

@@ -1,0 +1,170 @@
+//! What the bus says of a publish that ended after its record, and whose producer has given up.
+
+use serde_json::{Value, json};
+use storybus_api::Api;
+use storybus_testkit::faulty::FaultSwitch;
+
+use crate::world::{Room, World};
+
+const DAY: u64 = 86_400;
+
+fn kill(world: &World, room: &Room) -> Value {
+    let mut kill = world.snapshot(room, "second");
+    kill["payload"]["story_type"] = json!("KILLED");
+    kill
+}
+
+/// Leaves the message recorded, and not marked as published.
+fn publish_with(fault: FaultSwitch, world: &mut World, room: &Room, message: &Value) {
+    let faulty = world.api.bus().with_ports(|ports| fault.apply(ports, || ()));
+    let sound = std::mem::replace(&mut world.api, Api::new(faulty));
+    let answer = world.publish(room, message.clone());
+    assert_eq!(answer["violations"][0]["rule"], "bus.publish_failed");
+    world.api = sound;
+}
+
+fn id(message: &Value) -> &str {
+    message["message_id"].as_str().unwrap()
+}
+
+/// For each view of the story, whether it reports an interruption.
+fn story_warnings(world: &World, room: &Room) -> [bool; 7] {
+    let cookie = world.sign_in(&world.admin);
+    let get = |path: &str| world.manage("GET", &format!("tenants/{}/{path}", room.id), json!({}));
+    [
+        world.get(&cookie, "story?id=desk").text().contains("interrupted"),
+        world
+            .get(&cookie, "stories")
+            .text_of_list()
+            .contains("interrupted"),
+        world
+            .get(&cookie, "stories?order=begun")
+            .text_of_list()
+            .contains("interrupted"),
+        get("story-status?story_id=desk")["interrupted_snapshot"].is_string(),
+        get("stories")["stories"][0]["marks"][0] == "interrupted",
+        get("stories/desk").to_string().contains("interrupted"),
+        get("stories?mark=interrupted")["stories"][0].is_object(),
+    ]
+}
+
+/// The same for the message's page, its trace, and its state for the producer.
+fn message_warnings(world: &World, room: &Room, message: &Value) -> [bool; 3] {
+    let page = world.get(
+        &world.sign_in(&world.admin),
+        &format!("message?id={}", id(message)),
+    );
+    let path = format!("tenants/{}/messages/{}", room.id, id(message));
+    [
+        page.text().contains("interrupted"),
+        world.manage("GET", &path, json!({}))["interrupted"] == true,
+        world.call(&room.producer, "GET", &path, json!({}))["interrupted"] == true,
+    ]
+}
+
+/// The refusal of the same snapshot under a new id.
+fn refusal_of_rebuilt(world: &World, room: &Room, message: &Value) -> String {
+    let mut rebuilt = world.snapshot(room, "");
+    rebuilt["payload"] = message["payload"].clone();
+    let answer = world.publish(room, rebuilt);
+    answer["violations"][0]["message"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn every_view_warns_from_the_end_of_the_window_until_the_retry() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    world.publish(&room, world.snapshot(&room, "first"));
+    world.settle_all(&room, &room.consumer, None);
+    let kill = kill(&world, &room);
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &kill);
+    assert_eq!(story_warnings(&world, &room), [false; 7]);
+    assert_eq!(message_warnings(&world, &room, &kill), [false; 3]);
+
+    world.wait(30);
+    assert_eq!(story_warnings(&world, &room), [true; 7]);
+    assert_eq!(message_warnings(&world, &room, &kill), [true; 3]);
+    let page = world.get(&world.sign_in(&world.admin), "story?id=desk");
+    page.says("Not known: desk. The publish of the last snapshot was interrupted.");
+    assert!(!page.text().contains("Killed"));
+
+    assert_eq!(world.publish(&room, kill.clone())["accepted"], true);
+    assert_eq!(message_warnings(&world, &room, &kill), [false; 3]);
+    for days in [0, 8, 40] {
+        world.wait(days * DAY);
+        assert_eq!(story_warnings(&world, &room), [false; 7], "{days}");
+        assert!(!refusal_of_rebuilt(&world, &room, &kill).contains("interrupted"));
+    }
+}
+
+#[test]
+fn the_warning_outlives_the_record_and_a_higher_number_ends_it() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    world.publish(&room, world.snapshot(&room, "first"));
+    let interrupted = kill(&world, &room);
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &interrupted);
+    let refused_kills = || {
+        let path = format!("tenants/{}/stories?mark=kill_refused", room.id);
+        world.manage("GET", &path, json!({}))["stories"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    for seconds in [30, 8 * DAY] {
+        world.wait(seconds);
+        assert_eq!(story_warnings(&world, &room), [true; 7]);
+        assert!(refusal_of_rebuilt(&world, &room, &interrupted).contains("was interrupted"));
+        assert_eq!(refused_kills(), 1, "{seconds}");
+    }
+    world.wait(1);
+    assert_eq!(world.publish(&room, kill(&world, &room))["accepted"], true);
+    assert_eq!(story_warnings(&world, &room)[1..], [false; 6]);
+    assert_eq!(refused_kills(), 0);
+}
+
+#[test]
+fn a_snapshot_that_went_out_before_the_interruption_raises_no_warning() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    world.publish(&room, world.snapshot(&room, "first"));
+    let kill = kill(&world, &room);
+    publish_with(FaultSwitch::PublishAnswerLost, &mut world, &room, &kill);
+    world.wait(30);
+    assert_eq!(story_warnings(&world, &room), [false; 7]);
+    assert!(!refusal_of_rebuilt(&world, &room, &kill).contains("interrupted"));
+}
+
+#[test]
+fn an_interrupted_first_snapshot_is_reported() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    let first = world.snapshot(&room, "first");
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &first);
+    world.wait(30);
+    let page = world.get(&world.sign_in(&world.admin), "story?id=desk");
+    page.says("The bus has recorded snapshot 1, but cannot confirm");
+    assert!(refusal_of_rebuilt(&world, &room, &first).contains("was interrupted"));
+}
+
+#[test]
+fn an_interrupted_snapshot_does_not_outdate_the_last_published_one() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    world.dead_letter(&room, "outdated", "no");
+    let newest = world.dead_letter(&room, "newest", "no");
+    let kill = kill(&world, &room);
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &kill);
+    world.wait(30);
+    let resend = world.get(
+        &world.sign_in(&world.admin),
+        &format!("{}&m={newest}", room.page("resend")),
+    );
+    assert!(!resend.says("Resend to desk").text().contains("outdated"));
+
+    let path = format!("tenants/{}/consumers/{}/redrives", room.id, room.consumer.id);
+    world.manage("POST", &path, json!({"skip_outdated": true}));
+    world.finish_jobs();
+    let redriven = world.settle_all(&room, &room.consumer, None);
+    assert_eq!(Vec::from_iter(redriven.iter().map(id)), [newest]);
+}
