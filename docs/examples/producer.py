@@ -1,4 +1,4 @@
-import base64, json, os, sys, time, urllib.request as web
+import base64, json, os, random, sys, time, urllib.request as web
 from http.client import HTTPException
 
 URL = os.environ["STORYBUS_URL"].rstrip("/") + "/"  # such as http://127.0.0.1:8787/v1/
@@ -42,7 +42,7 @@ def publish(message):                             # the same bytes, until the bu
             return status, text
         wait = int(after) if after.isdigit() else pause
         print(f"again in {wait} s:", status, text, file=sys.stderr)
-        time.sleep(wait)
+        time.sleep(wait * random.uniform(1, 1.2))
         pause = min(2 * pause, 30)
 
 refused = False

@@ -1,4 +1,7 @@
 //! Publishes messages, and answers every path that no other function has.
+//!
+//! In `crates/core/src/ops/publish`, `decide.rs` chooses each step, and `commit.rs` takes it. The
+//! conditional write to DynamoDB is in `crates/aws/src/ports/ledger/record.rs`.
 
 use std::process::ExitCode;
 
