@@ -106,10 +106,12 @@ last-word SEEDS="100" SEEDS_ON_AWS="5": (ci "program")
 power-cuts CUTS="20": (ci "program")
     POWER_CUTS={{ CUTS }} PROGRAM=target/quick/storybus python3 tests/machine/test_machine.py -k power
 
-# The operating guide under systemd in a virtual machine, with the upgrade from RELEASED, a package of an earlier version; as root
+# The guides under systemd and Docker in virtual machines, with the upgrade from RELEASED, a package of an earlier version; as root
 guest RELEASED: (ci "program")
     rm -rf target/guest-package && packaging/build target/quick/storybus deb --out target/guest-package
-    tests/machine/guest target/guest-package/*.deb {{ RELEASED }}
+    cargo rustc --profile quick -p storybus-cli --no-default-features --bin storybus -- -C target-feature=+crt-static
+    packaging/build target/quick/storybus image --out target/guest-package
+    tests/machine/guest target/guest-package/*.deb {{ RELEASED }} --image target/guest-package/*-image-*.tar
 
 # Each client library sends 2,000 messages through a faulty proxy, and each loop runs 2,000 seeds
 libraries: (ci "program")

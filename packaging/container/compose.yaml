@@ -1,4 +1,5 @@
 # A bus for development, with the clients of bus.toml: docker compose up --wait
+# This machine reaches it at http://127.0.0.1:8787, and other services at http://storybus:8787.
 name: storybus
 
 services:
@@ -9,7 +10,6 @@ services:
       - 127.0.0.1:8787:8787
     environment:
       STORYBUS_DEFINITIONS: /etc/storybus.toml
-      STORYBUS_PUBLIC_URL: http://127.0.0.1:8787
     volumes:
       - data:/data
       - ./bus.toml:/etc/storybus.toml:ro

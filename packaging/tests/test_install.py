@@ -161,8 +161,8 @@ def test_image_and_compose_file(packages, tmp_path):
         (manifest,) = json.load(image.extractfile("manifest.json"))
         config = json.load(image.extractfile(manifest["Config"]))["config"]
         for layer in manifest["Layers"]:
-            with tarfile.open(fileobj=image.extractfile(layer)) as content:
-                content.extractall(tmp_path, numeric_owner=True, filter="tar")
+            unpack = ["tar", "--extract", "--numeric-owner", "--directory", tmp_path]
+            subprocess.run(unpack, input=image.extractfile(layer).read(), check=True)
     user, group = map(int, config["User"].split(":"))
     assert user and group and not (tmp_path / "lib").exists()
     # Every container engine provides these devices.
@@ -190,11 +190,12 @@ def test_image_and_compose_file(packages, tmp_path):
     assert [wanted["image"]] == manifest["RepoTags"]
     (mount,) = [volume for volume in wanted["volumes"] if volume["type"] == "bind"]
     shutil.copy(mount["source"], f"{tmp_path}{mount['target']}")
-    env |= wanted["environment"] | {"STORYBUS_PUBLIC_URL": ""}
+    env |= wanted["environment"]
     with running(program, *config["Cmd"], **inside):
         wait_for_bus(program, **inside)
         url = json.loads((tmp_path / "data/storybus-data/credentials.json").read_text())["base_url"]
-        assert "healthy" in run(*config["Healthcheck"]["Test"][1:-1], url, **inside)
+        env["STORYBUS_ADDR"] = url.split("/")[2].removeprefix("127.0.0.1")
+        assert "healthy" in run(*config["Healthcheck"]["Test"][1:], **inside)
         assert "rundown" in run("storybus", "status", **inside)
         manifest = (ROOT / "packaging/container/statefulset.yaml").read_text()
         (probe,) = re.findall(r"httpGet: {path: ([^,]+),", manifest)

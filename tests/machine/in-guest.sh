@@ -79,6 +79,8 @@ second_boot() {
   sudo storybus repair "$(find /backup -maxdepth 1 -name 'replaced-*' | head -n 1)" /var/lib/storybus
   sudo storybus serve --data /var/lib/storybus --new-operator >/dev/null &
   wait_for_bus --url http://127.0.0.1:8787
+  # The restore script must leave the files of this bus alone.
+  if bash restore.sh; then false; fi
   sudo sh -c 'kill "$(cat /var/lib/storybus/lock)"'
   wait
   [ -z "$(sudo find /var/lib/storybus -user root)" ]

@@ -150,6 +150,15 @@ class MachineTest(unittest.TestCase):
         self.assertEqual(owners("data") | owners("restored") | owners("repaired"), {NOBODY})
         self.assertEqual(owners("backup"), {0})
 
+        for volume, user in [("volume", NOBODY), ("other", NOBODY - 1)]:
+            (self.folder / volume).mkdir()
+            os.chown(self.folder / volume, user, user)
+        for verb in ["restore", "repair"]:
+            self.assertNotIn("chown", self.program.run(verb, "backup", f"volume/{verb}"))
+            self.assertEqual(owners(f"volume/{verb}"), {NOBODY})
+            said = self.program.run(verb, "data", f"other/{verb}")
+            self.assertIn(f"chown -R {NOBODY - 1}:{NOBODY - 1} other/{verb}", said)
+
         (secret := self.folder / "secret").touch()
         (self.folder / "data/bus.db-link").symlink_to(secret)
         (self.folder / "data/bus.db-hard").hardlink_to(secret)

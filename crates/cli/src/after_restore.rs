@@ -23,9 +23,12 @@ impl ProducerAccess {
         Self {
             keep_out: format!(
                 "Start the bus where no producer finds it, and give your commands --url http://{HIDDEN_ADDRESS} with your --credentials-file\n   \
-                 {serve} --addr {HIDDEN_ADDRESS} --no-push"
+                 {serve} --addr {HIDDEN_ADDRESS} --no-push\n   \
+                 Add your usual --definitions, if any. Leave out the flags and variables for TLS, or use https:// in --url. A container needs --network none."
             ),
-            let_in: format!("Stop that bus, and start it as usual: {serve}"),
+            let_in:
+                "Stop that bus. Start the service or the container as usual, so that it has all its settings."
+                    .to_owned(),
         }
     }
 

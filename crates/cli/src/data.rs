@@ -8,6 +8,7 @@ mod repair;
 mod restore;
 
 use std::io::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -79,6 +80,23 @@ fn copied(
         "{to} is complete, but it has damage in {count} of its messages or blocks, such as: {first}. They are never delivered. `storybus check {to}` names them; keep an earlier backup too"
     );
     Err(Failure::new(exit::FAILED, error))
+}
+
+/// A line of advice if a new data directory is in the directory of another user, who cannot open it.
+fn owner_advice(data: &Path) -> String {
+    let (Ok(own), Ok(parent)) = (data.metadata(), data.join("..").metadata()) else {
+        return String::new();
+    };
+    if parent.uid() == 0 || parent.uid() == own.uid() {
+        return String::new();
+    }
+    format!(
+        "The data belongs to user {}. If the bus runs as user {user}, first run: chown -R {user}:{} {}\n",
+        own.uid(),
+        parent.gid(),
+        output::quoted(&data.to_string_lossy()),
+        user = parent.uid(),
+    )
 }
 
 fn code(error: &BackupError) -> u8 {

@@ -1,5 +1,7 @@
 //! `storybus ping`: a health check that needs no credentials.
 
+use std::env;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use anyhow::anyhow;
 use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
-use storybus_client::http::{Authorities, Http, NoReplyKind, Options};
+use storybus_client::http::{Authorities, Http, NoReplyKind, Options, Tls};
 use storybus_client::ports::{Clock as _, SystemClock};
 use tokio::time::{Instant, timeout};
 
@@ -16,7 +18,8 @@ use crate::output::json::plain;
 use crate::output::times::patience;
 use crate::output::{self, refusals};
 use crate::runtime::block_on;
-use crate::settings::BusArgs;
+use crate::serve::parse_addr;
+use crate::settings::{BusArgs, USUAL_ADDRESS};
 
 const ATTEMPT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -38,6 +41,9 @@ pub struct PingArgs {
     /// How long to wait for the bus to come up, in seconds or as 90s, 10m or 1h30m
     #[arg(long, value_name = "SPAN", default_value = "0", value_parser = patience)]
     patience: Duration,
+    /// Ask the bus at STORYBUS_ADDR instead of a URL, and expect the certificate in STORYBUS_TLS_CERT if that is set; for a container's health check
+    #[arg(long)]
+    local: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -50,7 +56,7 @@ pub fn ping(args: &PingArgs) -> Result<u8, Failure> {
     let result = block_on(async {
         let began = Instant::now();
         loop {
-            match attempt(&args.bus).await {
+            match attempt(args).await {
                 Err(failure) if failure.code == exit::FAILED && began.elapsed() < args.patience => {
                     SystemClock.sleep(PAUSE).await
                 }
@@ -67,23 +73,67 @@ pub fn ping(args: &PingArgs) -> Result<u8, Failure> {
     result.map(|_| exit::DONE)
 }
 
-/// The base URL and its status. The URL is read each time: a starting bus still writes its file.
-async fn attempt(bus: &BusArgs) -> Result<(String, &'static str), Failure> {
+/// Which certificate the bus may have.
+enum ServerTrust {
+    Issued(Authorities),
+    /// The bus's own certificate, which rarely names the address that it listens on.
+    Pinned(Tls),
+}
+
+/// The base URL of the bus that `serve` starts with this process's variables.
+fn local_bus() -> Result<(String, ServerTrust), Failure> {
+    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+    let mut address = parse_addr(variable("STORYBUS_ADDR").as_deref().unwrap_or(USUAL_ADDRESS))
+        .map_err(|why| Failure::unusable(format!("STORYBUS_ADDR: {why}")))?;
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    let Some(file) = variable("STORYBUS_TLS_CERT") else {
+        return Ok((
+            format!("http://{address}/v1/"),
+            ServerTrust::Issued(Authorities::default()),
+        ));
+    };
+    let chain =
+        Authorities::from_file(file).map_err(|why| Failure::unusable(format!("STORYBUS_TLS_CERT: {why}")))?;
+    Ok((
+        format!("https://{address}/v1/"),
+        ServerTrust::Pinned(Tls::default().pin_all(chain)),
+    ))
+}
+
+fn named_bus(bus: &BusArgs) -> Result<(String, ServerTrust), Failure> {
     let sources = bus.sources()?;
     let base = sources.url()?;
     let authorities = sources
         .authorities()
         .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
-    let status = timeout(ATTEMPT, status(&base, &authorities)).await;
+    Ok((base, ServerTrust::Issued(authorities)))
+}
+
+/// The base URL and its status. The URL is read each time: a starting bus still writes its file.
+async fn attempt(args: &PingArgs) -> Result<(String, &'static str), Failure> {
+    let (base, trust) = if args.local {
+        local_bus()?
+    } else {
+        named_bus(&args.bus)?
+    };
+    let status = timeout(ATTEMPT, status(&base, &trust)).await;
     match status.unwrap_or_else(|_| Err(format!("no answer within {} s", ATTEMPT.as_secs()))) {
         Ok(status) => Ok((base, status)),
         Err(why) => Err(anyhow!("{base} is not up: {}", plain(&why)).into()),
     }
 }
 
-async fn status(base: &str, authorities: &Authorities) -> Result<&'static str, String> {
+async fn status(base: &str, trust: &ServerTrust) -> Result<&'static str, String> {
     let url = base.parse().map_err(|_| "this is not a valid URL")?;
-    let http = Http::for_bus(&url, authorities, Options::default(), Arc::new(SystemClock))?;
+    let clock = Arc::new(SystemClock);
+    let http = match trust {
+        ServerTrust::Issued(authorities) => Http::for_bus(&url, authorities, Options::default(), clock)?,
+        ServerTrust::Pinned(tls) => Http::for_partner(&url, tls, Options::default(), clock)?,
+    };
     let (status, health) = get(&http, &format!("{base}../healthz")).await?;
     if status == 503 && health["status"] == "unavailable" {
         return Err("its store cannot be read or written; check its log and its disk".to_owned());

@@ -122,7 +122,7 @@ pub struct ServeArgs {
     pub faults: bool,
 }
 
-fn parse_addr(text: &str) -> Result<SocketAddr, &'static str> {
+pub(crate) fn parse_addr(text: &str) -> Result<SocketAddr, &'static str> {
     let address = match text.trim().split_once(':') {
         Some(("", port)) => format!("0.0.0.0:{port}").parse(),
         Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}").parse(),

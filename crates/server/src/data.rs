@@ -30,6 +30,25 @@ pub(crate) fn is_of_bus(name: &str) -> bool {
         || NEXT_TO_DATABASE.contains(&name)
 }
 
+/// Warns if the data of another bus is one level above or below, as after a restore into a container's `/data`.
+pub(crate) fn warn_of_unserved_data(data: &Path) {
+    let data = std::path::absolute(data).unwrap_or_else(|_| data.to_owned());
+    let below = data.join("storybus-data");
+    let nearby = data.parent().into_iter().chain([below.as_path()]);
+    for other in nearby.filter(|other| other.join("bus.db").is_file()) {
+        let state = match data.join("bus.db").exists() {
+            true => "a different bus",
+            false => "a new, empty bus",
+        };
+        tracing::warn!(
+            "this is {state} in {}, and it does not serve the bus.db in {}. If that is your data, as after a restore, \
+             stop this bus, and name that directory with --data or STORYBUS_DATA",
+            data.display(),
+            other.display()
+        );
+    }
+}
+
 /// Copies a data directory to `destination`, which must not exist. The bus may be running.
 ///
 /// # Errors
@@ -51,7 +70,7 @@ pub fn backup(data: &Path, destination: &Path, now: Millis) -> Result<Copied, Ba
 ///
 /// The backup is not complete, or it could not be copied.
 pub fn restore(backup: &Path, data: &Path, now: Millis) -> Result<Copied, BackupError> {
-    let _owner = DirectoryOwner::new(backup, data, is_of_bus);
+    let _owner = DirectoryOwner::of_copy(backup, data, is_of_bus);
     storybus_sqlite::restore(backup, data, NEXT_TO_DATABASE, now)
 }
 
@@ -61,7 +80,7 @@ pub fn restore(backup: &Path, data: &Path, now: Millis) -> Result<Copied, Backup
 ///
 /// A bus is using it, it has no database, or the copy could not be written.
 pub fn repair(data: &Path, destination: &Path, now: Millis) -> Result<Copied, BackupError> {
-    let _owner = DirectoryOwner::new(data, destination, is_of_bus);
+    let _owner = DirectoryOwner::of_copy(data, destination, is_of_bus);
     let is_readable = |name: &&str| match *name {
         KEYS => FileKeys::check(data.join(KEYS)).is_ok(),
         FIRST_START => std::fs::read(data.join(name))

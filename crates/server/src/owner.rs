@@ -30,6 +30,18 @@ impl DirectoryOwner {
         }
     }
 
+    /// The same for a copy. If `source` is root's, as after `docker cp`, a new directory gets the owner of its parent.
+    pub(crate) fn of_copy(source: &Path, directory: &Path, is_of_bus: fn(&str) -> bool) -> Self {
+        let absolute = std::path::absolute(directory).unwrap_or_default();
+        let parent = absolute.ancestors().find(|ancestor| ancestor.exists());
+        let is_roots = rustix::fs::stat(source).is_ok_and(|source| source.st_uid == 0);
+        Self::new(
+            parent.filter(|_| is_roots).unwrap_or(source),
+            directory,
+            is_of_bus,
+        )
+    }
+
     /// Gives the owner the directory, and those of the bus's files in it that are root's.
     pub(crate) fn take_over_files(&self) {
         let Some(ids) = self.ids else { return };

@@ -66,8 +66,9 @@ pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
                 after_restore::steps(None, &ProducerAccess::on_one_machine(&args.destination), "")
             ),
         };
+        let owner = super::owner_advice(&args.destination);
         super::say(&format!(
-            "{lines}repaired: {verdict} ({seconds:.1} s)\n{next}\nThe damaged directory is unchanged. Delete it when the new one works: later erasures do not reach it.\n"
+            "{lines}repaired: {verdict} ({seconds:.1} s)\n{owner}{next}\nThe damaged directory is unchanged. Delete it when the new one works: later erasures do not reach it.\n"
         ))?;
     }
     Ok(if losses.is_empty() {

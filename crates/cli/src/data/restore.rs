@@ -8,6 +8,9 @@ use crate::after_restore::{self, ProducerAccess};
 use crate::exit::Failure;
 use crate::output::times;
 
+const STARTED_SNAPSHOT: &str = "If the source is a snapshot of a disk, and a bus has started on it, as at the boot of a reverted machine, the time above is too late. \
+Then in step 2, each producer first stops its relay and runs storybus outbox resend --delivered-since TIME, with a time shortly before the snapshot.";
+
 /// `storybus restore`.
 #[derive(Debug, Args)]
 #[command(
@@ -50,7 +53,8 @@ pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
         "restored to",
         |copied| {
             format!(
-                "{}\nIf the original still runs, keep --no-push: otherwise both post to the push endpoints. Until its first start, the copy's credentials.json has the original's URL.",
+                "{}{}\n{STARTED_SNAPSHOT}\nIf the original still runs, keep --no-push: otherwise both post to the push endpoints. Until its first start, the copy's credentials.json has the original's URL.",
+                super::owner_advice(&args.data),
                 after_restore::next_steps(copied.backed_up_at, &ProducerAccess::on_one_machine(&args.data))
             )
         },

@@ -267,3 +267,32 @@ fn a_reason_is_said_once() {
     let (_, _, err) = run("backup", &[&home.path("none"), &home.path("a/b")], &[]);
     assert_eq!(err.matches("there is no bus.db").count(), 1, "{err}");
 }
+
+#[test]
+fn the_leftover_of_a_backup_with_the_same_process_id_is_not_in_the_way() {
+    let home = Home::new();
+    assert!(home.serve().stop().success());
+    let mut backup = Command::new("sh");
+    backup.args(["-c", "mkdir .copy.$$.tmp && exec \"$0\" backup data copy", BINARY]);
+    let (code, _, err) = told(&backup.current_dir(home.folder.path()).output().unwrap());
+    assert_eq!(code, 0, "{err}");
+}
+
+#[test]
+fn a_start_warns_of_data_that_was_restored_one_level_too_high_or_too_low() {
+    let old = Home::new();
+    assert!(old.serve().stop().success());
+    for (destination, warns) in [
+        ("", true),
+        ("data/storybus-data", true),
+        ("data", false),
+        ("drill", false),
+    ] {
+        let home = Home::new();
+        std::fs::create_dir_all(home.path(destination)).unwrap();
+        done("restore", &[&old.path("data"), &home.path(destination)]);
+        assert!(home.serve().stop().success());
+        let log = home.read("err");
+        assert_eq!(log.contains("does not serve the bus.db"), warns, "{log}");
+    }
+}

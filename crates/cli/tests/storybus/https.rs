@@ -34,6 +34,25 @@ fn expect(command: &mut Command, code: i32, words: &str) {
 }
 
 #[test]
+fn a_local_ping_follows_the_variables_of_serve() {
+    let (home, bus) = with_https("first");
+    let url = bus.text("/base_url");
+    let port = url
+        .trim_start_matches("https://localhost")
+        .trim_end_matches("/v1/");
+    let mut ping = bare(&home, &["ping", "--local"]);
+    ping.env("STORYBUS_ADDR", port);
+    expect(
+        ping.env("STORYBUS_TLS_CERT", fixture("second.pem")),
+        1,
+        "is not up",
+    );
+    expect(ping.env("STORYBUS_TLS_CERT", fixture("first.pem")), 0, "healthy");
+    bus.kill();
+    expect(&mut ping, 1, "is not up");
+}
+
+#[test]
 fn commands_trust_the_named_authority_and_say_how_to_name_it() {
     let (home, bus) = with_https("first");
     assert!(bus.text("/base_url").starts_with("https://localhost:"));

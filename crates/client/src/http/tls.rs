@@ -165,6 +165,13 @@ impl Tls {
         self
     }
 
+    /// [Pins](Self::pin) each of these certificates.
+    #[must_use]
+    pub fn pin_all(mut self, certificates: Authorities) -> Self {
+        self.pinned.extend(certificates.0);
+        self
+    }
+
     /// Presents this chain (DER, our own certificate first) to a server that asks for one.
     pub fn identify(self, chain: Vec<Vec<u8>>, key: Vec<u8>) -> Result<Self, String> {
         let chain = chain.into_iter().map(CertificateDer::from).collect();

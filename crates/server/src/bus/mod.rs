@@ -222,6 +222,7 @@ async fn prepare_after(
     if options.data.join(KEYS).is_file() {
         FileKeys::check(options.data.join(KEYS))?;
     }
+    crate::data::warn_of_unserved_data(&options.data);
     let owner = DirectoryOwner::new(&options.data, &options.data, is_of_bus);
     let store = open(options, clock.clone(), sync).await?;
     clock.not_before(store.last_time());

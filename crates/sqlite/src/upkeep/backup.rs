@@ -11,6 +11,7 @@
 //! everything in it is on disk. A restored directory gets its database last.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -138,7 +139,7 @@ impl Copied {
 /// # Errors
 ///
 /// Then there is no `destination`. A process that is killed may leave a temporary directory,
-/// `.NAME.PID.tmp`, next to it.
+/// `.NAME.NUMBER.tmp`, next to it.
 pub fn backup(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> Result<Copied, BackupError> {
     let source = open_read_only(data).map_err(BackupError::unreadable(data))?;
     if destination.symlink_metadata().is_ok() {
@@ -146,7 +147,9 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> 
     }
     let parent = parent_of(destination);
     let name = destination.file_name().unwrap_or_default().to_string_lossy();
-    let temporary = Temporary(parent.join(format!(".{name}.{}.tmp", std::process::id())));
+    // The process id alone would repeat: in a container it is always 1.
+    let number = RandomState::new().hash_one(std::process::id());
+    let temporary = Temporary(parent.join(format!(".{name}.{number}.tmp")));
     DirBuilder::new()
         .mode(PRIVATE_DIRECTORY)
         .create(&temporary.0)
