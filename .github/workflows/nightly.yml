@@ -21,6 +21,27 @@ jobs:
       - id: list
         run: echo "jobs=$(.ci/nightly --list | jq --raw-input . | jq --slurp --compact-output .)" >> "$GITHUB_OUTPUT"
 
+  readme-on-macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    env:
+      RUSTUP_TOOLCHAIN: "1.95" # rust-version of Cargo.toml
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
+      - name: Run the tests
+        run: |
+          command=$(.ci/readme-command test)
+          bash -ec "$command"
+      - name: Run the bus
+        if: ${{ !cancelled() }}
+        run: |
+          bash -c "exec $(.ci/readme-command run)" &
+          target/debug/storybus ping --credentials-file storybus-data/credentials.json --patience 10m
+          bash -ec "$(.ci/readme-command first)" | grep duplicate
+          kill $!
+
   recipe:
     needs: plan
     name: just ${{ matrix.recipe }}

@@ -19,8 +19,8 @@ jobs:
       matrix:
         # The static program runs on every Linux, so all packages carry that one.
         include:
-          - {target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04}
-          - {target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm}
+          - {target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04}
+          - {target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm}
           - {target: x86_64-unknown-linux-musl, runner: ubuntu-24.04, more: deb image wheel npm}
           - {target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm, more: deb image wheel npm}
           - {target: x86_64-apple-darwin, runner: macos-15-intel, more: wheel npm}
@@ -40,7 +40,17 @@ jobs:
       - if: endsWith(matrix.target, 'musl')
         run: sudo apt-get update && sudo apt-get install --yes musl-tools buildah
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN" && rustup target add "$TARGET"
-      - run: cargo build --locked --profile dist --package storybus-cli --target "$TARGET"
+      - if: ${{ !endsWith(matrix.target, 'gnu') }}
+        run: cargo build --locked --profile dist --package storybus-cli --target "$TARGET"
+      # A program needs the glibc that it was linked with, so the runner's Rust builds it in an older system.
+      - name: Build for glibc 2.35
+        if: endsWith(matrix.target, 'gnu')
+        run: |
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source \
+            --volume "$(rustc --print sysroot):/rust:ro" --env PATH=/rust/bin:/usr/bin --env CARGO_HOME=/tmp/cargo \
+            buildpack-deps:jammy cargo build --locked --profile dist --package storybus-cli --target "$TARGET"
+          needed=$(readelf --version-info "target/$TARGET/dist/storybus" | grep -oP 'GLIBC_2\.\K\d+' | sort -n | tail -n 1)
+          test "$needed" -le 35
       - if: github.ref_type == 'tag'
         run: test "$("target/$TARGET/dist/storybus" --version)" = "storybus ${GITHUB_REF_NAME#v}"
       - run: packaging/build "target/$TARGET/dist/storybus" archive ${{ matrix.more }} --target "$TARGET"
