@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
+use rusqlite::hooks::Wal;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 
@@ -86,12 +87,15 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn new(connection: Connection, shared: Shared, room: Room, limits: ArchiveLimits) -> Self {
+    pub(crate) fn new(mut connection: Connection, shared: Shared, room: Room, limits: ArchiveLimits) -> Self {
         // It also turns SQLite's own checkpoints off, which a command would have to wait for.
-        connection.wal_hook(Some(|_, pages| {
+        let hooked = connection.wal_hook(Some(|_: &mut Wal, pages| {
             WAL_PAGES.set(u32::try_from(pages).unwrap_or(0));
             Ok(())
         }));
+        if let Err(error) = hooked {
+            tracing::warn!(%error, "cannot watch the write-ahead log; SQLite's own checkpoints may delay requests");
+        }
         let mut database = Self {
             connection,
             shared,
