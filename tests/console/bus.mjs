@@ -8,6 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 
+// A developer's own settings must not reach the programs that the tests start.
+for (const name of Object.keys(process.env)) {
+  if (name.startsWith("STORYBUS_") && name !== "STORYBUS_TESTED") delete process.env[name];
+}
+
 const tested = process.env.STORYBUS_TESTED;
 export const onAws = tested.endsWith(".json");
 const readJson = (file) => JSON.parse(readFileSync(file, "utf8"));

@@ -1,4 +1,7 @@
-"""Starts a bus or PostgreSQL on loopback."""
+"""Starts a bus or PostgreSQL on loopback.
+
+Importing this removes the developer's settings, so that no later command reaches their own servers.
+"""
 
 import contextlib
 import json
@@ -13,9 +16,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from . import ROOT
+from .settings import remove_user_settings
 
 sys.path.append(str(ROOT / "packaging/python"))
 from storybus import Json, _environment, _started  # noqa: E402
+
+remove_user_settings()
 
 
 def free_port() -> int:

@@ -348,6 +348,7 @@ mod tests {
         ] {
             assert!(text.contains(line), "{line} is missing in\n{text}");
         }
+        #[cfg(target_os = "linux")]
         assert!(text.contains("\nprocess_resident_memory_bytes "));
         assert!(
             text.lines()

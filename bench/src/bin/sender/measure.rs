@@ -1,11 +1,12 @@
 //! The measurements, each with a bus and an outbox of its own.
 
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use storybus_host::credentials::Credentials;
+use storybus_testkit::process::isolated_command;
 use tokio::time::{Instant, sleep_until};
 
 use crate::Args;
@@ -87,7 +88,7 @@ impl Relay {
         let Some(producer) = &bus.clients.producer else {
             bail!("the bus has no producer");
         };
-        let child = Command::new(&args.storybus)
+        let child = isolated_command(&args.storybus)
             .args([
                 "relay",
                 "--log",
@@ -102,7 +103,6 @@ impl Relay {
                 "STORYBUS_CLIENT_SECRET",
                 producer.client_secret.as_deref().unwrap_or_default(),
             )
-            .env_remove("STORYBUS_CREDENTIALS")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()?;

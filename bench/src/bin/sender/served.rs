@@ -1,13 +1,13 @@
 //! A bus that the tool starts itself.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use storybus_host::credentials::Credentials;
-use storybus_testkit::process::Process;
+use storybus_testkit::process::{Process, isolated_command};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ pub(crate) struct Served {
 impl Served {
     pub(crate) fn start(program: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let process = Command::new(program)
+        let process = isolated_command(program)
             .args([
                 "serve",
                 "--demo",

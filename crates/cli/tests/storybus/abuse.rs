@@ -5,6 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use storybus_testkit::process::isolated_command;
 use tokio::time::Instant;
 
 use crate::bus::{Bus, Home, pause};
@@ -279,7 +280,7 @@ fn a_client_cannot_choose_the_address_that_its_log_ins_count_for() {
 fn a_new_client_is_served_next_to_more_idle_connections_than_there_can_be_files() {
     let home = Home::new();
     let file = home.path("given.json");
-    let mut command = std::process::Command::new("sh");
+    let mut command = isolated_command("sh");
     command
         .args(["-c", "ulimit -n 256 && exec \"$@\"", "sh", crate::bus::BINARY])
         .args(["serve", "--addr", "127.0.0.1:0", "--demo", "--data"])

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use storybus_testkit::process::Process;
+use storybus_testkit::process::{Process, isolated_command};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
@@ -57,7 +57,7 @@ impl Home {
 
     /// `storybus serve` on a port that the system chooses, with these flags too.
     pub(crate) fn serve_command(&self, flags: &[&str]) -> Command {
-        let mut command = Command::new(BINARY);
+        let mut command = isolated_command(BINARY);
         command
             .args(["serve", "--addr", "127.0.0.1:0", "--data"])
             .arg(self.path("data"))
@@ -77,8 +77,7 @@ impl Home {
         command
             .stdout(open("out"))
             .stderr(open("err"))
-            .stdin(Stdio::null())
-            .env_remove("STORYBUS_CREDENTIALS");
+            .stdin(Stdio::null());
     }
 
     /// Starts a demo bus and waits until it is there.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Bus, Home, wait_for};
 use crate::client::{Client, snapshot};
@@ -16,7 +16,7 @@ use crate::verbs::told;
 const STORIES: u32 = 5;
 
 fn run(verb: &str, paths: &[&Path], flags: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command.arg(verb).args(paths).args(flags);
     told(&command.output().unwrap())
 }
@@ -237,7 +237,7 @@ fn a_full_disk_is_not_taken_for_an_unreadable_directory() {
     let home = Home::new();
     assert!(home.serve().stop().success());
     // No file may grow over 32 KiB (blocks of 512 bytes); the signal that tells so is ignored, as for a full disk.
-    let mut backup = Command::new("sh");
+    let mut backup = isolated_command("sh");
     backup
         .args([
             "-c",
@@ -272,7 +272,7 @@ fn a_reason_is_said_once() {
 fn the_leftover_of_a_backup_with_the_same_process_id_is_not_in_the_way() {
     let home = Home::new();
     assert!(home.serve().stop().success());
-    let mut backup = Command::new("sh");
+    let mut backup = isolated_command("sh");
     backup.args(["-c", "mkdir .copy.$$.tmp && exec \"$0\" backup data copy", BINARY]);
     let (code, _, err) = told(&backup.current_dir(home.folder.path()).output().unwrap());
     assert_eq!(code, 0, "{err}");

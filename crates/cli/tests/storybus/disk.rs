@@ -1,6 +1,6 @@
 //! A disk without room.
 
-use std::process::Command;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home};
 use crate::client::snapshot;
@@ -15,7 +15,7 @@ fn without_room_it_refuses_and_keeps_what_it_has() {
     std::fs::remove_file(home.path("given.json")).unwrap();
     // No file may grow over 33 MiB (blocks of 512 bytes), which the commit log has from the start.
     // The signal for that is ignored, so a write fails as on a full disk.
-    let mut command = Command::new("sh");
+    let mut command = isolated_command("sh");
     command
         .arg("-c")
         .arg("trap '' XFSZ; ulimit -f 67584; exec \"$@\"")

@@ -2,15 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home};
 use crate::verbs::{told, with_bus};
 
 fn example(words: &[&str]) -> String {
-    let (code, out, err) = told(&Command::new(BINARY).arg("example").args(words).output().unwrap());
+    let (code, out, err) = told(
+        &isolated_command(BINARY)
+            .arg("example")
+            .args(words)
+            .output()
+            .unwrap(),
+    );
     assert_eq!((code, err.as_str()), (0, ""), "{words:?}");
     out
 }
@@ -59,7 +66,7 @@ fn the_bus_accepts_an_example_of_every_type_that_it_validates() {
 #[test]
 fn an_example_is_published_through_a_pipe_without_any_setting() {
     let home = Home::new();
-    let mut serve = Command::new(BINARY);
+    let mut serve = isolated_command(BINARY);
     serve
         .args(["serve", "--demo", "--addr", "127.0.0.1:0", "--credentials-file"])
         .arg(home.path("given.json"))
@@ -73,7 +80,7 @@ fn an_example_is_published_through_a_pipe_without_any_setting() {
     .unwrap();
     // As it would be typed, with the program in the path.
     let pipe = || {
-        let mut shell = Command::new("sh");
+        let mut shell = isolated_command("sh");
         shell
             .args(["-c", "\"$0\" example story.context | \"$0\" publish -", BINARY])
             .current_dir(home.folder.path())
@@ -93,7 +100,7 @@ fn it_is_of_the_system_that_is_named() {
         serde_json::from_str(&example(&["link.committed", "--system-id", "a \"b\""])).unwrap();
     assert_eq!(message["originating_system"]["system_id"], "a \"b\"");
     let (code, _, err) = told(
-        &Command::new(BINARY)
+        &isolated_command(BINARY)
             .args(["example", "story.contxt"])
             .output()
             .unwrap(),

@@ -1,8 +1,9 @@
 //! Files as people save them, and values as they type them.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Bus, Home};
 use crate::client::snapshot;
@@ -127,7 +128,7 @@ fn a_file_that_cannot_be_used_is_refused_with_its_line() {
 
 /// Lists the consumers with no other setting than these words.
 fn list(home: &Home, words: &[&str]) -> (i32, String, String) {
-    let mut list = Command::new(BINARY);
+    let mut list = isolated_command(BINARY);
     list.args(["consumers", "list"])
         .args(words)
         .env_clear()

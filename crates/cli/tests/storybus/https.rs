@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use storybus_client::http::{Authorities, Http, Options};
 use storybus_client::ports::SystemClock;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Bus, Home, wait_for};
 use crate::client::snapshot;
@@ -20,7 +21,7 @@ fn with_https(name: &str) -> (Home, Bus) {
 }
 
 fn bare(home: &Home, words: &[&str]) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command.args(words).current_dir(home.folder.path()).env_clear();
     command
 }

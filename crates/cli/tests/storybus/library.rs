@@ -2,7 +2,9 @@
 //! environment.
 
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::Bus;
 use crate::client::snapshot;
@@ -29,7 +31,7 @@ fn example() {
 
 /// Runs an example as one of the clients of the first start; what it prints.
 fn run(name: &str, bus: &Bus, who: &str, input: &str) -> String {
-    let mut child = Command::new(std::env::current_exe().unwrap())
+    let mut child = isolated_command(std::env::current_exe().unwrap())
         .args(["--exact", "library::example", "--ignored", "--nocapture"])
         .env("EXAMPLE", name)
         .env("STORYBUS_URL", bus.text("/base_url"))

@@ -1,15 +1,14 @@
 //! `storybus env` and `storybus token`: a client's login, for other programs.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home};
 use crate::verbs::{told, with_bus, write};
 
 /// Runs a script, in which `storybus` is the program.
 fn shell(home: &Home, script: &str) -> (i32, String, String) {
-    let mut shell = Command::new("/bin/sh");
+    let mut shell = isolated_command("/bin/sh");
     shell
         .args(["-c", &format!("storybus() {{ \"$BINARY\" \"$@\"; }}; {script}")])
         .current_dir(home.folder.path())

@@ -1,13 +1,13 @@
 //! Which of flag, profile and variable counts.
 
-use std::process::Command;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus, write};
 
 fn run(home: &Home, words: &str, variables: &[(&str, &str)]) -> (i32, String) {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command.args(words.split(' ')).current_dir(home.folder.path());
     let (code, out, err) = told(
         &command

@@ -1,10 +1,10 @@
 //! Starts: the first one, later ones, and those that cannot be.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home, wait_for};
 use crate::client::snapshot;
@@ -291,7 +291,11 @@ fn what_cannot_be_used_is_told_in_words() {
     let home = Home::new();
     let bus = home.serve();
     let fails = |flags: &[&str], words: &[&str]| {
-        let done = Command::new(BINARY).arg("serve").args(flags).output().unwrap();
+        let done = isolated_command(BINARY)
+            .arg("serve")
+            .args(flags)
+            .output()
+            .unwrap();
         let told = String::from_utf8_lossy(&done.stderr).into_owned();
         assert_eq!(done.status.code(), Some(2), "{flags:?}: {told}");
         for word in words {
@@ -355,6 +359,7 @@ fn what_cannot_be_used_is_told_in_words() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "the start time comes from /proc")]
 fn it_is_ready_at_once() {
     let home = Home::new();
     home.serve().kill();

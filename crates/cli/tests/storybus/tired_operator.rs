@@ -1,11 +1,11 @@
 //! Mistakes with backups that would otherwise pass for success.
 
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_protocol::restore::STEPS_AFTER_RESTORE;
 use storybus_protocol::time::{Millis, ceil_millis};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{Bus, Home};
 use crate::client::snapshot;
@@ -36,7 +36,7 @@ fn status_json(home: &Home, bus: &Bus) -> Value {
 
 fn copy_into_place(home: &Home, source: &str) {
     std::fs::remove_dir_all(home.path("data")).unwrap();
-    let mut copy = Command::new("cp");
+    let mut copy = isolated_command("cp");
     assert!(
         copy.arg("-a")
             .args([home.path(source), home.path("data")])

@@ -1,9 +1,9 @@
 //! `storybus validate`: the answers of a bus, without one.
 
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Home};
 use crate::verbs::{command, told, with_bus, write};
@@ -14,7 +14,7 @@ fn event(name: &str) -> Value {
 }
 
 fn validate(home: &Home, words: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command
         .arg("validate")
         .args(words)

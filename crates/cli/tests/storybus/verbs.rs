@@ -5,28 +5,18 @@ use std::process::{Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Bus, Home, pause, wait_for};
 use crate::client::snapshot;
 
 pub(crate) fn command(home: &Home, verb: &str) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command
         .arg(verb)
         .arg("--credentials-file")
         .arg(home.path("kept.json"))
         .current_dir(home.folder.path());
-    for name in [
-        "STORYBUS_URL",
-        "STORYBUS_CLIENT_ID",
-        "STORYBUS_CLIENT_SECRET",
-        "STORYBUS_CREDENTIALS",
-        "STORYBUS_PROFILE",
-        "STORYBUS_CONFIG",
-        "STORYBUS_WORKSPACE",
-    ] {
-        command.env_remove(name);
-    }
     command
 }
 
@@ -241,7 +231,7 @@ fn a_bus_that_comes_back_is_waited_for_and_one_that_does_not_is_given_up() {
         .unwrap();
     let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
     assert!(notes.next().unwrap().unwrap().contains("again in"));
-    let mut again = Command::new(BINARY);
+    let mut again = isolated_command(BINARY);
     again
         .args(["serve", "--addr", &address, "--demo", "--data"])
         .arg(home.path("data"));
@@ -316,11 +306,8 @@ fn what_is_wrong_with_a_call_is_told() {
         home.path("storybus-data/credentials.json"),
     )
     .unwrap();
-    let mut usual = Command::new(BINARY);
-    usual
-        .arg("pull")
-        .current_dir(home.folder.path())
-        .env_remove("STORYBUS_CREDENTIALS");
+    let mut usual = isolated_command(BINARY);
+    usual.arg("pull").current_dir(home.folder.path());
     fails(&mut usual, 0, "nothing to receive");
     std::fs::write(home.path("secret"), format!("{secret}\n")).unwrap();
     fails(
@@ -328,10 +315,8 @@ fn what_is_wrong_with_a_call_is_told() {
         0,
         "",
     );
-    let mut bare = Command::new(BINARY);
-    bare.args(["pull"])
-        .env_remove("STORYBUS_CREDENTIALS")
-        .env_remove("STORYBUS_URL");
+    let mut bare = isolated_command(BINARY);
+    bare.args(["pull"]);
     fails(&mut bare, 2, "which bus?");
     fails(
         command(&home, "publish").args(["1.json", "--url", &format!("http://{}/nowhere", bus.address())]),
@@ -402,7 +387,7 @@ fn this_machine_is_never_reached_through_a_proxy() {
 fn a_secret_is_sent_with_the_client_of_its_source_only() {
     let (home, bus) = with_bus(&["--demo"]);
     let list = |words: &[&str], variables: &[(&str, &str)]| {
-        let mut list = Command::new(BINARY);
+        let mut list = isolated_command(BINARY);
         list.args(["consumers", "list"])
             .args(words)
             .env_clear()

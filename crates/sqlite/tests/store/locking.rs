@@ -23,6 +23,7 @@ fn a_second_process() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux locks the database too")]
 fn a_lock_that_was_removed_is_missed_by_nobody() {
     let directory = TempDir::new().unwrap();
     let clock = FakeClock::new();

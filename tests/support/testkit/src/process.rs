@@ -1,5 +1,6 @@
 //! The program `storybus` as a child process, for tests and benchmarks.
 
+use std::ffi::OsStr;
 use std::io;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -7,6 +8,22 @@ use std::process::{Child, Command};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+
+/// A command without the variables that could lead it to the developer's own bus, database or AWS account.
+/// Start `storybus`, and each shell that runs it, only through this.
+pub fn isolated_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if ["STORYBUS_", "AWS_", "PG"]
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
+        {
+            command.env_remove(&name);
+        }
+    }
+    command
+}
 
 /// A child process that is killed when this value is dropped.
 #[derive(Debug)]

@@ -13,6 +13,7 @@
     reason = "this is part of tests: they fail with it, and it speaks to who runs them"
 )]
 
+mod environment;
 mod programs;
 
 use std::fmt::Write as _;
@@ -20,10 +21,11 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::os::unix::process::CommandExt as _;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{LazyLock, OnceLock};
 
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 
@@ -34,7 +36,7 @@ bin=$1 dir=$2 sync=$3 server=
 # The test may be gone before it is told: then telling it fails, and that ends this too.
 trap '' INT PIPE
 trap 'test -z "$server" || { kill -QUIT "$server"; wait "$server" || true; } 2>/dev/null; rm -rf "$dir"' EXIT
-"$bin/initdb" -D "$dir/data" -U storybus -A trust -E UTF8 --locale=C --no-sync --no-instructions >"$dir/log" 2>&1 || {
+"$bin/initdb" -D "$dir/data" -U storybus -A trust -E UTF8 --locale=C --no-sync >"$dir/log" 2>&1 || {
     cat "$dir/log" >&2; exit 1
 }
 "$bin/postgres" -D "$dir/data" -k "$dir" -c listen_addresses= -c fsync="$sync" -c full_page_writes="$sync" -c max_connections=200 \
@@ -85,8 +87,9 @@ struct Server {
     _shell: Child,
 }
 
-static SERVER: OnceLock<Server> = OnceLock::new();
-static DURABLE: OnceLock<Server> = OnceLock::new();
+// After a failed start they hold `None`, so that the next test does not try the download again.
+static SERVER: LazyLock<Option<Server>> = LazyLock::new(|| catch_unwind(|| start("off")).ok());
+static DURABLE: LazyLock<Option<Server>> = LazyLock::new(|| catch_unwind(|| start("on")).ok());
 static BOUNCER: OnceLock<Child> = OnceLock::new();
 static DATABASES: AtomicU32 = AtomicU32::new(0);
 
@@ -96,7 +99,7 @@ static DATABASES: AtomicU32 = AtomicU32::new(0);
 ///
 /// When there is no server to be had: a test that needs one fails.
 pub async fn database() -> String {
-    on(|| SERVER.get_or_init(|| start("off"))).await
+    on(|| SERVER.as_ref()).await
 }
 
 /// The URL of a new, empty database on a server that syncs every commit to disk: for measurements.
@@ -105,7 +108,7 @@ pub async fn database() -> String {
 ///
 /// When there is no server to be had.
 pub async fn durable_database() -> String {
-    on(|| DURABLE.get_or_init(|| start("on"))).await
+    on(|| DURABLE.as_ref()).await
 }
 
 /// The URL of a database that [`database`] gave, through a PgBouncer in transaction mode.
@@ -117,7 +120,7 @@ pub async fn pooled(database: &str) -> String {
     let (before, dir) = database.split_once("?host=").expect("a URL of this crate's");
     let start = || {
         BOUNCER.get_or_init(|| {
-            let dir = &SERVER.get().expect("a server that runs").dir;
+            let dir = &SERVER.as_ref().expect("a server that runs").dir;
             hold(Command::new("sh").args(["-c", POOLER, "sh"]).arg(dir), dir)
         })
     };
@@ -130,10 +133,10 @@ pub async fn pooled(database: &str) -> String {
     )
 }
 
-async fn on(server: fn() -> &'static Server) -> String {
+async fn on(server: fn() -> Option<&'static Server>) -> String {
     let server = tokio::task::spawn_blocking(server)
         .await
-        .expect("PostgreSQL is started");
+        .ok().flatten().expect("PostgreSQL did not start: the first test that needed it says why. Install it yourself (Debian: apt-get install postgresql)");
     let name = format!("test{}", DATABASES.fetch_add(1, Ordering::Relaxed));
     let mut postgres = PgConnection::connect(&url(&server.dir, "postgres"))
         .await

@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 use storybus_testkit::process;
+use storybus_testkit::process::isolated_command;
 use tokio::net::TcpSocket;
 
 use crate::bus::{BINARY, Home};
@@ -44,13 +45,7 @@ impl Process {
                 (Stdio::from(log), Some(reader))
             }
         };
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .env_remove("STORYBUS_CREDENTIALS")
-            .env_remove("STORYBUS_URL")
-            .env_remove("STORYBUS_OUTBOX");
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         Self {
             child: process::Process::spawn(command).expect("the process starts"),
             _unread: unread,
@@ -114,7 +109,7 @@ impl Bus {
         port.set_reuseaddr(true).expect("a port to share with the bus");
         port.bind(([127, 0, 0, 1], 0).into()).expect("a port");
         let mut bus = Self {
-            process: Process::start(&mut Command::new("true"), &home.path("bus.log"), Log::Kept),
+            process: Process::start(&mut isolated_command("true"), &home.path("bus.log"), Log::Kept),
             address: port.local_addr().expect("its address").to_string(),
             _port: port,
             credentials: Value::Null,
@@ -131,7 +126,7 @@ impl Bus {
         let _ = std::fs::remove_file(&self.given);
         self.process.kill();
         let mut command = match disk {
-            Disk::Roomy => Command::new(BINARY),
+            Disk::Roomy => isolated_command(BINARY),
             Disk::Full => self.short_of_room(),
         };
         self.process = Process::start(
@@ -171,7 +166,7 @@ impl Bus {
             .filter(|file| file.file_name() != "reserve")
             .filter_map(|file| Some(file.metadata().ok()?.len()))
             .max();
-        let mut command = Command::new("sh");
+        let mut command = isolated_command("sh");
         let blocks = (largest.unwrap_or(0) + MORE) / 512;
         command
             .args([
@@ -225,7 +220,7 @@ impl RelaySetup {
     /// Starts it. Its rounds do not end: after one it would rest for a minute.
     pub(crate) fn start(&self, log: Log) -> Process {
         Process::start(
-            Command::new(BINARY)
+            isolated_command(BINARY)
                 .args(["relay", "--outbox", &self.outbox, "--url", &self.url])
                 .args(["--client-id", &self.client_id])
                 .args(["--timeout-ms", &PATIENCE.as_millis().to_string()])

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use storybus_client::{BusConfig, Operator, Secret};
-use storybus_testkit::process::Process;
+use storybus_testkit::process::{Process, isolated_command};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -28,7 +27,7 @@ const KINDS: [&str; 5] = [
 ];
 
 fn start(home: &Home, bus: &Bus, address: &str, flags: &[&str]) -> Process {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command
         .args(["verify", "--json", "--lost-after", "1"])
         .args(flags)

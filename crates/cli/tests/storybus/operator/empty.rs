@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use clap::Arg;
 use serde_json::json;
 use storybus_cli::args::{command as command_line, is_resettable};
+use storybus_testkit::process::isolated_command;
 
 use super::{done, fails, json, run};
 use crate::bus::{BINARY, Home, pause};
@@ -100,7 +101,7 @@ fn no_flag_and_no_argument_takes_an_empty_value() {
                 continue;
             }
             let call = call(words, verb, argument);
-            let mut run = Command::new(BINARY);
+            let mut run = isolated_command(BINARY);
             run.args(&call).env_clear().current_dir(home.folder.path());
             // What would go on, such as `serve`, is ended.
             run.env("STORYBUS_ADDR", "127.0.0.1:0");
@@ -184,7 +185,7 @@ fn an_empty_variable_is_not_set() {
         assert!(code == 0 && out.contains("demo consumer"), "{empty:?}: {err}");
     }
     // A variable from a file has the file's line end.
-    let mut list = Command::new(BINARY);
+    let mut list = isolated_command(BINARY);
     list.args(["consumers", "list"])
         .env_clear()
         .env("STORYBUS_URL", format!("{}\n", bus.text("/base_url")))

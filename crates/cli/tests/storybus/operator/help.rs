@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Command;
 use storybus_cli::args::{GROUPS, command};
+use storybus_testkit::process::isolated_command;
 
 use super::fails;
 use crate::bus::{BINARY, Home};
@@ -74,7 +75,7 @@ fn every_command_has_an_example_and_says_what_it_does() {
 
 #[test]
 fn help_puts_every_verb_into_its_group_once() {
-    let (code, out, _) = told(&std::process::Command::new(BINARY).arg("--help").output().unwrap());
+    let (code, out, _) = told(&isolated_command(BINARY).arg("--help").output().unwrap());
     assert_eq!(code, 0);
     for verb in command().get_subcommands() {
         let line = format!("\n  {} ", verb.get_name());
@@ -94,7 +95,7 @@ fn help_puts_every_verb_into_its_group_once() {
 fn completions_and_man_pages_know_every_verb() {
     let home = Home::new();
     let run = |words: &[&str]| {
-        let mut command = std::process::Command::new(BINARY);
+        let mut command = isolated_command(BINARY);
         told(
             &command
                 .args(words)

@@ -1,8 +1,7 @@
 //! Finding one message, freeing its story and sending it again.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use super::{done, fails, json, run, text};
 use crate::bus::{BINARY, Bus, Home, wait_for};
@@ -11,7 +10,7 @@ use crate::verbs::{told, with_bus};
 
 /// Runs a command with the consumer's own credentials, and returns what it prints.
 fn as_consumer(home: &Home, bus: &Bus, words: &[&str]) -> String {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command.args(words).env_clear().env("HOME", home.folder.path());
     command.env("STORYBUS_URL", bus.text("/base_url"));
     command.env("STORYBUS_CLIENT_ID", bus.text("/consumer/client_id"));

@@ -1,12 +1,14 @@
 //! Profiles: buses by name.
 
+use storybus_testkit::process::isolated_command;
+
 use super::run;
 use crate::bus::Home;
 use crate::verbs::{told, with_bus};
 
 /// Runs a verb with no other setting than those that it is given.
 fn bare(home: &Home, words: &[&str], variables: &[(&str, &str)]) -> (i32, String, String) {
-    let mut command = std::process::Command::new(crate::bus::BINARY);
+    let mut command = isolated_command(crate::bus::BINARY);
     command
         .args(words)
         .current_dir(home.folder.path())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use super::{done, fails, json, text};
 use crate::bus::{BINARY, Bus, Home, pause, wait_for};
@@ -14,7 +15,7 @@ const STORIES: u32 = 150;
 
 /// Runs a command with a client's own credentials, and no others.
 fn as_client(home: &Home, bus: &Bus, client: &Value, words: &[&str]) -> (i32, String, String) {
-    let output = std::process::Command::new(BINARY)
+    let output = isolated_command(BINARY)
         .args(words)
         .env_clear()
         .env("STORYBUS_URL", bus.text("/base_url"))
@@ -301,7 +302,7 @@ fn the_commands_for_a_new_client_work_in_an_empty_shell() {
             tempfile::tempdir().unwrap(),
             std::path::Path::new(crate::bus::BINARY).parent().unwrap(),
         );
-        let mut shell = std::process::Command::new("/bin/sh");
+        let mut shell = isolated_command("/bin/sh");
         shell.env_clear().env("PATH", programs).current_dir(&folder);
         let (code, out, err) = crate::verbs::told(&shell.args(["-ec", &commands]).output().unwrap());
         assert!(code == 0 && out.contains(expected), "{words:?}: {out}{err}");

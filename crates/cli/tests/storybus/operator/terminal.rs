@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use storybus_testkit::process::isolated_command;
 
 /// Runs a command on a terminal on which this is typed: its code, and what the terminal shows.
 pub(crate) fn on_terminal(command: &mut Command, typed: &str) -> (i32, String) {
@@ -21,7 +22,7 @@ pub(crate) fn on_terminal(command: &mut Command, typed: &str) -> (i32, String) {
         .spawn()
         .unwrap();
     // The command's own ends of the terminal: else it would never be closed.
-    *command = Command::new("true");
+    *command = isolated_command("true");
     let mut terminal = File::from(terminal);
     terminal.write_all(typed.as_bytes()).unwrap();
     let mut shown = Vec::new();

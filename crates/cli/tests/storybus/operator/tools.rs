@@ -1,9 +1,9 @@
 //! What shells, scripts, health checks, Prometheus and AWS SDKs rely on. `.ci/ecosystem` uses the real tools.
 
 use std::io::Write as _;
-use std::process::Command;
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use super::{done, fails, json, run, text};
 use crate::bus::{BINARY, Home, wait_for};
@@ -12,7 +12,7 @@ use crate::verbs::{told, with_bus, write};
 
 fn bare(home: &Home, words: &[&str]) -> (i32, String, String) {
     told(
-        &Command::new(BINARY)
+        &isolated_command(BINARY)
             .args(words)
             .env_clear()
             .current_dir(home.folder.path())
@@ -147,7 +147,7 @@ fn ping_needs_no_credentials_and_ends_with_1_without_a_bus() {
 #[test]
 fn the_public_url_is_what_clients_are_told() {
     let home = Home::new();
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     let flags = "serve --addr localhost:0 --public-url https://bus.example --credentials-file given.json";
     home.logged(command.args(flags.split(' ')).current_dir(home.folder.path()));
     let bus = home.started(command);

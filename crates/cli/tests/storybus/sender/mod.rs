@@ -18,6 +18,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use storybus_testkit::process::isolated_command;
 
 use crate::bus::{BINARY, Bus, Home, pause, wait_for};
 use crate::verbs::{told, write};
@@ -29,22 +30,8 @@ pub(super) const QUICK: [&str; 4] = ["--base-delay-ms", "20", "--max-delay-ms", 
 
 /// A command in the home's directory, which finds nothing in the environment.
 pub(super) fn bare(home: &Home, words: &[&str]) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = isolated_command(BINARY);
     command.args(words).current_dir(home.folder.path());
-    for name in [
-        "STORYBUS_URL",
-        "STORYBUS_CLIENT_ID",
-        "STORYBUS_CLIENT_SECRET",
-        "STORYBUS_CREDENTIALS",
-        "STORYBUS_PROFILE",
-        "STORYBUS_CONFIG",
-        "STORYBUS_WORKSPACE",
-        "STORYBUS_OUTBOX",
-        "STORYBUS_LOG",
-        "PGPASSWORD",
-    ] {
-        command.env_remove(name);
-    }
     command
 }
 

@@ -2,9 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 
 use serde_json::{Value, json};
+use storybus_testkit::process::isolated_command;
 
 use super::relay::enqueue;
 use super::restored_bus::{AFTERWARDS, made_at, received, restore, run};
@@ -82,7 +82,7 @@ fn change_outbox(home: &Home, sql: &str) {
     let file = home.path("storybus-outbox.db");
     assert!(file.exists());
     assert!(
-        Command::new("python3")
+        isolated_command("python3")
             .args(["-c", script])
             .arg(file)
             .arg(sql)
