@@ -165,8 +165,13 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         1 => Some("1 needs attention".to_owned()),
         count => Some(format!("{count} need attention")),
     };
+    let title = if v.workspaces.len() > 1 {
+        "All workspaces"
+    } else {
+        "Overview"
+    };
     Ok(Content::Page(Page {
         alert,
-        ..Page::new("Overview", &overview)
+        ..Page::new(title, &overview)
     }))
 }

@@ -145,7 +145,7 @@ fn stories_are_listed_by_their_last_change_and_filtered() {
         ["3", "57", "51", "45", "39", "33", "27", "21", "15", "9"]
     );
     assert_eq!(
-        listed(&world.get(&cookie, &first.link("List by the beginning")))[0],
+        listed(&world.get(&cookie, &first.link("Show all stories")))[0],
         "59"
     );
 }

@@ -13,7 +13,7 @@ use crate::schema::{TypePattern, UniqueList};
 use crate::time::{Millis, rfc3339};
 
 /// The note of the console and the command line on a replay to a consumer with an inbox.
-pub const INBOX_NOTE: &str = "A consumer with an inbox skips a message that it has handled, and an older snapshot than it has. \
+pub const INBOX_NOTE: &str = "A consumer with an inbox skips a message that it has handled, and any snapshot that is older than its own copy. \
     To have it handled again, let the producer publish a new snapshot, or send the event with a new id.";
 
 /// A replay or a redrive, which works in the background.

@@ -183,7 +183,7 @@ pub enum EnqueueError {
     Invalid(#[from] Invalid),
     /// The key was already used with other content. Derive each key from its message, and never reuse it.
     #[error(
-        "the key {key} of {target} is taken by other content: kept is SHA-256 {kept}, given was {given}; \
+        "the key {key} of {target} was already used for different content (stored: SHA-256 {kept}, new: {given}); \
          use a new key for new content"
     )]
     KeyReused {
