@@ -2430,7 +2430,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-kill-refused
-      AlarmDescription: A story is still live, because the bus has refused its kill, spike or archiving. `storybus status` names it, and its producer must send the snapshot again. See docs/troubleshooting.md#a-kill-was-refused.
+      AlarmDescription: A story is still live, because the bus has refused its kill, spike or archiving. `storybus status` names it, and its producer must send the snapshot again. If the kill was a mistake, run `storybus stories dismiss-refusals`. See docs/troubleshooting.md#a-kill-was-refused.
       Namespace: StoryBus
       MetricName: RefusedKills
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]

@@ -16,7 +16,7 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     Producer Purged PushAttempt PushSecret PushStatus Queue Rate Received ReceivedMessage
     RedrivePreview Registration ReplayPreview RuleCounts RulePath Secret Story StoryMessage
     StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
-    NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory
+    NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory RefusalsDismissed
     StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder ArchivedMessage
     DeadLetterOrder"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]

@@ -135,7 +135,7 @@ def moves_alarm(stack: Stack, alarm: str) -> int:
 
 
 def refused_kill(stack: Stack) -> None:
-    """A stranger's refused kill moves the alarms until a reset, even next to an import."""
+    """A stranger's refused kill moves the alarms until a dismissal, even next to an import."""
     workspace = Workspace(stack)
     owner, stranger, importer = (unique_name() for _ in range(3))
     producers = {
@@ -180,7 +180,8 @@ def refused_kill(stack: Stack) -> None:
     check(named == [story], f"status names {named}")
     wait_for("one more kill in the alarm's metric", lambda: alarmed() == others + 1)
     check(moves_alarm(stack, "new-kill-refused") > 0, "the kill does not count as new")
-    workspace.operator.call(f"admin/tenants/{workspace.id}/stories/{story}/reset", data=b"{}")
+    dismissal = f"admin/tenants/{workspace.id}/stories/{story}/dismiss-refusals"
+    workspace.operator.call(dismissal, data=b"{}")
     wait_for("the end of the alarm", lambda: alarmed() == others)
     # Each later sweep would read the stories of the import.
     for path in (*(f"/producers/{one.id}" for one in producers.values()), ""):

@@ -2,6 +2,7 @@
 
 import json
 import time
+import urllib.parse
 
 import messages
 
@@ -400,11 +401,19 @@ def trace(w, workspace, message_id):
 def audit(w):
     """The newest writes of this run: others may write too."""
     def own(side):
-        answer = side.send("GET", "/admin/audit?limit=1000", None, None, "O0")
-        if answer.status != 200:
-            return {"status": answer.status}
-        entries = [e for e in answer.body["entries"] if e["subject"] and all(part in side.symbols for part in e["subject"])]
-        return side.value(entries[:min(w.writes, 50)], None, set())
+        wanted = min(w.writes, 50)
+        entries = []
+        before = ""
+        # On a busy emulator, one page of 1,000 entries takes longer than a function may run.
+        for _ in range(20):
+            answer = side.send("GET", f"/admin/audit?limit=50{before}", None, None, "O0")
+            if answer.status != 200:
+                return {"status": answer.status}
+            entries += [e for e in answer.body["entries"] if e["subject"] and all(part in side.symbols for part in e["subject"])]
+            if len(entries) >= wanted or not answer.body.get("next"):
+                break
+            before = "&before=" + urllib.parse.quote(answer.body["next"], safe="")
+        return side.value(entries[:wanted], None, set())
     w.run.check("audit", *w.run.both(own))
 
 

@@ -77,6 +77,22 @@ def story_page(w):
         look()
 
 
+def dismissal(w):
+    """A stranger's kill is refused and dismissed, and is then refused again."""
+    with desk(w) as d:
+        stranger = w.producer(d.workspace)
+        story = d.story()
+        d.archived(d.snapshot(story, 5))
+        marked = f"{d.admin}/stories?mark=kill_refused"
+        for _ in range(2):
+            d.kill(story, 2, producer=stranger)
+            d.ask("marked", "GET", marked, lag=operating.NOTED)
+            for name in ["no-such-story", *[story] * w.rng.randint(1, 2)]:
+                d.ask("a dismissal", "POST", f"{d.admin}/stories/{name}/dismiss-refusals")
+            d.ask("no longer marked", "GET", marked)
+        d.drain()
+
+
 def reset(w):
     """A story begins again; the reset is repeated, and is given for another story."""
     with desk(w) as d:

@@ -282,6 +282,7 @@ static TABLE: &[Route] = table! {
     GET "/admin/tenants/{tenant}/stories/{story}/erasure-preview" => jobs::erasure_preview, EraseStory;
     GET "/admin/tenants/{tenant}/stories/{story}/snapshot" => snapshots::get_as_operator, ReadStory;
     POST "/admin/tenants/{tenant}/stories/{story}/reset" => stories::reset, RepairStory;
+    POST "/admin/tenants/{tenant}/stories/{story}/dismiss-refusals" => stories::dismiss_refusals, RepairStory;
     POST "/admin/tenants/{tenant}/stories/{story}/handover" => stories::hand_over, RepairStory;
     GET "/admin/tenants/{tenant}/story-history" => stories::story_history, ViewWorkspace;
     GET "/admin/tenants/{tenant}/story-status" => story_status::get, ViewWorkspace;

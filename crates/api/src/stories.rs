@@ -6,8 +6,8 @@ use storybus_core::domain::archived::Head;
 use storybus_core::ops::history::{MarkedStory, StoryFilter, StoryTrouble, TitledStory};
 use storybus_core::ports::stories::NamedStory;
 use storybus_protocol::admin::{
-    Change, HandoverMembers, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset, StoryTimeline,
-    TimelineStory,
+    Change, HandoverMembers, RefusalsDismissed, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset,
+    StoryTimeline, TimelineStory,
 };
 
 use crate::answer::{Answer, json, list};
@@ -127,6 +127,14 @@ pub(crate) async fn reset(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
     let [tenant, story_id] = call.path();
     principal.story_reset(tenant, story_id).await?;
     json(StatusCode::OK, &StoryReset::new(story_id.to_owned()))
+}
+
+/// `POST …/stories/{story}/dismiss-refusals`.
+pub(crate) async fn dismiss_refusals(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    let [tenant, story_id] = call.path();
+    principal.story_dismiss_refusals(tenant, story_id).await?;
+    json(StatusCode::OK, &RefusalsDismissed::new(story_id.to_owned()))
 }
 
 /// `POST …/stories/{story}/handover`.

@@ -117,6 +117,7 @@ fn notice(v: &Visit) -> Option<String> {
         "paused" => "Paused. Messages wait in the queue.".to_owned(),
         "resumed" => "Resumed.".to_owned(),
         "reset" => format!("Reset. {RESET_NOTE}"),
+        "dismissed" => "The refusals are dismissed. The story has not changed.".to_owned(),
         "purged" => format!("Purged {}.", count("message")),
         "retrying" => "The message is sent again within seconds, on AWS within a minute.".to_owned(),
         "giving-up" => {

@@ -53,6 +53,7 @@ static TABLE: &[Route] = table! {
         "compare" => compare::show, ReadStory;
         "snapshot-download" => story_actions::download, ReadStory;
         "story-reset" => story_actions::reset, RepairStory;
+        "story-dismiss-refusals" => story_actions::dismiss_refusals, RepairStory;
         "story-handover" => story_actions::hand_over, RepairStory;
         "story-erase" => story_actions::erase, EraseStory;
     }

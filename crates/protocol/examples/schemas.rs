@@ -26,7 +26,7 @@ fn main() -> serde_json::Result<()> {
         Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,
         Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,
         NewestRestore, RestoreStatus,
-        Story, StoryEvent, StoryReset, StoryOwner, HandoverMembers, Difference,
+        Story, StoryEvent, StoryReset, RefusalsDismissed, StoryOwner, HandoverMembers, Difference,
         BusHealth, ProducerHealth, StoryStatus,
         ArchivedMessage<JsonObject>, DeadLetterOrder,
     }

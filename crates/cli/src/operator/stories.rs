@@ -51,6 +51,16 @@ pub enum StoriesVerb {
         #[command(flatten)]
         yes: Yes,
     },
+    /// End the warnings and alerts for a story's refusals so far
+    #[command(
+        after_help = "Use it if a refused kill was a mistake. The bus accepts and refuses the same snapshots as before.\n\nExample:\n  storybus stories dismiss-refusals 2026-0911-harbour"
+    )]
+    DismissRefusals {
+        /// Story ID (payload.story_id)
+        story_id: String,
+        #[command(flatten)]
+        yes: Yes,
+    },
     /// Make a producer the owner of a story
     #[command(after_help = "Example:\n  storybus stories hand-over 2026-0911-harbour newsroom")]
     HandOver {
@@ -85,6 +95,9 @@ pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
         StoriesVerb::Show { story_id, paging } => show(&api, story_id, paging, json),
         StoriesVerb::Snapshot { story_id } => story_actions::snapshot(&api, story_id),
         StoriesVerb::Reset { story_id, yes } => story_actions::reset(&api, story_id, yes.yes, json),
+        StoriesVerb::DismissRefusals { story_id, yes } => {
+            story_actions::dismiss_refusals(&api, story_id, yes.yes, json)
+        }
         StoriesVerb::HandOver { story_id, producer } => {
             story_actions::hand_over(&api, story_id, producer, json)
         }

@@ -1,9 +1,11 @@
-//! The commands of `storybus stories` that work on one story: snapshot, reset, hand-over and erase.
+//! The commands of `storybus stories` that work on one story, such as its reset and its erasure.
 
 use std::time::Duration;
 
 use storybus_client::{Document, Named as _};
-use storybus_protocol::admin::{Consumer, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE};
+use storybus_protocol::admin::{
+    Consumer, DISMISSAL_NOTE, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE,
+};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
@@ -42,6 +44,21 @@ pub(super) fn reset(api: &Api, story_id: &str, yes: bool, json: bool) -> Result<
         return output::answer(answer.json());
     }
     output::text(&format!("reset the story {}\n", plain(story_id)))
+}
+
+pub(super) fn dismiss_refusals(api: &Api, story_id: &str, yes: bool, json: bool) -> Result<(), Failure> {
+    let workspace = api.workspace_id()?;
+    output::note(DISMISSAL_NOTE);
+    output::confirm(&format!("Dismiss the refusals of the story {story_id}"), yes)?;
+    let check = format!("storybus stories list --mark refused{}", api.carried);
+    let answer = api.call_once(api.operator.dismiss_refusals(workspace, story_id), &check)?;
+    if json {
+        return output::answer(answer.json());
+    }
+    output::text(&format!(
+        "dismissed the refusals of the story {}\n",
+        plain(story_id)
+    ))
 }
 
 pub(super) fn hand_over(api: &Api, story_id: &str, producer: &str, json: bool) -> Result<(), Failure> {

@@ -1,7 +1,9 @@
 //! One story: its last snapshot, its repair and its erasure.
 
 use http::Method;
-use storybus_protocol::admin::{Erasure, ErasurePreview, HandoverMembers, StoryOwner, StoryReset};
+use storybus_protocol::admin::{
+    Erasure, ErasurePreview, HandoverMembers, RefusalsDismissed, StoryOwner, StoryReset,
+};
 
 use super::pager::Paging;
 use super::{Document, GATEWAY, Operator, Pager, in_workspace, read, write};
@@ -21,6 +23,16 @@ impl Operator {
     pub async fn reset_story(&self, workspace: &str, story_id: &str) -> Result<Document<StoryReset>, Error> {
         self.post_empty(&in_workspace(workspace, &["stories", story_id, "reset"]), GATEWAY)
             .await
+    }
+
+    /// Ends the marks and alerts for the story's refusals so far. The story itself does not change.
+    pub async fn dismiss_refusals(
+        &self,
+        workspace: &str,
+        story_id: &str,
+    ) -> Result<Document<RefusalsDismissed>, Error> {
+        let path = in_workspace(workspace, &["stories", story_id, "dismiss-refusals"]);
+        self.post_empty(&path, GATEWAY).await
     }
 
     /// Makes a producer the owner of the story.

@@ -1,8 +1,9 @@
-//! What an operator does with one story: download its last snapshot, reset it, hand it over, erase it.
+//! What an operator does with one story: download its last snapshot, dismiss its refusals, reset it,
+//! hand it over, erase it.
 
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_protocol::admin::{ERASURE_NOTE, HandoverMembers, RESET_NOTE};
+use storybus_protocol::admin::{DISMISSAL_NOTE, ERASURE_NOTE, HandoverMembers, RESET_NOTE};
 
 use crate::form::{Field, Form, Input};
 use crate::reply::{self, Answer, redirect};
@@ -31,6 +32,18 @@ pub(crate) async fn reset(v: &Visit) -> Answer {
     confirmation(v, "Reset")
         .dangerous()
         .says(RESET_NOTE)
+        .handle(v, write)
+        .await
+}
+
+pub(crate) async fn dismiss_refusals(v: &Visit) -> Answer {
+    let write = async {
+        v.principal.story_dismiss_refusals(v.tenant(), v.id()).await?;
+        redirect(v.about("story").with("done", "dismissed"))
+    };
+    let title = format!("Dismiss the refusals of the story {}?", text::cut(v.id(), 80));
+    Form::new(v, title, "Dismiss the refusals", v.about("story"))
+        .says(DISMISSAL_NOTE)
         .handle(v, write)
         .await
 }

@@ -86,7 +86,8 @@ impl RefusedPublish {
 }
 
 /// The story types that end a story.
-pub const ENDINGS: [&str; 3] = ["KILLED", "SPIKED", "ARCHIVED"];
+pub const ENDINGS: [&str; 3] = ["KILLED", "SPIKED", ARCHIVED];
+pub(crate) const ARCHIVED: &str = "ARCHIVED";
 
 /// Whether it is an ending that takes a story down, as archiving does not.
 pub(crate) fn is_urgent(ending: Option<&str>) -> bool {

@@ -172,8 +172,29 @@ impl Bus {
             Ok(state.reset())
         })
         .await?;
-        let dismissed = self.dismiss_refusals(&key).await;
+        let dismissed = self.end_refusals_of_strangers(&key).await;
         dismissed.map_err(|e| refused_by_store("story_reset", &e))
+    }
+
+    /// Ends the marks and alerts for the story's refusals until now. The story itself does not change.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`, `404 story.not_found`.
+    pub(crate) async fn story_dismiss_refusals(
+        &self,
+        actor: &Actor,
+        tenant: &str,
+        story_id: &str,
+    ) -> Result<(), Refusal> {
+        let key = story_key(&self.tenant_get(tenant).await?, story_id);
+        self.story_stored(&key).await?.ok_or_else(story_not_found)?;
+        let details = json!({"story_id": story_id});
+        let entry = self.audit_entry(actor, "story.dismiss_refusals", vec![tenant.to_owned()], details);
+        let failed = |error| refused_by_registry("story_dismiss_refusals", &error);
+        // The audit comes first, so that no alert ends without a record of who ended it.
+        self.ports.audit.append(&entry).await.map_err(failed)?;
+        self.dismiss_refusals(&key).await.map_err(failed)
     }
 
     /// Makes a producer the owner of a story.

@@ -159,6 +159,7 @@ mod tests {
             ("GET", "/admin", "snapshot", "snapshot"),
             ("GET", "/admin", "a/reset", "a%2Freset"),
             ("POST", "/admin", "a/b/reset", "a%2Fb/reset"),
+            ("POST", "/admin", "a/b/dismiss-refusals", "a%2Fb/dismiss-refusals"),
             ("POST", "/admin", "a/b/handover", "a%2Fb/handover"),
             ("DELETE", "/admin", "a/snapshot", "a%2Fsnapshot"),
         ] {

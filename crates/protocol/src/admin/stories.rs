@@ -183,6 +183,19 @@ pub const ERASURE_NOTE: &str = "Its messages leave the archive, the queues and t
     snapshots. Consumers get a last snapshot that kills it. Backups, consumers' copies and messages in an \
     SQS queue are out of reach. Take a new backup afterwards: a restore from an older one brings the story back.";
 
+/// What an operator should know before the dismissal of a story's refusals.
+pub const DISMISSAL_NOTE: &str = "This ends the warnings and alerts for all refusals of this story so far, from every producer. \
+    The story stays as it is, so make sure that no refused kill was meant. A later refusal warns again.";
+
+/// The answer to a dismissal of a story's refusals.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct RefusalsDismissed {
+    /// The story.
+    pub story_id: String,
+}
+
 /// The answer to a reset of a story.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -226,6 +239,14 @@ impl Change {
     #[must_use]
     pub fn new(path: Vec<String>, before: Option<String>, after: Option<String>) -> Self {
         Self { path, before, after }
+    }
+}
+
+impl RefusalsDismissed {
+    /// The answer for this story.
+    #[must_use]
+    pub fn new(story_id: String) -> Self {
+        Self { story_id }
     }
 }
 

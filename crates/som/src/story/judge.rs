@@ -58,16 +58,20 @@ impl StoryState {
     }
 
     /// Whether a snapshot is an earlier version than this one: it has a lower number and no later
-    /// time, and it is not the first to end the story.
+    /// time, and it is not the first to end the story, nor a kill or a spike of an archived one.
     pub fn replaces(&self, payload: Value<'_>) -> bool {
         let snapshot = Snapshot(payload);
         let numbers =
             (self.sequence_number.as_deref().and_then(Number::parse)).zip(snapshot.sequence_number());
         let last_time = self.updated_at.as_deref().and_then(Timestamp::parse);
         let times = last_time.zip(snapshot.updated_at().and_then(Timestamp::parse));
+        let is_new_ending = matches!(
+            (self.end, snapshot.story_type().and_then(End::of)),
+            (None, Some(_)) | (Some(End::Archived), Some(End::Killed | End::Spiked))
+        );
         numbers.is_some_and(|(last, number)| number < last)
             && times.is_some_and(|(last, time)| time <= last)
-            && (self.end.is_some() || !super::has_ended(payload))
+            && !is_new_ending
     }
 
     /// Judges a snapshot against the last accepted one, by all rules at once.

@@ -1,10 +1,12 @@
 //! The marks of stories whose snapshot was refused, also where the bus learns of it late.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_testkit::executor::run;
 
+use crate::messages::Mute;
 use crate::world::{Room, Who, World, note, snapshot_of};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -85,6 +87,21 @@ impl Newsroom {
     fn reset(&self, story: u64) {
         let path = self.room.of_tenant(&format!("stories/story-{story}/reset"));
         assert!(self.world.operate("POST", &path, Some(json!({}))).status < 300);
+    }
+
+    fn dismiss(&self, story: u64) {
+        let path = self
+            .room
+            .of_tenant(&format!("stories/story-{story}/dismiss-refusals"));
+        self.world.operate("POST", &path, None).is_ok();
+    }
+
+    /// Records the next snapshot of story 1, and does not publish it.
+    fn interrupt(&mut self, desk: u8, members: Value) {
+        let mute = self.world.with(|ports| ports.topic = Arc::new(Mute));
+        let working = std::mem::replace(&mut self.world.api, mute);
+        assert!(!self.send(1, desk, members));
+        self.world.api = working;
     }
 
     fn listed(&self, mark: &str) -> Vec<String> {
@@ -199,6 +216,120 @@ fn a_reset_leaves_the_refused_kill_of_a_second_producer_that_writes_the_story() 
         assert_eq!(it.mark(), "KILLED", "{delay}");
         assert!(it.send(1, 2, ending("KILLED")));
         assert_eq!(it.mark(), "", "{delay}");
+    }
+}
+
+/// With the number and the time of a story's first snapshot.
+fn stale(mut members: Value) -> Value {
+    members["sequence_number"] = json!(1);
+    members["updated_at"] = snapshot_of(1, 1)["payload"]["updated_at"].take();
+    members
+}
+
+#[test]
+fn a_dismissal_ends_the_earlier_refusals_of_one_story_and_lets_no_kill_through() {
+    for (delay, desk) in [(0, 1), (0, 2), (400, 1), (400, 2)] {
+        let mut it = Newsroom::new(delay);
+        assert!(it.send(2, 1, json!({})) && it.send(1, 1, json!({})));
+        assert!(!it.send(2, desk, wrong(ending("KILLED"))));
+        for _ in 0..2 {
+            assert!(!it.send(1, desk, stale(ending("KILLED"))));
+            assert_eq!(it.mark(), "KILLED", "{delay}");
+            it.dismiss(1);
+            assert_eq!(it.mark(), "", "{delay}");
+        }
+        let audit = it.world.operate("GET", "/v1/admin/audit?limit=1", None).json;
+        assert_eq!(audit["entries"][0]["action"], "story.dismiss_refusals");
+        // On AWS this dismissal comes before the refusal's line. A reset does not undo it.
+        assert!(!it.send(1, desk, stale(ending("SPIKED"))));
+        it.dismiss(1);
+        it.reset(1);
+        assert_eq!(it.mark(), "", "{delay}");
+        assert_eq!(it.listed("kill_refused"), ["story-2"]);
+        let unknown = it.room.of_tenant("stories/story-3/dismiss-refusals");
+        it.world
+            .operate("POST", &unknown, None)
+            .is_refused(404, "story.not_found");
+    }
+}
+
+#[test]
+fn archiving_does_not_make_up_for_a_kill() {
+    for (published, refused, is_alarm) in [
+        (&["ARCHIVED"][..], wrong(ending("KILLED")), true),
+        (&["ARCHIVED", "ARCHIVED"], stale(ending("SPIKED")), true),
+        (&["ARCHIVED"], wrong(ending("ARCHIVED")), false),
+        (&["SPIKED"], stale(ending("KILLED")), false),
+        (&["KILLED", "ARCHIVED"], stale(ending("KILLED")), false),
+    ] {
+        for is_refused_first in [false, true] {
+            let mut it = Newsroom::new(70);
+            assert!(it.send(1, 1, json!({})));
+            assert!(!is_refused_first || !it.send(1, 1, refused.clone()));
+            for story_type in published {
+                assert!(it.send(1, 2, ending(story_type)));
+            }
+            assert!(is_refused_first || !it.send(1, 1, refused.clone()));
+            assert_eq!(
+                refused["story_type"] == it.mark(),
+                is_alarm,
+                "{published:?}, {refused}"
+            );
+            assert!(it.send(1, 2, ending("KILLED")));
+            assert_eq!(it.mark(), "");
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_kill_has_not_ended_its_story() {
+    for delay in [0, 400] {
+        for number in [1, 3] {
+            let mut it = Newsroom::new(delay);
+            assert!(it.send(1, 1, json!({})) && it.send(1, 1, json!({})));
+            it.interrupt(1, ending("KILLED"));
+            assert_eq!(it.mark(), "");
+            let mut rebuilt = stale(ending("KILLED"));
+            rebuilt["sequence_number"] = json!(number);
+            assert!(!it.send(1, 1, rebuilt));
+            assert_eq!(it.mark(), "KILLED", "{delay}, {number}");
+            // The record of the interrupted kill expires.
+            it.world.clock.advance(Duration::from_hours(8 * 24));
+            assert_eq!(it.mark(), "KILLED", "{delay}, {number}");
+            assert!(it.send(1, 1, ending("KILLED")));
+            assert_eq!(it.mark(), "");
+        }
+    }
+}
+
+#[test]
+fn an_interrupted_snapshot_makes_up_for_no_refusal() {
+    for (refused, interrupted, mark) in [
+        (json!({}), json!({}), "refused"),
+        (ending("KILLED"), json!({}), "KILLED"),
+        (ending("KILLED"), ending("KILLED"), "KILLED"),
+    ] {
+        let mut it = Newsroom::new(0);
+        assert!(it.send(1, 1, json!({})) && !it.send(1, 1, wrong(refused)));
+        // The sampler first sees the refusal while that snapshot is in flight.
+        it.world.clock.advance(70 * SECOND);
+        it.interrupt(1, interrupted);
+        run(it.world.api.bus().sample_queues(SECOND)).expect("a round");
+        assert_eq!(it.listed("refused"), [""; 0]);
+        it.world.clock.advance(30 * SECOND);
+        assert_eq!(it.mark(), mark);
+    }
+}
+
+#[test]
+fn a_snapshot_in_flight_brings_no_corrected_refusal_back() {
+    for members in [json!({}), ending("KILLED")] {
+        let mut it = Newsroom::new(0);
+        assert!(it.send(1, 1, json!({})) && !it.send(1, 1, wrong(members.clone())));
+        assert!(it.send(1, 2, members.clone()));
+        it.interrupt(2, members);
+        assert_eq!(it.listed("refused"), [""; 0]);
+        assert_eq!(it.mark(), "");
     }
 }
 

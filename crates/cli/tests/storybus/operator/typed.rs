@@ -354,6 +354,7 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     let last = calls.run("story_snapshot_get", operator.snapshot(w, STORY));
     assert_eq!(last.as_ref(), Some(&envelopes[1]));
     calls.run("story_hand_over", operator.hand_over_story(w, STORY, p));
+    calls.run("story_dismiss_refusals", operator.dismiss_refusals(w, STORY));
     calls.run("story_reset", operator.reset_story(w, STORY));
     assert!(
         calls

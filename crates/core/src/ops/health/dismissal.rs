@@ -1,8 +1,8 @@
 //! How an operator ends the refusals of a producer that will not send its snapshot again.
 //!
-//! The deletion of the producer ends all its refusals. A reset of a story ends the earlier refusals of
-//! strangers. A reset is also how a kill gets past a wrong `sequence_number`, so the refusal of a
-//! producer that writes the story stays until it has sent its snapshot again.
+//! A dismissal ends all earlier refusals of a story, and the deletion of a producer ends all of that
+//! producer. A reset of a story ends the earlier refusals of strangers. A reset is also how a kill gets
+//! past a wrong `sequence_number`, so it leaves the refusal of a producer that writes the story.
 
 use std::collections::BTreeSet;
 
@@ -23,22 +23,25 @@ use crate::ports::archive::HeadQuery;
 /// How many of a story's newest messages are read to find its writers.
 const MESSAGES_FOR_WRITERS: usize = 200;
 
-/// The last reset of a story. It has a memo of its own, because only the sampler writes the refusals, and
-/// on AWS a refusal may arrive after the reset that ends it.
+/// The last reset or dismissal of a story. It has a memo of its own, because only the sampler writes the
+/// refusals, and on AWS a refusal may arrive after the operator has ended it.
 #[derive(Serialize, Deserialize)]
-struct Reset {
+struct EndedRefusals {
     at: Millis,
     owner: Option<ConnectionId>,
     /// The producers whose snapshots of the story the bus has accepted.
     #[serde(default)]
     writers: BTreeSet<ConnectionId>,
+    /// The time of the last dismissal, which a later reset keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dismissed_at: Option<Millis>,
 }
 
-impl Reset {
+impl EndedRefusals {
     fn ends(&self, refused: &RefusedSnapshot) -> bool {
         let is_owner = self.owner.as_ref() == Some(&refused.producer_id);
         let is_writer = self.writers.contains(&refused.producer_id) && refused.rule != rule::STORY_NOT_OWNER;
-        refused.at <= self.at && !is_owner && !is_writer
+        Some(refused.at) <= self.dismissed_at || (refused.at <= self.at && !is_owner && !is_writer)
     }
 }
 
@@ -47,8 +50,20 @@ fn key(story: &StoryKey) -> [String; 1] {
 }
 
 impl Bus {
-    /// Notes that the story has just been reset.
+    /// Ends all refusals of the story until now.
     pub(crate) async fn dismiss_refusals(&self, story: &StoryKey) -> Result<(), StoreError> {
+        let now = self.ports.clock.now();
+        let dismissal = EndedRefusals {
+            at: now,
+            owner: None,
+            writers: BTreeSet::new(),
+            dismissed_at: Some(now),
+        };
+        self.store_ended_refusals(story, &dismissal).await
+    }
+
+    /// Notes that the story has just been reset.
+    pub(crate) async fn end_refusals_of_strangers(&self, story: &StoryKey) -> Result<(), StoreError> {
         let named = self.ports.stories.get(story).await?;
         let newest = HeadQuery::Story(story.digest, None, Order::NewestFirst, None);
         let archive = &self.ports.archive;
@@ -58,13 +73,24 @@ impl Bus {
         let snapshots = heads
             .into_iter()
             .filter(|head| head.about.sequence_number.is_some());
-        let reset = Reset {
+        let earlier = self.ended_refusals(story).await?;
+        let reset = EndedRefusals {
+            dismissed_at: earlier.and_then(|earlier| earlier.dismissed_at),
             writers: snapshots.map(|head| head.attributes.producer_id).collect(),
             at: self.ports.clock.now(),
             owner: named.and_then(|named| named.story.state.owner().cloned()),
         };
-        let memo = serde_json::json!(reset).to_string();
-        let expires_at = reset.at.plus(ACTIVITY_RETENTION);
+        self.store_ended_refusals(story, &reset).await
+    }
+
+    async fn ended_refusals(&self, story: &StoryKey) -> Result<Option<EndedRefusals>, StoreError> {
+        let memo = self.ports.memos.get(&key(story)).await?.pop().flatten();
+        Ok(memo.and_then(|text| serde_json::from_str(&text).ok()))
+    }
+
+    async fn store_ended_refusals(&self, story: &StoryKey, ended: &EndedRefusals) -> Result<(), StoreError> {
+        let memo = serde_json::json!(ended).to_string();
+        let expires_at = ended.at.plus(ACTIVITY_RETENTION);
         self.ports.memos.put(&key(story), &memo, expires_at).await
     }
 
@@ -74,9 +100,8 @@ impl Bus {
         story: &StoryKey,
         mut refusals: StoryRefusals,
     ) -> Result<StoryRefusals, StoreError> {
-        let memo = self.ports.memos.get(&key(story)).await?.pop().flatten();
-        if let Some(reset) = memo.and_then(|text| serde_json::from_str::<Reset>(&text).ok()) {
-            refusals.retain(|refused| !reset.ends(refused));
+        if let Some(ended) = self.ended_refusals(story).await? {
+            refusals.retain(|refused| !ended.ends(refused));
         }
         for producer in refusals.producers() {
             if self.ports.connections.get_shared(&producer).await?.is_none() {

@@ -4,6 +4,7 @@ mod diagnose;
 mod dismissal;
 mod evidence;
 mod open_refusals;
+mod published_snapshots;
 mod refusal_scan;
 mod refused_snapshots;
 mod rhythm;

@@ -1,30 +1,26 @@
 //! Which stories are marked, because consumers lack a snapshot that the bus has refused.
 //!
-//! A refusal marks its story until a snapshot is accepted. A refused kill, or another snapshot that
+//! A refusal marks its story until a snapshot is published. A refused kill, or another snapshot that
 //! would have ended the story, stays until the story ends or until its producer's next snapshot is
-//! accepted: the snapshots of other producers do not say what it would have said. An operator can
+//! accepted: the snapshots of other producers do not say what it would have said. Archiving takes no
+//! story down, so it does not make up for a kill or a spike. An operator can
 //! [dismiss](super::dismissal) a refusal.
 
 use std::cmp::Reverse;
 
 use futures::future::try_join_all;
 use storybus_protocol::admin::RefusedSnapshot;
-use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
+use storybus_protocol::id::WorkspaceId;
 
 use super::evidence::AT_ONCE;
 use super::open_refusals::{OpenRefusals, StoryRefusals};
+use super::published_snapshots::InFlightHead;
 use crate::bus::Bus;
-use crate::domain::activity::ENDINGS;
-use crate::domain::archived::Order;
-use crate::domain::record::{RecordKey, StoryKey};
+use crate::domain::activity::{ARCHIVED, is_urgent};
+use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
-use crate::ports::archive::HeadQuery;
 use crate::ports::stories::NamedStory;
-
-/// How many of a story's newest messages are searched for a producer's snapshot, and how many at a time.
-const SEARCHED: usize = 1000;
-const PAGE: usize = 50;
 
 /// A story that a refusal marks.
 #[derive(Debug, Clone, PartialEq)]
@@ -44,12 +40,6 @@ pub struct RefusedKill {
     pub workspace: WorkspaceId,
     /// The refusal.
     pub refused: RefusedSnapshot,
-}
-
-/// Who published a snapshot, and when the bus accepted it.
-struct Acceptance {
-    producer: ConnectionId,
-    at: Millis,
 }
 
 /// A story's refusals, after those that no longer matter are left out.
@@ -83,7 +73,7 @@ impl Bus {
     ) -> Result<Vec<RefusedStory>, StoreError> {
         let (open, sampled_until) = self.open_refusals(workspace).await?;
         let digests = open.digests(only_endings);
-        let checked = self.check_stories(workspace, &open, digests, sampled_until);
+        let checked = self.check_stories(workspace, &open, digests, sampled_until, InFlightHead::Trust);
         let marked = checked.await?.into_iter().filter_map(|checked| {
             Some(RefusedStory {
                 digest: checked.digest,
@@ -103,7 +93,13 @@ impl Bus {
         stories: &[[u8; 16]],
     ) -> Result<Vec<Option<RefusedSnapshot>>, StoreError> {
         let (open, sampled_until) = self.open_refusals(workspace).await?;
-        let checked = self.check_stories(workspace, &open, stories.to_vec(), sampled_until);
+        let checked = self.check_stories(
+            workspace,
+            &open,
+            stories.to_vec(),
+            sampled_until,
+            InFlightHead::Trust,
+        );
         Ok(checked.await?.into_iter().map(|it| it.open.mark()).collect())
     }
 
@@ -116,7 +112,8 @@ impl Bus {
         since: Millis,
     ) -> Result<(), StoreError> {
         stories.retain(|digest| !open.story(*digest).is_empty());
-        for checked in self.check_stories(workspace, open, stories, since).await? {
+        let checked = self.check_stories(workspace, open, stories, since, InFlightHead::Ignore);
+        for checked in checked.await? {
             open.set_story(checked.digest, checked.open);
         }
         Ok(())
@@ -128,6 +125,7 @@ impl Bus {
         open: &OpenRefusals,
         stories: impl IntoIterator<Item = [u8; 16]>,
         since: Millis,
+        in_flight: InFlightHead,
     ) -> Result<Vec<RemainingRefusals>, StoreError> {
         let stories = Vec::from_iter(stories);
         let mut checked = Vec::with_capacity(stories.len());
@@ -138,7 +136,7 @@ impl Bus {
                     workspace: workspace.clone(),
                     digest,
                 };
-                checks.push(self.check_story(key, open.story(digest), since));
+                checks.push(self.check_story(key, open.story(digest), since, in_flight));
             }
             checked.extend(try_join_all(checks).await?);
         }
@@ -151,6 +149,7 @@ impl Bus {
         key: StoryKey,
         refusals: StoryRefusals,
         since: Millis,
+        in_flight: InFlightHead,
     ) -> Result<RemainingRefusals, StoreError> {
         let story = match refusals.is_empty() {
             true => None,
@@ -161,7 +160,7 @@ impl Bus {
             Some(named) if named.story.state.is_erased() => StoryRefusals::default(),
             Some(named) => {
                 let refusals = self.without_dismissed(&key, refusals).await?;
-                self.open_since(&key, named, refusals, since).await?
+                self.open_since(&key, named, refusals, since, in_flight).await?
             }
         };
         Ok(RemainingRefusals {
@@ -177,17 +176,27 @@ impl Bus {
         named: &NamedStory,
         refusals: StoryRefusals,
         since: Millis,
+        in_flight: InFlightHead,
     ) -> Result<StoryRefusals, StoreError> {
-        let last = self.acceptance(&key.workspace, named.story.head).await?;
+        let published = self.last_published(key, &named.story, in_flight).await?;
+        let last = published.acceptance;
         let last_at = last.as_ref().map(|last| last.at);
         let mut open = StoryRefusals {
             newest: refusals.newest.filter(|refused| last_at < Some(refused.at)),
             endings: Vec::new(),
         };
-        if (named.story.state.story_type()).is_some_and(|story_type| ENDINGS.contains(&story_type)) {
-            return Ok(open);
+        let mut endings = refusals.endings;
+        match published.story_type.as_deref() {
+            story_type if is_urgent(story_type) => return Ok(open),
+            Some(ARCHIVED) => {
+                endings.retain(|refused| is_urgent(refused.ending.as_deref()));
+                if endings.is_empty() || self.was_taken_down_before_archiving(key).await? {
+                    return Ok(open);
+                }
+            }
+            _ => {}
         }
-        for refused in refusals.endings {
+        for refused in endings {
             let is_withdrawn = match &last {
                 Some(last) if last.at > refused.at => {
                     last.producer == refused.producer_id || self.has_published(key, &refused, since).await?
@@ -199,58 +208,5 @@ impl Bus {
             }
         }
         Ok(open)
-    }
-
-    /// Whether the bus has accepted a snapshot of the story from the refused producer after the refusal.
-    async fn has_published(
-        &self,
-        key: &StoryKey,
-        refused: &RefusedSnapshot,
-        since: Millis,
-    ) -> Result<bool, StoreError> {
-        let since = since.max(refused.at);
-        let mut before = None;
-        for _ in 0..SEARCHED / PAGE {
-            let query = HeadQuery::Story(key.digest, None, Order::NewestFirst, before);
-            let heads = self.ports.archive.heads(&key.workspace, query, PAGE).await?;
-            for head in &heads {
-                if head.published_at < since {
-                    return Ok(false);
-                }
-                if head.attributes.is_snapshot() && head.attributes.producer_id == refused.producer_id {
-                    let accepted = self.acceptance(&key.workspace, head.message_id).await?;
-                    return Ok(accepted.is_some_and(|accepted| accepted.at > refused.at));
-                }
-            }
-            before = heads.get(PAGE - 1).map(|head| head.position.clone());
-            if before.is_none() {
-                break;
-            }
-        }
-        Ok(false)
-    }
-
-    /// Asks the ledger first, which does not lag, and whose times are those of the request.
-    async fn acceptance(
-        &self,
-        workspace: &WorkspaceId,
-        message_id: MessageId,
-    ) -> Result<Option<Acceptance>, StoreError> {
-        let key = RecordKey {
-            workspace: workspace.clone(),
-            message_id,
-        };
-        let reading = self.ports.ledger.read(&key, None, self.ports.clock.now());
-        if let Some(record) = reading.await?.record {
-            return Ok(Some(Acceptance {
-                producer: record.producer,
-                at: record.recorded_at,
-            }));
-        }
-        let publications = self.ports.archive.find(workspace, message_id).await?;
-        Ok(publications.into_iter().next().map(|head| Acceptance {
-            producer: head.attributes.producer_id,
-            at: head.published_at,
-        }))
     }
 }

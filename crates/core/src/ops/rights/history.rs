@@ -28,6 +28,9 @@ checked! {
     /// Lists the archived messages that a replay would select, and records the download.
     fn message_list(tenant: &str, members: &ReplayMembers, after: Option<&str>, limit: usize) -> ArchivePage,
         needs ReadStory in tenant, with actor;
+    /// Ends the marks and alerts for a story's refusals until now.
+    fn story_dismiss_refusals(tenant: &str, story_id: &str) -> (),
+        needs RepairStory in tenant, with actor;
     /// Makes a producer the owner of a story.
     fn story_hand_over(tenant: &str, story_id: &str, members: &HandoverMembers) -> ConnectionId,
         needs RepairStory in tenant, with actor;
