@@ -138,7 +138,7 @@ edi-interop INVOICES="1000": (ci "program")
 
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
-    STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi simulation
+    STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi simulation -- --include-ignored
 
 # AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
 as4-interop INVOICES="300":

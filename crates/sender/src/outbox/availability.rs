@@ -21,6 +21,8 @@ pub struct GatewayOutage {
     pub duration: Duration,
     /// The time since the last of them began.
     pub since_attempt: Duration,
+    /// How many pending or parked messages have failed that way.
+    pub failed_messages: usize,
 }
 
 pub(super) async fn gateway_outages(
@@ -35,7 +37,7 @@ pub(super) async fn gateway_outages(
     );
     // One message in doubt is enough at a partner that does not deduplicate.
     let select = Sql::new(&format!(
-        "SELECT target, {{now}} + $1 - min(unsure_since), {{now}} + $1 - max(last_attempt_at) FROM (
+        "SELECT target, {{now}} + $1 - min(unsure_since), {{now}} + $1 - max(last_attempt_at), count(*) FROM (
             SELECT target, unsure_since, last_attempt_at, 0 AS is_parked FROM sender_log {{by sender_log_due}}
             WHERE turn = 'first' AND state = 'pending' AND {failed}
             UNION ALL
@@ -52,6 +54,7 @@ pub(super) async fn gateway_outages(
             target: row.text(0)?,
             duration: span(row.int(1)?),
             since_attempt: span(row.int(2)?),
+            failed_messages: usize::try_from(row.int(3)?).unwrap_or_default(),
         };
         if let Some(since) = since_delivery(&mut conn, &outage.target, offset).await? {
             outage.duration = outage.duration.min(since);

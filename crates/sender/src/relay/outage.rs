@@ -12,14 +12,25 @@ use crate::outbox::GATEWAY_FAILURES_TO_PROBE;
 const TRIALS_IN_DURATION: u32 = 16;
 const SHORTEST_TRIAL_INTERVAL: Duration = Duration::from_secs(2);
 const LONGEST_TRIAL_INTERVAL: Duration = Duration::from_mins(1);
+/// After so many different messages have failed, they are hardly all bad. A trial each minute would put a
+/// whole backlog in doubt over a weekend, so the limit rises.
+const MESSAGES_OF_CERTAIN_OUTAGE: usize = 100;
+const LONGEST_TRIAL_INTERVAL_IF_CERTAIN: Duration = Duration::from_mins(15);
 
 /// The failures at a gateway since the partner itself last answered.
 #[derive(Debug)]
 pub(super) enum GatewayFailures {
     /// Of these messages.
     Few(BTreeSet<i64>),
-    /// It had lasted for `earlier` when this relay noticed it.
-    Outage { noticed_at: Duration, earlier: Duration },
+    Outage {
+        noticed_at: Duration,
+        /// How long it had lasted when this relay noticed it.
+        earlier: Duration,
+        /// How many messages had failed before this relay started. One that fails again counts twice.
+        earlier_messages: usize,
+        /// The first of those that have failed since.
+        messages: BTreeSet<i64>,
+    },
 }
 
 impl Default for GatewayFailures {
@@ -30,14 +41,19 @@ impl Default for GatewayFailures {
 
 impl GatewayFailures {
     pub(super) fn note(&mut self, id: i64, now: Duration) {
-        if let Self::Few(messages) = self {
+        let (Self::Few(messages) | Self::Outage { messages, .. }) = self;
+        if messages.len() < MESSAGES_OF_CERTAIN_OUTAGE {
             messages.insert(id);
-            if messages.len() >= GATEWAY_FAILURES_TO_PROBE {
-                *self = Self::Outage {
-                    noticed_at: now,
-                    earlier: Duration::ZERO,
-                };
-            }
+        }
+        if let Self::Few(messages) = self
+            && messages.len() >= GATEWAY_FAILURES_TO_PROBE
+        {
+            *self = Self::Outage {
+                noticed_at: now,
+                earlier: Duration::ZERO,
+                earlier_messages: 0,
+                messages: std::mem::take(messages),
+            };
         }
     }
 
@@ -47,10 +63,20 @@ impl GatewayFailures {
 
     /// How long only probes are sent, from a failure at this time on. `None`: there is no outage.
     pub(super) fn trial_interval(&self, now: Duration) -> Option<Duration> {
-        let Self::Outage { noticed_at, earlier } = self else {
+        let Self::Outage {
+            noticed_at,
+            earlier,
+            earlier_messages,
+            messages,
+        } = self
+        else {
             return None;
         };
         let duration = *earlier + now.saturating_sub(*noticed_at);
-        Some((duration / TRIALS_IN_DURATION).clamp(SHORTEST_TRIAL_INTERVAL, LONGEST_TRIAL_INTERVAL))
+        let longest = match earlier_messages + messages.len() >= MESSAGES_OF_CERTAIN_OUTAGE {
+            true => LONGEST_TRIAL_INTERVAL_IF_CERTAIN,
+            false => LONGEST_TRIAL_INTERVAL,
+        };
+        Some((duration / TRIALS_IN_DURATION).clamp(SHORTEST_TRIAL_INTERVAL, longest))
     }
 }

@@ -329,6 +329,8 @@ impl TargetPause {
         self.gateway = GatewayFailures::Outage {
             noticed_at: now,
             earlier: outage.duration,
+            earlier_messages: outage.failed_messages,
+            messages: BTreeSet::new(),
         };
         let trial_interval = self.gateway.trial_interval(now).unwrap_or_default();
         self.begin_probing(Probing {

@@ -9,6 +9,7 @@ mod gateway;
 mod hub;
 mod parties;
 mod scenario;
+mod weekend;
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -275,6 +275,30 @@ impl Scenario {
         scenario
     }
 
+    /// The settings of a seed, with an outage of 60 hours as the only event.
+    pub(super) fn draw_weekend(seed: u64) -> Self {
+        let dice = Dice::new(!seed);
+        Self {
+            dedupes: true,
+            memory: Duration::from_hours(24),
+            patience: Duration::from_hours(24),
+            backlog: LARGE_BACKLOG,
+            head: HeadHandling::Forwarded,
+            faults_end: Duration::from_hours(60),
+            outage: Some(Outage {
+                after_requests: 0,
+                failure: dice.pick(&[Failure::Status(502), Failure::Status(503), Failure::Cut]),
+                forwards: false,
+            }),
+            rate_limit: None,
+            flakiness: None,
+            bad: None,
+            changes: Settings::new(),
+            quiet_time: None,
+            ..Self::draw(seed)
+        }
+    }
+
     /// A healthy partner whose probes fail, with enough bad documents to look like an outage.
     fn draw_quiet_time(&mut self, dice: &Dice) {
         self.quiet_time = Some(Duration::from_mins(dice.pick(&[90, 150])));
