@@ -17,6 +17,13 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
+    /// Whether the receipt's MIC has the length of a SHA-1 digest, and none of ours has.
+    fn lacks_sha1_for(&self, receipt: &Receipt) -> bool {
+        const SHA1_IN_BASE64: usize = 27;
+        let is_sha1 = |mic: &String| mic.trim_end_matches('=').len() == SHA1_IN_BASE64;
+        receipt.mic.as_ref().is_some_and(is_sha1) && !self.mics.iter().any(is_sha1)
+    }
+
     /// `None`: the receipt has no MIC.
     fn has_mic(&self, receipt: &Receipt) -> Option<bool> {
         let mic = receipt.mic.as_ref()?.trim_end_matches('=');
@@ -284,6 +291,11 @@ impl Progress {
                 "compare names, certificates and algorithms",
             ),
             (Failed | Unavailable, _) => (Verdict::Error, "ask the partner before a resend"),
+            (_, Some(false)) if expected.lacks_sha1_for(receipt) => (
+                Verdict::MicMismatch,
+                "its MIC is a SHA-1 digest, which was not requested; set accept = [\"sha-1\"] in the as2 table for new \
+                 messages, and ask the partner about this one",
+            ),
             (_, Some(false)) => (Verdict::MicMismatch, "the MIC differs from ours"),
             (_, None) if earlier == Some(Verdict::MicMismatch) => {
                 (Verdict::MicMismatch, "no MDN has had the right MIC")

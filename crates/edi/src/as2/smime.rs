@@ -90,7 +90,7 @@ pub(super) fn verify<'a>(
     };
     if !profile.accepts.digest(digest) {
         return Err(Unverified::NotAccepted(
-            "the signature uses SHA-1, and the setting as2.accept lacks \"sha-1\"",
+            "the signature uses SHA-1, which as2.accept does not allow; to allow it, set accept = [\"sha-1\"]",
         ));
     }
     if profile.keys.reject_expired && !certificate.is_valid(now) {

@@ -83,11 +83,14 @@ impl Keys {
         all
     }
 
-    /// The certificate that new messages are encrypted for.
+    /// The certificate that new messages are encrypted for. Many partners ignore the key usage, so a valid
+    /// certificate for signing still comes before an expired one for encryption.
     pub(crate) fn recipient(&self, now: Millis) -> &Certificate {
-        self.encryption_certificate
-            .as_ref()
-            .unwrap_or_else(|| self.preferred(now)[0])
+        self.encryption_certificate.as_ref().unwrap_or_else(|| {
+            let mut all = self.preferred(now);
+            all.sort_by_key(|certificate| (!certificate.is_valid(now), !certificate.fields.may_encrypt));
+            all[0]
+        })
     }
 
     pub(crate) fn certificate_fault(&self, now: Millis) -> Option<String> {

@@ -28,7 +28,7 @@ const UNSUPPORTED: Malformed = Malformed("its encryption is not supported; expor
 
 /// Reads one file.
 pub(super) struct Archive<'a> {
-    password: &'a str,
+    password: Option<&'a str>,
     iterations_left: u32,
     pub(super) certificates: Vec<Vec<u8>>,
     /// In PKCS #8.
@@ -43,7 +43,15 @@ pub(super) fn is_archive(bytes: &[u8]) -> bool {
 }
 
 impl<'a> Archive<'a> {
+    /// An empty password and none at all give different keys, and tools write both. OpenSSL tries both too.
     pub(super) fn read(bytes: &[u8], password: &'a str) -> Parsed<Self> {
+        match Self::read_with(bytes, Some(password)) {
+            Err(error) if password.is_empty() && error.0 == PASSWORD.0 => Self::read_with(bytes, None),
+            read => read,
+        }
+    }
+
+    fn read_with(bytes: &[u8], password: Option<&'a str>) -> Parsed<Self> {
         let mut archive = Self {
             password,
             iterations_left: MAX_ITERATIONS,
@@ -135,7 +143,13 @@ impl<'a> Archive<'a> {
         let mut scheme = parameters.algorithm()?;
         let cipher = Cipher::with_oid(scheme.oid).ok_or(UNSUPPORTED)?;
         let mut key = vec![0; cipher.key_length()];
-        pbkdf2::derive(hmac, iterations, salt, self.password.as_bytes(), &mut key);
+        pbkdf2::derive(
+            hmac,
+            iterations,
+            salt,
+            self.password.unwrap_or_default().as_bytes(),
+            &mut key,
+        );
         decrypt_blocks(cipher, &key, scheme.parameters.take(OCTETS)?.content, data).map_err(|_| PASSWORD)
     }
 
@@ -165,15 +179,21 @@ impl<'a> Archive<'a> {
 }
 
 /// RFC 7292, appendix B.2, with SHA-1. `purpose` is 1 for a key, and 2 for an IV.
-fn derive(password: &str, salt: &[u8], iterations: NonZeroU32, purpose: u8, length: usize) -> Vec<u8> {
+fn derive(
+    password: Option<&str>,
+    salt: &[u8],
+    iterations: NonZeroU32,
+    purpose: u8,
+    length: usize,
+) -> Vec<u8> {
     const BLOCK: usize = 64;
     let fill = |bytes: &[u8]| -> Vec<u8> {
         let length = bytes.len().next_multiple_of(BLOCK);
         bytes.iter().copied().cycle().take(length).collect()
     };
     let password: Vec<u8> = password
-        .encode_utf16()
-        .chain([0])
+        .into_iter()
+        .flat_map(|text| text.encode_utf16().chain([0]))
         .flat_map(u16::to_be_bytes)
         .collect();
     let (mut input, mut output) = ([fill(salt), fill(&password)].concat(), Vec::new());

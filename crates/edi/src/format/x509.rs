@@ -30,6 +30,8 @@ pub(crate) struct Fields {
     pub(crate) only_issues: bool,
     /// Its key usage allows issuing and no encryption, as that of every public authority.
     pub(crate) has_authority_usage: bool,
+    /// It has no key usage, or one with keyEncipherment or dataEncipherment (RFC 5280, 4.2.1.3).
+    pub(crate) may_encrypt: bool,
 }
 
 pub(crate) fn parse(der: &[u8]) -> Parsed<Fields> {
@@ -50,6 +52,7 @@ pub(crate) fn parse(der: &[u8]) -> Parsed<Fields> {
         is_authority: false,
         only_issues: false,
         has_authority_usage: false,
+        may_encrypt: true,
     };
     if let Some(extensions) = body.optional(CONTEXT + 3)? {
         fields.extend(Reader(extensions.content).enter(SEQUENCE)?)?;
@@ -74,6 +77,7 @@ impl Fields {
                     let bits = value.take(BITS).map_or(&[][..], |bits| bits.content);
                     self.only_issues = bits.get(1).is_some_and(|bits| bits & 0xfc == 0x04);
                     self.has_authority_usage = bits.get(1).is_some_and(|bits| bits & 0x24 == 0x04);
+                    self.may_encrypt = bits.get(1).is_none_or(|bits| bits & 0x30 != 0);
                 }
                 _ => {}
             }

@@ -1,5 +1,7 @@
 """Certificates as partners mail them, TLS, proxies, and changes while a process runs."""
 
+import ctypes
+import ctypes.util
 import hashlib
 import signal
 import socket
@@ -62,6 +64,48 @@ def test_our_key_in_a_pfx_file(mailed, hub, peer, name):
     hub.configure({"key": {"file": name, "password": SECRET}, "certificate": name})
     assert mailed in check(hub)
     assert "password is missing or wrong" in check(hub, 2, **{SECRET["env"]: "other"})
+
+
+def without_any_password(folder, scheme):
+    """HUB's key and certificate in PKCS #12. OpenSSL's command can only set an empty password."""
+    crypto = ctypes.CDLL(ctypes.util.find_library("crypto"))
+
+    def pointer(name, *arguments):
+        function = getattr(crypto, name)
+        function.restype = ctypes.c_void_p
+        return ctypes.c_void_p(function(*arguments))
+
+    def read(kind, name):
+        file = pointer("BIO_new_file", bytes(folder / name), b"r")
+        return pointer(f"PEM_read_bio_{kind}", file, None, None, None)
+
+    pair = read("PrivateKey", "HUB.key"), read("X509", "HUB.crt")
+    cipher = crypto.OBJ_sn2nid(scheme)
+    archive = pointer("PKCS12_create", None, None, *pair, None, cipher, cipher, 0, 0, 0)
+    written = ctypes.c_void_p()
+    length = crypto.i2d_PKCS12(archive, ctypes.byref(written))
+    return ctypes.string_at(written, length)
+
+
+@pytest.mark.parametrize("scheme", [b"PBE-SHA1-3DES", b"AES-256-CBC"])
+def test_our_key_in_a_file_without_any_password(hub, scheme):
+    hub.write("open.p12", without_any_password(hub.folder, scheme))
+    hub.configure({"key": {"file": "open.p12"}, "certificate": "open.p12"})
+    assert "MIC equal" in hub.send(invoice(1))
+
+
+def test_a_certificate_for_signing_encrypts_only_if_no_other_can(hub):
+    serial = subprocess.check_output(
+        ["openssl", "x509", "-in", hub.folder / "ACME.crt", "-noout", "-serial"], text=True
+    ).split("=")[1]
+    for name in ["NEW", "ACME"]:
+        command = f"openssl req -x509 -key {name}.key -subj /CN={name} -set_serial 0x{serial}"
+        command += f" -addext keyUsage=critical,digitalSignature -out {name}-signs.crt"
+        subprocess.run(command.split(), cwd=hub.folder, check=True, capture_output=True)
+    choices = [["ACME.crt", "NEW-signs.crt"], ["ACME-signs.crt"], ["expired.crt", "ACME-signs.crt"]]
+    for number, files in enumerate(choices, 1):
+        hub.configure({"partner_certificates": files})
+        assert "MIC equal" in hub.send(invoice(number))
 
 
 def test_an_authority_is_never_pinned_silently(mailed, hub):

@@ -244,14 +244,14 @@ pub enum OperatorError {
     #[error(
         "the message {key} may have arrived{}: it may take the message \
          a second time, after newer ones; ask there first, then confirm its arrival, or confirm the resend",
-        forgotten(*.days, *.remembers)
+        forgotten(*.days)
     )]
     MayRepeat {
         /// The key.
         key: Key,
         /// How long ago the first attempt was that may have arrived, in whole days.
         days: u64,
-        /// How long the partner remembers, in whole days.
+        /// The same, but at most 7. The outbox does not know how long the partner remembers a key.
         remembers: u64,
     },
     /// No outbox, or a database that fails.
@@ -259,11 +259,13 @@ pub enum OperatorError {
     Outbox(#[from] OutboxError),
 }
 
-fn forgotten(days: u64, remembers: u64) -> String {
-    match days {
-        0 => ", and the partner may not recognise it".to_owned(),
-        _ => format!(" {days} days ago, and the partner remembers keys for {remembers} days"),
-    }
+fn forgotten(days: u64) -> String {
+    let when = match days {
+        0 => String::new(),
+        1 => " a day ago".to_owned(),
+        _ => format!(" {days} days ago"),
+    };
+    format!("{when}, and the partner may not recognise it")
 }
 
 impl From<sqlx::Error> for OperatorError {

@@ -144,7 +144,9 @@ fn what_the_bus_may_have_forgotten_is_resent_only_with_a_word() {
         });
     let (code, _, err) = run(&home, &["resend", &key]);
     assert!(
-        code == 3 && err.contains("8 days ago") && err.contains("--yes"),
+        code == 3
+            && err.contains("8 days ago, and the partner may not recognise it")
+            && err.contains("--yes"),
         "{err}"
     );
     let (code, out, err) = send(&home, &["2.json"]);
