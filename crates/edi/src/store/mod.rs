@@ -78,16 +78,22 @@ impl Store {
         };
         let mut session = Session::open(&self.outbox).await?;
         let found = session.conn().row(select, &[]).await;
+        let is_foreign = session.is_of_another_outbox("edi_evidence_rejected").await;
         session.close().await;
-        Ok(found?.is_some())
+        Ok(found?.is_some() && !is_foreign?)
     }
 
-    /// Checks that the tables of a relay exist and can be read.
+    /// Checks that the tables of a relay exist, can be read, and belong to this outbox.
     pub async fn probe(&self) -> Result<(), Error> {
         let mut session = Session::open(&self.outbox).await?;
         let nothing = sql!("SELECT 1 FROM edi_requests, edi_evidence, edi_references WHERE 1 = 0");
         let probed = session.conn().rows(nothing, &[]).await.map(drop);
+        let is_foreign = session.is_of_another_outbox("edi_requests").await;
         session.close().await;
-        Ok(probed?)
+        probed?;
+        match is_foreign? {
+            true => Err(Error::NoTables),
+            false => Ok(()),
+        }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use super::conn::{Conn, Sql};
+use super::conn::{Arg, Conn, Sql};
 
 /// Tables that are added together, with their triggers.
 struct Addition {
@@ -33,6 +33,10 @@ const ADDITIONS: [Addition; 2] = [
     },
 ];
 
+/// A condition for PostgreSQL: the `search_path` leads from the column `name` to a table of another outbox.
+pub(super) const IS_OF_ANOTHER_OUTBOX: &str = "EXISTS (SELECT 1 FROM pg_class AS part JOIN pg_class AS log USING (relnamespace)
+    WHERE part.oid = to_regclass(name) AND log.relname = 'sender_log' AND log.oid <> to_regclass('sender_log'))";
+
 /// The names as an array of PostgreSQL.
 fn array<'a>(names: impl IntoIterator<Item = &'a &'a str>) -> String {
     let quoted: Vec<_> = names.into_iter().map(|name| format!("'{name}'")).collect();
@@ -54,15 +58,18 @@ impl Addition {
         } = self;
         let tables = array(self.tables);
         format!(
-            "DO $$
+            "DO $addition$
 DECLARE
-    new_tables TEXT := (SELECT string_agg(name, ', ') FROM unnest({tables}) AS name
-        WHERE to_regclass(name) IS NULL);
+    callers_path TEXT := current_setting('search_path');
+    new_tables TEXT;
     granted record;
 BEGIN
-IF new_tables IS NULL THEN
-    RETURN;
-END IF;
+-- Another outbox on the search_path has tables of the same names.
+PERFORM set_config('search_path', relnamespace::regnamespace::text, true)
+    FROM pg_class WHERE oid = 'sender_log'::regclass;
+new_tables := (SELECT string_agg(name, ', ') FROM unnest({tables}) AS name
+    WHERE to_regclass(name) IS NULL);
+IF new_tables IS NOT NULL THEN
 
 {tables_sql}
 -- Roles that may use sender_log get the matching rights on the new tables.
@@ -74,10 +81,13 @@ FOR granted IN
 LOOP
     EXECUTE format('GRANT %s ON %s TO %s', granted.rights, new_tables, granted.role_name);
 END LOOP;
-END
-$$;
+END IF;
 
-{triggers_sql}"
+{triggers_sql}
+PERFORM set_config('search_path', callers_path, true);
+END
+$addition$;
+"
         )
     }
 }
@@ -94,7 +104,9 @@ static MISSING: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
         &format!("SELECT column1 FROM (VALUES {rows}) WHERE column1 NOT IN (SELECT name FROM sqlite_master)"),
         &format!(
-            "SELECT name FROM unnest({tables}) AS name WHERE to_regclass(name) IS NULL
+            "SELECT name FROM unnest({tables}) AS name
+                WHERE NOT EXISTS (SELECT 1 FROM pg_class AS part JOIN pg_class AS log USING (relnamespace)
+                    WHERE log.oid = to_regclass('sender_log') AND part.relname = name)
             UNION ALL
             SELECT name FROM unnest({triggers}) AS name
                 WHERE NOT EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = to_regclass('sender_log') AND tgname = name)"
@@ -106,6 +118,14 @@ static MISSING: LazyLock<Sql> = LazyLock::new(|| {
 pub(super) async fn missing(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::Error> {
     let rows = conn.rows(&MISSING, &[]).await?;
     rows.iter().map(|row| row.text(0)).collect()
+}
+
+pub(super) async fn is_of_another_outbox(conn: &mut Conn<'_>, name: &str) -> Result<bool, sqlx::Error> {
+    let select = Sql::each(
+        "SELECT $1 WHERE 0",
+        &format!("SELECT name FROM CAST($1 AS TEXT) AS name WHERE {IS_OF_ANOTHER_OUTBOX}"),
+    );
+    Ok(conn.row(&select, &[Arg::Text(name)]).await?.is_some())
 }
 
 /// Runs each addition that has one of these names.

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use serde::Serialize;
 
+use super::additions::{IS_OF_ANOTHER_OUTBOX, is_of_another_outbox};
 use super::conn::{Arg, Conn, Row, Sql};
 use super::write::rows;
 use crate::message::PayloadHash;
@@ -129,9 +130,9 @@ const LATEST: i64 = 9;
 static USABLE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
         "SELECT 1 FROM sqlite_master WHERE name = 'sender_database'",
-        "SELECT 1 FROM unnest(ARRAY['sender_evidence', 'sender_database']) AS name,
+        &format!("SELECT 1 FROM unnest(ARRAY['sender_evidence', 'sender_database']) AS name,
             unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS needed
-        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false))",
+        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false) AND NOT {IS_OF_ANOTHER_OUTBOX})"),
     )
 });
 
@@ -177,6 +178,9 @@ pub(super) async fn insert(conn: &mut Conn<'_>, new: &[&NewEvidence], now: i64) 
 }
 
 pub(super) async fn list(mut conn: Conn<'_>, id: i64) -> Result<Vec<EvidenceRecord>, sqlx::Error> {
+    if is_of_another_outbox(&mut conn, "sender_evidence").await? {
+        return Ok(Vec::new());
+    }
     let select = Sql::new(
         "SELECT kind, recorded_at, detail, status, content_type, location, body
         FROM sender_evidence WHERE message_id = $1 ORDER BY number",

@@ -50,6 +50,11 @@ impl Session {
         migrate::create_tables(self.own.conn(), sql).await
     }
 
+    /// Whether PostgreSQL's `search_path` leads from this name to a table or an index of another outbox.
+    pub async fn is_of_another_outbox(&mut self, name: &str) -> Result<bool, OutboxError> {
+        Ok(super::additions::is_of_another_outbox(&mut self.own.conn(), name).await?)
+    }
+
     /// Disconnects.
     pub async fn close(self) {
         self.own.close().await;

@@ -12,6 +12,7 @@ use storybus_client::resend::{KnownRestore, PublishReceipt};
 use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::restore::{NewestRestore, RESEND_MARGIN, RESEND_REACH};
 
+use super::additions::IS_OF_ANOTHER_OUTBOX;
 use super::conn::{Arg, Conn, Sql};
 use super::entry::RULE_CONFIRMED;
 use super::lock::{self, Lock};
@@ -24,9 +25,9 @@ const PURGED_AT_ONCE: i64 = 5_000;
 static USABLE: LazyLock<Sql> = LazyLock::new(|| {
     Sql::each(
         "SELECT 1 WHERE (SELECT count(*) FROM sqlite_master WHERE name IN ('sender_buses', 'sender_story_epochs')) = 2",
-        "SELECT 1 FROM unnest(ARRAY['sender_buses', 'sender_story_epochs']) AS name,
+        &format!("SELECT 1 FROM unnest(ARRAY['sender_buses', 'sender_story_epochs']) AS name,
             unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS needed
-        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false))",
+        HAVING bool_and(COALESCE(has_table_privilege(to_regclass(name), needed), false) AND NOT {IS_OF_ANOTHER_OUTBOX})"),
     )
 });
 

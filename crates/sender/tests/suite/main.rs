@@ -18,6 +18,7 @@ mod outage;
 mod relay;
 mod rights;
 mod scale;
+mod second_outbox;
 mod send;
 mod sender_refused;
 mod stories;
