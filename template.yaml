@@ -2464,7 +2464,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-dead-letters
-      AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive them with `--skip-outdated`, or delete them.
+      AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive them with `--skip-outdated`, and then run `storybus dead-letters delete CONSUMER --outdated`.
       Namespace: StoryBus
       MetricName: ConsumersWithDeadLetters
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]

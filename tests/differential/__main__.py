@@ -50,7 +50,7 @@ WEIGHTS = {
     others.token: 2, others.token_by_form: 2, others.token_wrong: 0.7, others.token_both_ways: 0.7, others.documents: 0.5, others.no_route: 3, others.no_method: 2,
     batches.batch: 2, batches.batch_by_token: 1, batches.wrong_batch: 1, clients.life_cycle: 0.2,
     repairs.mistaken_id: 0.3, repairs.mistaken_id_at_once: 0.2, repairs.mistaken_id_in_a_batch: 0.3, repairs.failing_copy: 0.2, repairs.own_jobs: 0.3,
-    repairs.deleted_letters: 0.2, present.last_snapshot: 0.3, present.story_page: 0.2, present.reset: 0.3, present.dismissal: 0.2, present.handover: 0.2, present.erasure: 0.2,
+    repairs.deleted_letters: 0.2, repairs.outdated_letters: 0.2, present.last_snapshot: 0.3, present.story_page: 0.2, present.reset: 0.3, present.dismissal: 0.2, present.handover: 0.2, present.erasure: 0.2,
     pushing.push_settings: 0.1, pushing.failing_push: 0.1, hints.consumer_hints: 0.2, hints.producer_hints: 0.2, hints.no_restore: 0.3, hints.the_bus: 0.3,
 }
 # So many operations are done before what was changed in rights is asked about: a change needs a minute to hold everywhere.

@@ -116,10 +116,11 @@ def own_jobs(w):
                 {"message_ids": [*letters[:2], w.ids.next()]},
             ]
         )
-        previews = f"/admin{d.queue}/replay-previews"
         # Each engine has its own order for the last snapshots of different stories.
         shape = operating.member_of("first") if "latest" in body else None
-        d.ask("a preview", "POST", previews, body, shape=shape, lag=operating.ARCHIVED)
+        for who, queue in d.roles():
+            previews = f"{queue}/replay-previews"
+            d.ask("a preview", "POST", previews, body, who, shape=shape, lag=operating.ARCHIVED)
         d.job("POST", f"{d.queue}/replays", body, own, d.queue)
         d.drain()
 
@@ -138,3 +139,17 @@ def deleted_letters(w):
         d.dead_letters()
         d.job("POST", f"{queue}/redrives", {})
         d.drain()
+
+
+def outdated_letters(w):
+    """The outdated letters are deleted, but not while the filter leaves out the newer snapshot."""
+    with desk(w) as d:
+        letters = rejected(d, 3)
+        queue = f"/admin{d.queue}"
+        body = {"only_outdated": True, **w.rng.choice([{}, {"message_ids": letters[:2]}])}
+        d.ask("a preview", "POST", f"{queue}/redrive-previews", body, lag=operating.ARCHIVED)
+        d.ask("not for a redrive", "POST", f"{queue}/redrives", body)
+        for types in (["asset.*"], ["*"], ["*"]):
+            d.ask("another filter", "PATCH", queue, {"message_types": types}, drop=("queue_url",))
+            d.ask("deleted", "POST", f"{queue}/dead-letter-deletions", body)
+            d.dead_letters()

@@ -174,6 +174,7 @@ pub(crate) async fn replay_preview(bus: &Bus, call: &Call, outcome: &mut Outcome
     let mut answer = ReplayPreview::default();
     (answer.count, answer.skipped) = (preview.count as u64, preview.skipped as u64);
     answer.complete = preview.complete;
+    answer.outdated_story_ids = preview.outdated_story_ids;
     answer.message_types = (preview.types.into_iter())
         .map(|(name, count)| (name, count as u64))
         .collect();

@@ -215,6 +215,7 @@ static TABLE: &[Route] = table! {
     GET "/tenants/{tenant}/consumers/{consumer}/dead-letters" => dead_letters::list_page, ReadQueue;
     POST "/tenants/{tenant}/consumers/{consumer}/redrives" => jobs::redrive, Redeliver;
     POST "/tenants/{tenant}/consumers/{consumer}/redrive-previews" => jobs::redrive_preview, ViewQueue;
+    POST "/tenants/{tenant}/consumers/{consumer}/replay-previews" => jobs::replay_preview, ViewQueue;
     POST "/tenants/{tenant}/consumers/{consumer}/replays" => jobs::replay, Redeliver;
     GET "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => jobs::job_get, ViewJobs;
     DELETE "/tenants/{tenant}/consumers/{consumer}/jobs/{job}" => jobs::job_cancel, CancelJob;

@@ -180,6 +180,7 @@ fn it_has_one_job_at_a_time_and_cancels_only_its_own() {
         ("GET", "dead-letters"),
         ("POST", "redrives"),
         ("POST", "redrive-previews"),
+        ("POST", "replay-previews"),
         ("POST", "replays"),
         ("GET", &job),
     ] {

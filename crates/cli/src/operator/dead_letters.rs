@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use serde_json::value::RawValue;
 use storybus_client::{Document, Named as _};
-use storybus_protocol::admin::{self, Consumer, Producer, RedriveMembers};
+use storybus_protocol::admin::{self, Consumer, KEPT_LETTERS_NOTE, Producer, RedriveMembers, RedrivePreview};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
@@ -53,6 +53,7 @@ Example:
 is moving stay.
 
 Examples:
+  storybus dead-letters delete rundown --outdated
   storybus dead-letters delete rundown --message 0199b3d0-1111-7000-8000-00000000abcd
   storybus dead-letters delete rundown --all --yes"
     )]
@@ -60,7 +61,8 @@ Examples:
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("which").required(true).args(["message_ids", "reason", "all"])))]
+#[command(group(ArgGroup::new("which").args(["message_ids", "reason", "all"])))]
+#[command(group(ArgGroup::new("any").required(true).multiple(true).args(["message_ids", "reason", "all", "outdated"])))]
 pub struct DeleteArgs {
     /// Consumer ID or name
     consumer: String,
@@ -73,6 +75,9 @@ pub struct DeleteArgs {
     /// All current dead letters
     #[arg(long)]
     all: bool,
+    /// Only snapshots whose story has published a newer one to this consumer
+    #[arg(long)]
+    outdated: bool,
     #[command(flatten)]
     yes: Yes,
 }
@@ -87,8 +92,11 @@ pub(super) fn run(noun: &Noun<DeadLettersVerb>) -> Result<(), Failure> {
 }
 
 fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
-    let mut selection = RedriveMembers::default();
-    if args.all || args.reason.is_some() {
+    let mut selection = RedriveMembers {
+        only_outdated: args.outdated.then_some(true),
+        ..RedriveMembers::default()
+    };
+    if args.message_ids.is_empty() {
         // Letters that arrive while the question is open were not counted in it.
         selection.until = (!args.yes.yes).then(|| output::times::now().to_rfc3339());
         selection.reason.clone_from(&args.reason);
@@ -124,7 +132,42 @@ fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
         return output::value(&json!({ "deleted": deleted }));
     }
     let letters = output::count(deleted, "dead letter", "dead letters");
-    output::text(&format!("deleted {letters} of {}\n", found.label()))
+    output::text(&format!("deleted {letters} of {}\n", found.label()))?;
+    if selection.only_outdated.take().is_some() {
+        let left = api.call(api.operator.preview_redrive(workspace, found.id(), &selection))?;
+        explain_kept(api, found.id(), &left)?;
+    }
+    Ok(())
+}
+
+/// Says why outdated letters are left after their deletion.
+fn explain_kept(api: &Api, consumer: &str, left: &RedrivePreview) -> Result<(), Failure> {
+    let Some(first) = left.outdated_message_ids.first() else {
+        return Ok(());
+    };
+    let letters = output::count(left.outdated, "outdated letter", "outdated letters");
+    output::note(&format!("kept {letters}. {KEPT_LETTERS_NOTE}"));
+    let show = format!("storybus dead-letters show {consumer} {first}{}", api.carried);
+    output::next(&[(show, "show the first of them")])
+}
+
+/// The step that deletes the outdated letters among these messages, or among all.
+pub(super) fn suggest_deletion(api: &Api, consumer: &str, messages: &[MessageId]) -> (String, &'static str) {
+    let mut command = format!("storybus dead-letters delete {consumer} --outdated");
+    if !messages.is_empty() {
+        command += " --message ";
+        command += &Vec::from_iter(messages.iter().map(MessageId::to_string)).join(",");
+    }
+    match api.consumer {
+        Some(_) => (
+            command,
+            "ask an operator to run this: it deletes the outdated snapshots",
+        ),
+        None => (
+            command + &api.carried,
+            "delete the snapshots that newer ones have replaced",
+        ),
+    }
 }
 
 fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Result<(), Failure> {
@@ -134,6 +177,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         return output::answer(&api.call(pager.all())?.json());
     }
     let (mut first, mut again, mut next, mut has_outdated) = (None, 0, None, false);
+    let mut has_current = false;
     let mut table = Table::new(&[
         "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "REASON",
     ]);
@@ -142,6 +186,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         for letter in &page.entries {
             again += u64::from(was_redriven(letter));
             has_outdated |= letter.outdated;
+            has_current |= !letter.outdated;
             first.get_or_insert(letter.message_id);
             table.row(vec![
                 Cell::value(&letter.message_id),
@@ -170,22 +215,18 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         return Ok(());
     };
     let (id, carried) = (found.id(), &api.carried);
-    let mut steps = vec![
-        (
-            format!("storybus dead-letters show {id} {first}{carried}"),
-            "show the whole message",
-        ),
-        (
+    let mut steps = vec![(
+        format!("storybus dead-letters show {id} {first}{carried}"),
+        "show the whole message",
+    )];
+    if has_current || next.is_some() {
+        steps.push((
             format!("storybus redrive {id} --all --skip-outdated --wait{carried}"),
             "move them back to the queue, once the consumer is fixed",
-        ),
-    ];
-    if has_outdated {
-        let delete = format!("storybus dead-letters delete {id} --message ID{carried}");
-        steps.push((
-            delete,
-            "delete an outdated one, which a newer snapshot has replaced",
         ));
+    }
+    if has_outdated {
+        steps.push(suggest_deletion(api, id, &[]));
     }
     output::next(&steps)
 }
@@ -289,9 +330,12 @@ fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Resu
             format!("storybus message show {message}{carried}"),
             "trace it to all consumers",
         ),
-        (
-            format!("storybus redrive {id} --message {message} --skip-outdated --wait{carried}"),
-            "move it back to the queue once the consumer is fixed, unless it is outdated",
-        ),
+        match outdated {
+            true => suggest_deletion(api, id, &[*message]),
+            false => (
+                format!("storybus redrive {id} --message {message} --skip-outdated --wait{carried}"),
+                "move it back to the queue once the consumer is fixed, unless it is outdated",
+            ),
+        },
     ])
 }

@@ -13,6 +13,7 @@ use storybus_protocol::rule;
 use super::any_job::AnyJob;
 use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
+use super::job_suggestions;
 use crate::exit::{self, Failure};
 use crate::output::{self, Cell, Table, Tone};
 
@@ -278,6 +279,9 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
     }
     if code == exit::DONE && job.moved == 0 {
         output::note(&why_nothing_moved(&job, &api.carried));
+        if !json {
+            output::next(&job_suggestions::repairs(api, &job))?;
+        }
         return Ok(exit::NOTHING_MOVED);
     }
     if let missing @ 1.. = entries(&job.missing).len() as u64 {
@@ -292,8 +296,8 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
             output::count(missing, "message is", "messages are")
         ));
     }
-    if code == exit::DONE && !json && !job.latest {
-        suggest_checks(&job, &api.carried)?;
+    if job.moved > 0 && !json && !job.latest {
+        job_suggestions::print(api, &job)?;
     }
     Ok(code)
 }
@@ -322,7 +326,7 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
         JobKind::Redrive => format!(
             "none of these messages is a dead letter of {consumer} (any more), or another redrive has them: storybus dead-letters list {consumer}{carried}\n\
              To deliver an acknowledged message again: storybus replay {consumer} --message {} --wait{carried}\n\
-             An outdated snapshot can bring a killed story back, so end with: storybus replay {consumer} --latest{carried}",
+             An outdated snapshot can bring a killed story back, so take the steps that the replay then suggests",
             match entries(&job.message_ids) {
                 [only] => only.to_string(),
                 _ => "ID".to_owned(),
@@ -330,35 +334,6 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
         ),
     };
     format!("no message was moved: {why}")
-}
-
-fn suggest_checks(job: &Job, carried: &str) -> Result<(), Failure> {
-    let consumer = &job.consumer;
-    output::note(
-        "The messages are in the queue again. Any that the consumer still cannot process become dead letters again.",
-    );
-    let mut steps = Vec::new();
-    if job.kind == JobKind::Replay {
-        steps.push((
-            format!("storybus replay {consumer} --latest{carried}"),
-            "end with the newest snapshots, or an outdated one can bring a killed story back",
-        ));
-    }
-    if let [message] = entries(&job.message_ids) {
-        steps.push((
-            format!("storybus message show {message}{carried}"),
-            "check whether it was acknowledged",
-        ));
-    }
-    steps.push((
-        format!("storybus queue {consumer}{carried}"),
-        "show the remaining messages",
-    ));
-    steps.push((
-        format!("storybus dead-letters list {consumer}{carried}"),
-        "check whether any came back",
-    ));
-    output::next(&steps)
 }
 
 /// Waits for a new job, or says how to.

@@ -20,6 +20,7 @@ mod demo;
 mod explain;
 mod filters;
 mod flags;
+mod job_suggestions;
 mod jobs;
 mod message_list;
 mod messages;

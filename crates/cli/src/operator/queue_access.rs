@@ -3,7 +3,7 @@
 use serde_json::value::RawValue;
 use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
 use storybus_protocol::admin::{
-    Consumer, DeadLetter, DeadLetterOrder, Job, RedriveMembers, RedrivePreview, ReplayMembers,
+    Consumer, DeadLetter, DeadLetterOrder, Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
 };
 use storybus_protocol::health::Health;
 
@@ -102,6 +102,20 @@ impl QueueAccess<'_> {
                     .await
             }
             Self::Own(own, _) => own.preview_redrive(selection).await,
+        }
+    }
+
+    pub(super) async fn preview_replay(
+        &self,
+        selection: &ReplayMembers,
+    ) -> Result<Document<ReplayPreview>, Error> {
+        match self {
+            Self::Operator(operator, it) => {
+                operator
+                    .preview_replay(it.tenant.as_str(), it.id(), selection)
+                    .await
+            }
+            Self::Own(own, _) => own.preview_replay(selection).await,
         }
     }
 

@@ -31,8 +31,9 @@ Examples:
   storybus redrive rundown --all --skip-outdated --wait";
 
 pub(super) const REPLAY_HELP: &str = "Messages from the archive go to the end of the queue, oldest first, including those that the consumer already processed. They arrive
-after newer messages of their story, so an outdated snapshot can bring a killed story back. End with a replay of --latest, unless the
-consumer has an inbox or compares story_epoch, then sequence_number. The consumer's filter applies.
+after newer messages of their story, so an outdated snapshot can bring a killed story back. With --wait, the command then suggests
+a replay of --latest for those stories. Run it, unless the consumer has an inbox or compares story_epoch, then sequence_number.
+The consumer's filter applies.
 
 With --latest the consumer gets the last snapshot of each story, and ends with the newest one whatever is published meanwhile.
 
@@ -106,6 +107,7 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
         cause: None,
         reason: None,
         skip_outdated: args.skip_outdated.then_some(true),
+        only_outdated: None,
         _non_exhaustive: (),
     };
     let (api, json) = (Api::new(&args.common)?, args.common.json);

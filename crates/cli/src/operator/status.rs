@@ -27,7 +27,7 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus message dead-letter CONSUMER MESSAGE    give up a message that holds back its story
   storybus redrive CONSUMER --all --skip-outdated  move them back to the queue, once the consumer is fixed
   storybus replay CONSUMER --last 1h --wait        deliver messages from the archive again, even outdated snapshots
-  storybus replay CONSUMER --latest                then end with the newest snapshot of each story
+  storybus replay CONSUMER --latest --story ID     then end with the newest snapshots, as that replay suggests
 
 Below the consumers it names each producer that is silent, or was refused since its last accepted message, each live story whose
 kill was refused, a TLS certificate that expires soon, the age of the last backup, and what is left to do after a restore.

@@ -197,12 +197,15 @@ fn laid_out_fields(fields: &[(&str, Cell)], coloured: bool) -> String {
 
 /// Commands to go on with, each with what it is for; or only a question to ask.
 pub(crate) fn next(steps: &[(String, &str)]) -> Result<(), Failure> {
+    // A command with a long list of ids would push the purposes of the others off the screen.
+    const WIDEST_ALIGNED: usize = 160;
     if steps.is_empty() {
         return Ok(());
     }
     let widest = steps
         .iter()
         .map(|(command, _)| command.width())
+        .filter(|width| *width <= WIDEST_ALIGNED)
         .max()
         .unwrap_or(0);
     let mut out = String::from("\nNext:\n");
@@ -211,7 +214,7 @@ pub(crate) fn next(steps: &[(String, &str)]) -> Result<(), Failure> {
             out.push_str(&format!("  {purpose}\n"));
             continue;
         }
-        let padding = " ".repeat(widest - command.width() + 2);
+        let padding = " ".repeat(widest.saturating_sub(command.width()) + 2);
         out.push_str(&format!("  {}{padding}{purpose}\n", plain(command)));
     }
     text(&out)

@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
-    DeadLetter, DeadLetterOrder, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers,
+    DeadLetter, DeadLetterOrder, Job, Queue, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
 };
 use storybus_protocol::health::Health;
 use storybus_protocol::push::PushAttempt;
@@ -68,6 +68,17 @@ impl OwnQueue {
             &self
                 .0
                 .send_repeatable(Method::POST, "redrive-previews", &write(selection)?)
+                .await?,
+        )
+    }
+
+    /// Counts what a replay would deliver, and names the stories that it would leave outdated.
+    pub async fn preview_replay(&self, selection: &ReplayMembers) -> Result<Document<ReplayPreview>, Error> {
+        let body = write(selection)?;
+        read(
+            &self
+                .0
+                .send_repeatable(Method::POST, "replay-previews", &body)
                 .await?,
         )
     }

@@ -1,7 +1,7 @@
 //! A consumer's dead letters by reason, and what an operator does with them.
 //!
 //! An address selects either messages (`m`), or all that were dead letters when the list was loaded
-//! (`until`), optionally with one `reason`.
+//! (`until`), optionally with one `reason`. With `outdated`, a deletion takes only the outdated snapshots.
 
 use askama::Template;
 use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead};
@@ -10,7 +10,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ops::dead_letters::{Group, groups};
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_core::ops::rights::DeadLetterSummary;
-use storybus_protocol::admin::Queue;
+use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue};
 use storybus_protocol::rule;
 
 use crate::form::{Field, Form};
@@ -56,6 +56,11 @@ struct List<'a> {
 }
 
 impl List<'_> {
+    /// Only the letters of this page have been compared with their stories.
+    fn may_have_outdated(&self) -> bool {
+        self.next.is_some() || self.rows.iter().any(|row| row.is_outdated)
+    }
+
     /// An action on all dead letters that match now.
     fn on_all(&self, page: &str) -> Link {
         let v = self.v;
@@ -187,6 +192,26 @@ impl Selection {
         })
     }
 
+    async fn narrow_to_outdated(&mut self, v: &Visit) -> Result<(), Refusal> {
+        self.members.only_outdated = Some(true);
+        let preview = v
+            .principal
+            .redrive_preview(v.tenant(), v.id(), &self.members)
+            .await?;
+        let bound = if preview.complete { "" } else { "at least " };
+        self.amount = format!("{bound}{}", text::count(preview.count, "outdated dead letter"));
+        let with = self
+            .members
+            .filter()
+            .cause
+            .map(|cause| format!(" with the reason “{}”", reason(&cause)));
+        self.description = format!(
+            "Only snapshots{} whose story has published a newer one. {KEPT_LETTERS_NOTE}",
+            with.unwrap_or_default()
+        );
+        Ok(())
+    }
+
     fn confirmation(&self, v: &Visit, verb: &str) -> Form {
         let Self { consumer, amount, .. } = self;
         let mut form = Form::new(
@@ -250,7 +275,10 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
 }
 
 pub(crate) async fn delete(v: &Visit) -> Answer {
-    let selection = Selection::of(v).await?;
+    let mut selection = Selection::of(v).await?;
+    if v.query.get("outdated").is_some() {
+        selection.narrow_to_outdated(v).await?;
+    }
     let form = selection.confirmation(v, "Delete").dangerous().says(
         "The consumer will not get these messages. They stay in the archive, so a replay can deliver them.",
     );

@@ -73,3 +73,18 @@ fn an_admin_resets_hands_over_and_erases_a_story() {
         );
     }
 }
+
+#[test]
+fn an_operator_deletes_only_the_outdated_dead_letters() {
+    let world = World::new();
+    let room = world.room("desk");
+    let older = world.dead_letter(&room, "older", "no");
+    let newer = world.dead_letter(&room, "newer", "no");
+    let cookie = world.sign_in(&world.operator);
+    let letters = world.get(&cookie, &room.page("dead-letters"));
+    let form = world.get(&cookie, &letters.link("Delete outdated"));
+    let done = world.submit(&cookie, form.says("Delete 1 outdated dead letter"), &[]);
+    let letters = world.get(&cookie, done.header("location"));
+    let text = letters.says(&newer).text();
+    assert!(!text.contains(&older) && !text.contains("Delete outdated"));
+}

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use storybus_protocol::admin::RedrivePreview;
-use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, MessageId};
 
 use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
 use super::jobs::{DeadLetterSelection as _, RedriveMembers};
@@ -15,8 +15,6 @@ use crate::bus::Bus;
 use crate::domain::archived::Position;
 use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, DeadLetterHead};
 use crate::domain::delivery::QueueKey;
-use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
-use crate::domain::message::About;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
@@ -127,45 +125,6 @@ impl Bus {
         }
     }
 
-    /// For each dead letter, whether it is a snapshot and its story has accepted another one since.
-    ///
-    /// # Errors
-    ///
-    /// `503 bus.unavailable`.
-    pub(crate) async fn dead_letters_outdated(
-        &self,
-        workspace: &WorkspaceId,
-        letters: &[DeadLetter],
-    ) -> Result<Vec<bool>, Refusal> {
-        let found = self.outdated(workspace, letters).await;
-        found.map_err(|e| refused_by_store("dead_letters_outdated", &e))
-    }
-
-    /// Compares with the ledger, which neither lags nor forgets a story.
-    pub(super) async fn outdated(
-        &self,
-        workspace: &WorkspaceId,
-        letters: &[DeadLetter],
-    ) -> Result<Vec<bool>, StoreError> {
-        let story = |letter: &DeadLetter| {
-            let attributes = Some(&letter.attributes).filter(|attributes| attributes.is_snapshot())?;
-            About::of_message(&letter.body, attributes).story
-        };
-        let stories: Vec<_> = letters.iter().map(story).collect();
-        let snapshots =
-            (stories.iter().zip(letters)).filter_map(|(story, it)| Some(((*story)?, it.message_id)));
-        let snapshots = Vec::from_iter(snapshots);
-        let heads = self.newest_published_of(workspace, &snapshots).await?;
-        let is_outdated = |(letter, story): (&DeadLetter, Option<[u8; 16]>)| {
-            story
-                .and_then(|story| heads.get(&story))
-                // Only a producer's snapshot is newer than a kill.
-                .filter(|head| !is_kill_notice(&letter.attributes) || !is_head_of_erased(**head))
-                .is_some_and(|head| *head != letter.message_id)
-        };
-        Ok(letters.iter().zip(stories).map(is_outdated).collect())
-    }
-
     /// Counts what a redrive would find, and the outdated snapshots among it. Writes nothing.
     ///
     /// # Errors
@@ -191,6 +150,10 @@ impl Bus {
             counted += letters.len();
             after = letters.last().map(|letter| letter.position.clone());
             letters.retain(|letter| selected(&letter.head()));
+            if members.only_outdated == Some(true) {
+                let replaced = self.replaced_for_consumer(&queue, letters).await;
+                letters = replaced.map_err(|e| refused_by_store("redrive_preview", &e))?;
+            }
             let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
             for (letter, is_outdated) in letters.iter().zip(outdated) {
                 preview.count += 1;
@@ -304,12 +267,12 @@ impl Bus {
             )
         };
         loop {
-            let (mut heads, more) = letters
-                .heads(&queue, after.as_ref(), CHUNK)
-                .await
-                .map_err(failed)?;
-            after = heads.last().filter(|_| more).map(|head| head.position.clone());
-            heads.retain(|head| head.dead_at <= began && selected(head));
+            let is_wanted = |head: &DeadLetterHead| head.dead_at <= began && selected(head);
+            let part = match members.only_outdated {
+                Some(true) => self.next_replaced_letters(&queue, &mut after, is_wanted).await,
+                _ => self.next_letters(&queue, &mut after, is_wanted).await,
+            };
+            let heads = part.map_err(failed)?;
             if !heads.is_empty() {
                 // The memos come first: a trace that says "unknown" too often is still true.
                 let messages = heads.iter().map(|head| Some(head.message_id)).chain([None]);
@@ -335,6 +298,41 @@ impl Bus {
                 });
             }
         }
+    }
+
+    /// The wanted letters of the part after `after`. It moves `after` on, to `None` at the end.
+    async fn next_letters(
+        &self,
+        queue: &QueueKey,
+        after: &mut Option<Position>,
+        is_wanted: impl Fn(&DeadLetterHead) -> bool,
+    ) -> Result<Vec<DeadLetterHead>, StoreError> {
+        let (mut heads, more) = self
+            .ports
+            .dead_letters
+            .heads(queue, after.as_ref(), CHUNK)
+            .await?;
+        *after = heads.last().filter(|_| more).map(|head| head.position.clone());
+        heads.retain(is_wanted);
+        Ok(heads)
+    }
+
+    /// The same for letters that the consumer no longer needs. Only their bodies name their stories.
+    async fn next_replaced_letters(
+        &self,
+        queue: &QueueKey,
+        after: &mut Option<Position>,
+        is_wanted: impl Fn(&DeadLetterHead) -> bool,
+    ) -> Result<Vec<DeadLetterHead>, StoreError> {
+        let listed = self.ports.dead_letters.list(queue, None, after.as_ref(), PART);
+        let (mut letters, more) = listed.await?;
+        *after = letters
+            .last()
+            .filter(|_| more)
+            .map(|letter| letter.position.clone());
+        letters.retain(|letter| is_wanted(&letter.head()));
+        let replaced = self.replaced_for_consumer(queue, letters).await?;
+        Ok(replaced.iter().map(DeadLetter::head).collect())
     }
 }
 

@@ -9,6 +9,7 @@ pub mod history;
 pub mod interruption;
 pub mod jobs;
 pub mod message_state;
+mod outdated_letters;
 pub mod publish;
 pub mod pull;
 pub mod push;

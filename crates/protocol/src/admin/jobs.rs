@@ -234,6 +234,9 @@ members! {
         /// Of a redrive: leaves out snapshots whose story has accepted another one since. They stay
         /// dead letters.
         skip_outdated: bool,
+        /// Of a deletion or a preview: only snapshots whose story has published a newer one to this
+        /// consumer. It spares a letter if the consumer's filter leaves out the newer snapshot.
+        only_outdated: bool,
     }
 }
 
@@ -288,7 +291,15 @@ pub struct ReplayPreview {
     pub first: Vec<StoryMessage>,
     /// The last messages that are not among the first.
     pub last: Vec<StoryMessage>,
+    /// The stories for which the replay would end with an outdated snapshot. Absent if the bus cannot
+    /// name them all: the count is not complete, or it has snapshots of more than 1,000 stories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_story_ids: Option<Vec<String>>,
 }
+
+/// Why a deletion of outdated dead letters keeps some, and what to do with them.
+pub const KEPT_LETTERS_NOTE: &str = "An outdated letter stays if the consumer may lack the newer snapshot: its filter leaves that \
+    out, or the bus has not confirmed its publication. Look at the story, and then delete or redrive that single message.";
 
 /// What a redrive would find.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ mod lists;
 mod marks;
 mod message_list;
 mod operators;
+mod outdated;
 mod producers;
 mod races;
 mod roles;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use storybus_protocol::id::ConnectionId;
+use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use super::ReplayMembers;
 use super::latest::WantedSnapshots;
@@ -11,14 +11,18 @@ use crate::domain::archived::{Head, Order, TimeRange};
 use crate::domain::connection::{Role, Workspace};
 use crate::domain::filter::Filter;
 use crate::domain::job::{Latest, Work};
+use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Actor;
 use crate::ops::refused_by_store;
 use crate::ops::scan::CHUNK;
+use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 
 /// How many messages from the start of the range a preview counts.
 const COUNTED: usize = 10_000;
+/// For so many stories it looks up whether the replay ends with their newest snapshot.
+const CHECKED_STORIES: usize = 1000;
 /// How many messages it shows from each end.
 const SHOWN: usize = 3;
 /// How long a preview of the last snapshots counts: it reads their bodies.
@@ -41,6 +45,8 @@ pub struct ReplayPreview {
     pub first: Vec<Head>,
     /// The last messages that are not among the first, the oldest first.
     pub last: Vec<Head>,
+    /// The stories for which it would end with an outdated snapshot, if all of them can be named.
+    pub outdated_story_ids: Option<Vec<String>>,
 }
 
 impl Bus {
@@ -107,6 +113,13 @@ impl Bus {
             *types.entry(head.attributes.message_type.clone()).or_default() += 1;
         }
         let count = heads.len();
+        let outdated_story_ids = match complete {
+            true => self
+                .stories_left_outdated(&workspace, &heads)
+                .await
+                .map_err(refused)?,
+            false => None,
+        };
         let mut last = heads.split_off(SHOWN.min(count));
         if !complete {
             last = archive
@@ -125,7 +138,34 @@ impl Bus {
             types,
             first: heads,
             last,
+            outdated_story_ids,
         })
+    }
+
+    /// `replayed` has the oldest message first. `None`: the stories are too many, or an id is too long.
+    async fn stories_left_outdated(
+        &self,
+        workspace: &WorkspaceId,
+        replayed: &[Head],
+    ) -> Result<Option<Vec<String>>, StoreError> {
+        let mut last_replayed = BTreeMap::new();
+        let snapshots = replayed.iter().filter(|head| head.attributes.is_snapshot());
+        last_replayed.extend(snapshots.filter_map(|head| Some((head.about.story?, head))));
+        if last_replayed.len() > CHECKED_STORIES {
+            return Ok(None);
+        }
+        let newest = self
+            .story_heads(workspace, last_replayed.keys().copied().collect())
+            .await?;
+        last_replayed.retain(|story, last| {
+            let is_same =
+                |id| id == last.message_id || (is_head_of_erased(id) && is_kill_notice(&last.attributes));
+            !newest.get(story).copied().is_some_and(is_same)
+        });
+        Ok(last_replayed
+            .values()
+            .map(|last| last.about.story_id.clone())
+            .collect())
     }
 
     async fn latest_preview(
@@ -138,6 +178,7 @@ impl Bus {
         let now = self.ports.clock.now();
         let wanted = WantedSnapshots::new(workspace, Some(consumer), filter, latest, now);
         let (mut query, mut preview) = (wanted.query(), ReplayPreview::default());
+        preview.outdated_story_ids = Some(Vec::new());
         while preview.count + preview.skipped < COUNTED && self.ports.clock.now() < now.plus(LATEST_TIME) {
             let part = self.ports.snapshots.read(&workspace.id, &query).await;
             let snapshots = part

@@ -146,6 +146,12 @@ impl Bus {
         members: &RedriveMembers,
     ) -> Result<Job, Refusal> {
         refuse_faults(members.faults())?;
+        if members.only_outdated.is_some() {
+            return Err(Refusal::request_invalid(
+                "/only_outdated",
+                "is not a member of this request",
+            ));
+        }
         let consumer = self.consumer_get(tenant, consumer).await?;
         let chosen = members.chosen();
         let total = match &chosen {

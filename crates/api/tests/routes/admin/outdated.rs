@@ -1,0 +1,108 @@
+//! Outdated snapshots among dead letters, and at the end of a replay.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::messages::Mute;
+use crate::world::{Room, World, ask, snapshot_of};
+
+/// Deletes the outdated letters, and returns their number, which the preview must have known.
+#[track_caller]
+fn delete_outdated(world: &World, room: &Room, mut members: Value) -> Value {
+    members["only_outdated"] = json!(true);
+    let post = |call| world.operate("POST", &room.operated(call), Some(members.clone()));
+    post("redrives").is_invalid_at(&["/only_outdated"]);
+    let counted = post("redrive-previews").json["count"].take();
+    assert_eq!(post("dead-letter-deletions").is_ok().json["deleted"], counted);
+    counted
+}
+
+fn on_topic(topic: &str, mut message: Value) -> Value {
+    message["topic"] = json!(topic);
+    message
+}
+
+#[test]
+fn a_deletion_takes_only_the_snapshots_whose_successor_went_to_the_consumer() {
+    let world = World::new();
+    let room = world.room();
+    let set_filter = |prefix: &str| {
+        world.clock.advance(Duration::from_secs(1));
+        let path = room.of_tenant(&format!("consumers/{}", room.consumer.id));
+        world
+            .operate("PATCH", &path, Some(json!({"topic_prefixes": [prefix]})))
+            .is_ok();
+        world.clock.advance(Duration::from_secs(1));
+    };
+    for story in 1..=5 {
+        world.accept(&room, &snapshot_of(story, 1));
+    }
+    let note = world.note(&room, 9);
+    world.reject_all(&room, "no");
+    set_filter("som.sport");
+    for (story, topic) in [(1, "som.sport"), (2, "som.sport"), (3, "som.news")] {
+        world.accept(&room, &on_topic(topic, snapshot_of(story, 2)));
+    }
+    let mute = world.with(|ports| ports.topic = Arc::new(Mute));
+    for story in [2, 4] {
+        let message = on_topic("som.sport", snapshot_of(story, 3));
+        let interrupted = ask("POST", room.publish()).of(&room.producer).json(&message);
+        world
+            .send_to(&mute, interrupted)
+            .is_refused(503, "bus.publish_failed");
+    }
+    world.drain(&room);
+
+    assert_eq!(delete_outdated(&world, &room, json!({"reason": "another"})), 0);
+    let chosen = [1, 5].map(|story| snapshot_of(story, 1)["message_id"].take());
+    assert_eq!(delete_outdated(&world, &room, json!({"message_ids": chosen})), 1);
+    assert_eq!(delete_outdated(&world, &room, json!({})), 1);
+    // A wider filter does not deliver what the former one has left out.
+    set_filter("som.");
+    assert_eq!(delete_outdated(&world, &room, json!({})), 0);
+    world.job(&room, "redrives", json!({}));
+    assert_eq!(
+        world.drain(&room),
+        [snapshot_of(3, 1), snapshot_of(4, 1), snapshot_of(5, 1), note]
+    );
+}
+
+#[test]
+fn a_preview_names_the_stories_that_a_replay_leaves_outdated() {
+    let world = World::new();
+    let room = world.room();
+    let publish = |snapshots: &[(u64, u64)]| {
+        for &(story, number) in snapshots {
+            world.accept(&room, &snapshot_of(story, number));
+            world.clock.advance(Duration::from_secs(1));
+        }
+        world.time()
+    };
+    let from = publish(&[(4, 1)]);
+    let to = publish(&[(1, 1), (2, 1), (2, 2), (3, 1)]);
+    let now = publish(&[(1, 2), (4, 2)]);
+    let id = |number| snapshot_of(2, number)["message_id"].take();
+    for (members, outdated) in [
+        (json!({"from": from, "to": to}), json!(["story-1"])),
+        (json!({"from": from, "to": now}), json!([])),
+        (
+            json!({"from": from, "to": to, "story_ids": ["story-3"]}),
+            json!([]),
+        ),
+        (
+            json!({"from": from, "to": to, "message_types": ["asset.*"]}),
+            json!([]),
+        ),
+        (json!({"message_ids": [id(1)]}), json!(["story-2"])),
+        (json!({"message_ids": [id(2), id(1)]}), json!([])),
+    ] {
+        let own = ask("POST", room.pull("replay-previews")).of(&room.consumer);
+        let operators = ask("POST", room.operated("replay-previews")).of(&world.operator);
+        for request in [own, operators] {
+            let preview = world.send(request.json(&members));
+            assert_eq!(preview.is_ok().json["outdated_story_ids"], outdated, "{members}");
+        }
+    }
+}
