@@ -55,6 +55,7 @@ async function tour(person, room, look) {
     "consumer-secret-new": { id }, "consumer-secret-delete": { id, secret },
     "story-erase": { id: "ferry-strike-2026" }, "push-attempts": { id: pushed.client_id, m: old },
     resend: { id, m: message }, "dead-letter": { id: slow.client_id, m: old },
+    "story-dismiss-refusals": { id: "ferry-strike-2026" },
     "not-found": {}, replay: { id },
   };
   for (const [name, query] of Object.entries(pages)) {
@@ -70,6 +71,13 @@ async function tour(person, room, look) {
   await look("resend-outdated");
   await person.page.goto(room.page("stories", { mark: "kill_refused" }));
   await look("stories-marked");
+  await person.page.goto(room.page("dead-letters-delete", { id, until: Date.now(), outdated: "yes" }));
+  await look("dead-letters-delete-outdated");
+  await person.page.goto(room.page("story", { id: "ferry-strike-2026" }));
+  await person.use("Dismiss the refusals");
+  await person.use("Dismiss the refusals");
+  await person.sees("The refusals are dismissed");
+  assert.deepEqual((await room.manage("stories?mark=refused")).stories, []);
   const erasure = await room.manage("stories/ferry-strike-2026", undefined, "DELETE");
   await eventually(async () => (await room.manage(`jobs/${erasure.job_id}`)).finished_at);
   await person.page.goto(room.page("job", { id: erasure.job_id }));

@@ -203,7 +203,7 @@ fn attempts(
         (command("push retry"), "send it again now"),
         (
             command("message dead-letter"),
-            "give it up, so that its story goes on",
+            "if only this message fails: give it up, so that its story goes on",
         ),
     ];
     output::next(&steps[usize::from(message_id.is_some())..])

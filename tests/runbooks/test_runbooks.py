@@ -1,0 +1,251 @@
+"""Provokes each alert that an operator ends with our commands, and follows our own advice.
+
+    PROGRAM=target/debug/storybus python3 tests/runbooks/test_runbooks.py
+
+The commands come from the alert's runbook and from what the program prints. Afterwards the alert's
+condition has ended, a consumer without an inbox has the newest snapshots, and nothing has changed
+for a bystander. It needs libfaketime.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
+from devtools.servers import free_port
+from newsroom import CONSUMER, Newsroom, scrape, wait_for
+from runbooks import Alert
+
+PROGRAM = Path(os.environ["PROGRAM"]).resolve()
+HOUR = 3600
+DAY = 24 * HOUR
+STORY = "the mayor's trial, day 2"
+STATUS = ["storybus status"]
+
+
+class Runbooks(unittest.TestCase):
+    def setUp(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.room = self.enterContext(Newsroom(PROGRAM, folder))
+        self.room.add_producer("bystander")
+        self.room.publish("weather", 5, by="bystander")
+        # No advice for another story may end the mark of this refusal.
+        self.room.publish("weather", 5, by="bystander", status=409)
+        self.room.consume()
+        wait_for("the bystander's mark", lambda: self.bystander()["marked"])
+        self.before = self.bystander()
+        self.metrics = self.room.metrics
+
+    def bystander(self):
+        room = self.room
+        producer = room.admin(f"producers/{room.clients['bystander']['client_id']}")
+        return {
+            "producer": {key: producer[key] for key in ("disabled", "system_ids", "message_types")},
+            "marked": room.admin("stories?mark=refused&search=weather")["stories"],
+            "deliveries": [it for it in room.handled if it["story_id"] == "weather"],
+        }
+
+    def fires(self, name):
+        alert = Alert(name)
+        wait_for(name, lambda: alert.count(self.metrics()))
+        return alert
+
+    def assert_ended_without_harm(self, alert):
+        room = self.room
+        room.consume()
+        wait_for(f"the end of {alert.name}", lambda: not alert.count(self.metrics()))
+        if room.endpoint_status:
+            wait_for("the pushes", lambda: all(it in room.handled for it in room.newest.values()))
+        self.assertEqual({it["story_id"]: it for it in room.handled}, room.newest)
+        self.assertEqual(self.bystander(), self.before)
+        room.publish("weather", 1, by="bystander", status=409)
+
+    def publish_and_kill(self):
+        return self.room.publish(STORY, 1), self.room.publish(STORY, 2, "KILLED")
+
+    def reject_before_a_kill(self):
+        """One dead letter is outdated, and one is not."""
+        self.room.publish(STORY, 1)
+        self.room.publish("ferry", 1)
+        self.room.consume("--reject", "the database is down")
+        self.room.publish(STORY, 2, "KILLED")
+        self.room.consume()
+
+    def test_a_consumer_has_stopped(self):
+        self.publish_and_kill()
+        self.room.restart_after(HOUR)
+        alert = self.fires("StorybusConsumerStalled")
+        self.room.follow(alert.commands(end="Here"))
+        self.assert_ended_without_harm(alert)
+
+    def test_a_failing_snapshot_holds_back_a_kill(self):
+        room = self.room
+        failing, _ = self.publish_and_kill()
+        queue = f"{room.workspace}/consumers/{room.clients[CONSUMER]['client_id']}/messages?max=1"
+        for _ in range(3):
+            room.restart_after(HOUR)
+            (received,) = room.bus.call(room.login(CONSUMER), queue)["messages"]
+            self.assertEqual(received["envelope"]["message_id"], failing)
+        alert = self.fires("StorybusConsumerStalled")
+        room.follow(alert.commands(end="Here"))
+        self.assert_ended_without_harm(alert)
+        room.follow(STATUS)
+        self.assert_ended_without_harm(Alert("StorybusDeadLetters"))
+
+    def test_a_consumer_was_left_off(self):
+        for flag in ("--pause", "--disable"):
+            self.room.follow([f"storybus consumers update CONSUMER {flag} --json"])
+            self.room.publish(f"after {flag}", 1)
+            self.room.restart_after(2 * DAY)
+            alert = self.fires("StorybusConsumerLeftOff")
+            self.room.follow(alert.commands(end="Here"))
+            self.assert_ended_without_harm(alert)
+
+    def test_a_push_endpoint_is_down(self):
+        self.room.switch_to_push(503)
+        failing, _ = self.publish_and_kill()
+        for number in range(8):
+            self.room.publish(f"story-{number}", 1)
+        alert = self.fires("StorybusPushEndpointDown")
+        self.room.endpoint_status = 204
+        # That step is for a single failing message, as the runbook and the program say.
+        self.room.declined += ("storybus message dead-letter ",)
+        commands = alert.commands(end="storybus message dead-letter")
+        self.room.follow(commands, web=CONSUMER, MESSAGE_ID=failing)
+        self.assert_ended_without_harm(alert)
+
+    def test_a_push_endpoint_was_gone(self):
+        self.room.switch_to_push(410)
+        self.publish_and_kill()
+        alert = self.fires("StorybusPushEndpointDown")
+        self.room.endpoint_status = 204
+        self.room.follow(alert.commands("410 Gone"), web=CONSUMER)
+        self.assert_ended_without_harm(alert)
+
+    def test_dead_letters_by_the_runbook(self):
+        self.reject_before_a_kill()
+        alert = self.fires("StorybusDeadLetters")
+        commands = alert.commands("storybus redrive", "storybus pull")
+        # With --json the program suggests nothing.
+        self.room.follow(f"{command} --json" for command in commands)
+        self.assert_ended_without_harm(alert)
+
+    def test_dead_letters_by_the_suggestions(self):
+        self.reject_before_a_kill()
+        alert = self.fires("StorybusDeadLetters")
+        self.room.follow(STATUS)
+        self.assert_ended_without_harm(alert)
+
+    def expire(self, name, provoke):
+        self.room.restart_after(2 * DAY)
+        provoke()
+        self.room.restart_after(14 * DAY + HOUR)
+        # After a gap in time, the bus deletes nothing for ten minutes.
+        self.room.run_for(12)
+        alert = self.fires(name)
+        self.room.follow(alert.commands("have expired", "does not end"))
+        self.room.consume()
+        # As the runbook says, only time ends these alerts.
+        self.room.restart_after(DAY + HOUR)
+        self.assert_ended_without_harm(alert)
+
+    def test_messages_have_expired(self):
+        self.expire("StorybusMessagesExpired", self.publish_and_kill)
+
+    def test_dead_letters_have_expired(self):
+        self.expire("StorybusDeadLettersExpired", self.reject_before_a_kill)
+
+    def test_an_outdated_snapshot_is_delivered_again(self):
+        room = self.room
+        room.run_for(1)
+        old = room.publish(STORY, 1)
+        room.publish("-1", 1)
+        room.run_for(1)
+        kill = room.publish(STORY, 2, "KILLED")
+        room.publish("-1", 2, "KILLED")
+        room.consume()
+        start, end = (room.admin(f"messages/{it}")["published_at"] for it in (old, kill))
+        alert = Alert("StorybusMessagesExpired")
+        (resend,) = alert.commands("`storybus replay CONSUMER --message", "They need")
+        period = f"storybus replay CONSUMER --from {start}"
+        for command, deliveries in [(resend, 2), (f"{period} --to {end}", 4), (period, 4)]:
+            before = len(room.handled)
+            room.follow([f"{command} --wait"], ID=old)
+            self.assert_ended_without_harm(alert)
+            self.assertEqual(len(room.handled) - before, deliveries)
+
+    def test_a_producer_lacks_a_permission(self):
+        self.room.add_producer("vendor", "asset.*")
+        for number in (1, 2, 3):
+            self.room.publish(STORY, number, by="vendor", status=403)
+        alert = self.fires("StorybusProducerRefused")
+        rule = self.room.admin("activity?limit=1")["activity"][0]["rule"]
+        self.room.follow(alert.commands(end="A vendor can"), RULE=rule)
+        self.room.follow(alert.commands("To correct", "Failed logins"), PRODUCER="vendor")
+        self.room.publish(STORY, 4, by="vendor")
+        self.assert_ended_without_harm(alert)
+
+    def test_a_kill_was_a_mistake(self):
+        room = self.room
+        room.add_producer("vendor")
+        room.publish("begun by the vendor", 1, by="vendor")
+        for story in (STORY, "begun by the vendor"):
+            room.publish(story, 7)
+            for _ in range(2):
+                room.publish(story, 2, "KILLED", by="vendor", status=409)
+                alert = self.fires("StorybusKillRefused")
+                room.follow(alert.commands("If the kill was a mistake"), STORY_ID=story)
+                room.restart_after(0)
+                self.assert_ended_without_harm(alert)
+
+    def test_a_kill_was_meant(self):
+        self.room.publish(STORY, 7, "ARCHIVED")
+        self.room.publish(STORY, 2, "KILLED", status=409)
+        alert = self.fires("StorybusKillRefused")
+        commands = alert.commands("1. Find", "2. Tell")
+        self.room.follow(commands, STORY_ID=STORY, RULE="sequence_number.not_increasing")
+        self.assertTrue(alert.count(self.metrics()), "the story is live, and the alert has ended")
+        self.room.publish(STORY, 8, "KILLED")
+        self.assert_ended_without_harm(alert)
+
+    def test_a_backup_is_overdue(self):
+        commands = Alert("StorybusBackupOverdue").commands("storybus backup --", "\nEND")
+        (self.room.folder / "backups").mkdir()
+        self.room.follow(commands, **{"/var/lib/storybus": "data", "$copy": "backups/first"})
+        self.room.restart_after(2 * DAY)
+        self.publish_and_kill()
+        alert = self.fires("StorybusBackupOverdue")
+        self.room.follow(commands, **{"/var/lib/storybus": "data", "$copy": "backups/second"})
+        self.assert_ended_without_harm(alert)
+
+    def test_an_outbox_message_is_parked(self):
+        room = self.room
+        messages = [room.snapshot(STORY, 1), room.snapshot(STORY, 2, "KILLED")]
+        (room.folder / "story.jsonl").write_text("\n".join(map(json.dumps, messages)))
+        room.running.close()
+        room.program.attempt("send", "story.jsonl", "--max-attempts=1")
+        room.restart_after(0)
+        address = f"127.0.0.1:{free_port()}"
+        log = room.folder / "relay.log"
+        with log.open("w") as file:
+            command = [PROGRAM, "relay", "--listen", address]
+            relay = subprocess.Popen(command, cwd=room.folder, env=room.program.env, stderr=file)
+        self.enterContext(relay)
+        self.addCleanup(relay.kill)
+        self.addCleanup(lambda: print(log.read_text()))
+        wait_for("the relay", lambda: address in log.read_text())
+        self.metrics = lambda: scrape(address)
+        alert = self.fires("StorybusOutboxParked")
+        room.follow(alert.commands(end="Without `--target`"), acme="bus")
+        room.newest[STORY] = messages[1]["payload"]
+        delivered = ("outbox", "list", "--state=delivered")
+        wait_for("the kill", lambda: messages[1]["message_id"] in room.program.run(*delivered))
+        self.assert_ended_without_harm(alert)
+
+
+if __name__ == "__main__":
+    unittest.main(buffer=True)
