@@ -225,9 +225,11 @@ class Runbooks(unittest.TestCase):
     def test_an_outbox_message_is_parked(self):
         room = self.room
         messages = [room.snapshot(STORY, 1), room.snapshot(STORY, 2, "KILLED")]
-        (room.folder / "story.jsonl").write_text("\n".join(map(json.dumps, messages)))
+        for name, message in zip(("first.json", "kill.json"), messages, strict=True):
+            (room.folder / name).write_text(json.dumps(message))
         room.running.close()
-        room.program.attempt("send", "story.jsonl", "--max-attempts=1")
+        sent = room.program.attempt("send", "first.json", "kill.json", "--max-attempts=1")
+        self.assertIn("parked", sent.stdout + sent.stderr)
         room.restart_after(0)
         address = f"127.0.0.1:{free_port()}"
         log = room.folder / "relay.log"

@@ -269,6 +269,8 @@ fn why_no_consumer(trace: &MessageTrace) -> &'static str {
 
 /// The failure for a message that the bus does not have, with its rejections if there are any.
 fn unknown(api: &Api, message_id: &str) -> Result<Failure, Failure> {
+    const FOLDED: &str =
+        "It may have been refused: many refusals can share one entry, which names only the newest message";
     let refusals = activity::of_message(api, message_id)?.entries;
     let mut text = format!(
         "{}: {message_id} is unknown in this workspace",
@@ -289,10 +291,10 @@ fn unknown(api: &Api, message_id: &str) -> Result<Failure, Failure> {
     text.push_str(&match refusals.first().and_then(|r| r.rule.as_deref()) {
         Some(named) => format!("\n  to do:   storybus explain {}", quoted(named)),
         None if api.producer.is_some() => {
-            "\n  means:   this producer has not sent it, or more than 7 days ago".to_owned()
+            format!("\n  means:   the bus has not accepted it from this producer in the last 7 days. {FOLDED}\n  to do:   storybus activity{}", api.carried)
         }
         None => format!(
-            "\n  means:   it was not accepted here, or is too old, and is not among the newest 10,000 entries of storybus activity{}\n  to do:   try another workspace with -w: storybus workspaces list",
+            "\n  means:   it was not accepted here, or is too old, and is not among the newest 10,000 entries of storybus activity{}. {FOLDED}\n  to do:   try another workspace with -w: storybus workspaces list",
             api.carried
         ),
     });

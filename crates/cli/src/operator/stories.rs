@@ -204,6 +204,16 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
             all.entries.len()
         ));
     }
+    let refused = status
+        .as_ref()
+        .and_then(|status| status.refused_snapshot.as_ref());
+    if let Some(ending) = refused.and_then(|refused| refused.ending_in_words()) {
+        output::note(&format!(
+            "its producer must send the {ending} again. Only if it was a mistake, run: storybus stories dismiss-refusals {}{}",
+            output::quoted(&output::json::plain(story_id)),
+            api.carried
+        ));
+    }
     Ok(())
 }
 

@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use futures::FutureExt as _;
 use futures::future::try_join_all;
 use storybus_protocol::id::WorkspaceId;
 
 use super::refused_by_store;
+use super::story::unless_damaged;
 use crate::bus::Bus;
 use crate::domain::archived::Head;
 use crate::domain::connection::{Connection, Role};
@@ -113,7 +115,11 @@ impl Bus {
         }));
         let mut heads = HashMap::new();
         for keys in keys.chunks(SNAPSHOTS_AT_ONCE) {
-            let found = try_join_all(keys.iter().map(|key| self.ports.snapshots.get(key))).await?;
+            let found = try_join_all(
+                keys.iter()
+                    .map(|key| self.ports.snapshots.get(key).map(unless_damaged)),
+            )
+            .await?;
             let found = keys.iter().zip(found);
             heads.extend(found.filter_map(|(key, snapshot)| Some((key.digest, snapshot?.head))));
         }

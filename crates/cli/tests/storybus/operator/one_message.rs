@@ -188,6 +188,13 @@ fn status_names_a_story_whose_kill_was_refused() {
     );
     let list = done(&home, &["stories", "list", "--mark", "kill_refused"]);
     assert!(list.contains("trial") && !list.contains("ferry"), "{list}");
+    let advice = run(&home, &["stories", "show", "trial"]).2;
+    assert!(
+        advice.contains("storybus stories dismiss-refusals trial"),
+        "{advice}"
+    );
+    done(&home, &["stories", "dismiss-refusals", "trial", "--yes"]);
+    assert_eq!(json(&home, &["status"])["stories"].get(0), None);
 }
 
 #[test]

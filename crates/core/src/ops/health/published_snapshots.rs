@@ -12,6 +12,7 @@ use crate::domain::activity::{ARCHIVED, is_urgent};
 use crate::domain::archived::{Archived, Head, Order};
 use crate::domain::record::{Record, RecordKey, RecordState, Story, StoryKey};
 use crate::domain::time::Millis;
+use crate::ops::story::unless_damaged;
 use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 
@@ -80,7 +81,7 @@ impl Bus {
         if let Some(head) = publications.first() {
             return Ok(of_head(Some(acceptance(record, head))));
         }
-        Ok(match self.ports.snapshots.get(key).await? {
+        Ok(match unless_damaged(self.ports.snapshots.get(key).await)? {
             Some(snapshot) => {
                 let record = self
                     .ledger_record(&key.workspace, snapshot.head.message_id)
@@ -103,7 +104,7 @@ impl Bus {
         let mut heads = archive.heads(&key.workspace, query, PAGE).await?;
         heads.retain(|head| head.attributes.is_snapshot());
         for head in heads {
-            let snapshot = archive.get(&key.workspace, &head.position).await?;
+            let snapshot = unless_damaged(archive.get(&key.workspace, &head.position).await)?;
             match snapshot.as_ref().and_then(story_type).as_deref() {
                 Some(ARCHIVED) => {}
                 other => return Ok(is_urgent(other)),
