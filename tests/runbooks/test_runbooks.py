@@ -33,12 +33,16 @@ class Runbooks(unittest.TestCase):
         self.room = self.enterContext(Newsroom(PROGRAM, folder))
         self.room.add_producer("bystander")
         self.room.publish("weather", 5, by="bystander")
-        # No advice for another story may end the mark of this refusal.
-        self.room.publish("weather", 5, by="bystander", status=409)
         self.room.consume()
-        wait_for("the bystander's mark", lambda: self.bystander()["marked"])
-        self.before = self.bystander()
         self.metrics = self.room.metrics
+        self.mark_bystander()
+
+    def mark_bystander(self):
+        """No advice for another story may end the mark of this refusal."""
+        earlier = self.bystander()["marked"]
+        self.room.publish("weather", 5, by="bystander", status=409)
+        wait_for("the bystander's mark", lambda: self.bystander()["marked"] != earlier)
+        self.before = self.bystander()
 
     def bystander(self):
         room = self.room
@@ -111,11 +115,11 @@ class Runbooks(unittest.TestCase):
         for number in range(8):
             self.room.publish(f"story-{number}", 1)
         alert = self.fires("StorybusPushEndpointDown")
-        self.room.endpoint_status = 204
         # That step is for a single failing message, as the runbook and the program say.
         self.room.declined += ("storybus message dead-letter ",)
         commands = alert.commands(end="storybus message dead-letter")
         self.room.follow(commands, web=CONSUMER, MESSAGE_ID=failing)
+        self.room.endpoint_status = 204
         self.assert_ended_without_harm(alert)
 
     def test_a_push_endpoint_was_gone(self):
@@ -146,6 +150,7 @@ class Runbooks(unittest.TestCase):
         self.room.restart_after(14 * DAY + HOUR)
         # After a gap in time, the bus deletes nothing for ten minutes.
         self.room.run_for(12)
+        self.mark_bystander()
         alert = self.fires(name)
         self.room.follow(alert.commands("have expired", "does not end"))
         self.room.consume()

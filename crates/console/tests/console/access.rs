@@ -152,6 +152,7 @@ fn every_link_works_and_hostile_values_stay_text() {
     world.manage("POST", &secrets, json!({}));
     world.publish(&room, world.snapshot(&room, NAME));
     world.push(&room, &pushed.id);
+    assert!(!crate::refusals::send(&world, &room, json!({"desk": "sport"})));
     let mut clients = ROLES
         .map(|role| {
             (

@@ -18,7 +18,7 @@ fn pass(world: &World, minutes: u64) -> Vec<String> {
 }
 
 /// Publishes a snapshot with these members a second later. Returns whether it was accepted.
-fn send(world: &World, room: &Room, members: Value) -> bool {
+pub(crate) fn send(world: &World, room: &Room, members: Value) -> bool {
     world.wait(1);
     let mut message = world.snapshot(room, "Trial");
     for (name, value) in members.as_object().unwrap() {

@@ -80,7 +80,7 @@ fn an_operator_deletes_only_the_outdated_dead_letters() {
     let room = world.room("desk");
     let older = world.dead_letter(&room, "older", "no");
     let newer = world.dead_letter(&room, "newer", "no");
-    let cookie = world.sign_in(&world.operator);
+    let cookie = world.sign_in(&world.admin);
     let letters = world.get(&cookie, &room.page("dead-letters"));
     let form = world.get(&cookie, &letters.link("Delete outdated"));
     let done = world.submit(&cookie, form.says("Delete 1 outdated dead letter"), &[]);

@@ -295,6 +295,7 @@ fn an_interrupted_kill_has_not_ended_its_story() {
             assert_eq!(it.mark(), "KILLED", "{delay}, {number}");
             // The record of the interrupted kill expires.
             it.world.clock.advance(Duration::from_hours(8 * 24));
+            it.pass(Duration::ZERO);
             assert_eq!(it.mark(), "KILLED", "{delay}, {number}");
             assert!(it.send(1, 1, ending("KILLED")));
             assert_eq!(it.mark(), "");
