@@ -3,6 +3,8 @@
 # shellcheck shell=bash disable=SC1091,SC2154
 set -euo pipefail
 cd ~
+# The output is a serial line, which Compose would fill with its animation.
+export COMPOSE_ANSI=never COMPOSE_PROGRESS=plain
 trap '[ $? = 0 ] || { docker ps --all; docker logs --tail 30 bus; }' EXIT
 
 in_bus() { docker exec bus storybus "$@"; }
@@ -58,4 +60,4 @@ docker rm --force storybus-storybus-1
 sudo sed -i 's/^  data:$/  data: {name: storybus-restored, external: true}/' packaging/container/compose.yaml
 . ./compose.sh
 has_only_the_backed_up_workspace storybus-storybus-1
-echo "$STEP passed"
+printf '\n%s passed\n' "$STEP"
