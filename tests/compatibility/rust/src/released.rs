@@ -2489,3 +2489,8 @@ const _: () = { fn f(a0: storybus_sender::Relay, a1: std::time::Duration) -> sto
 const _: () = { fn f(a0: storybus_sender::StoryOutbox) -> storybus_sender::StoryOutbox { storybus_sender::StoryOutbox::with_validation(a0) } };
 const _: () = { async fn f<'c>(a0: &storybus_sender::StoryOutbox, a1: impl Into<storybus_sender::outbox::Conn<'c>>) -> Result<Vec<storybus_sender::stories::StoryProblem>, storybus_sender::stories::SaveError> { storybus_sender::StoryOutbox::problems(a0, a1).await } };
 const _: () = { fn f(v: storybus_sender::RestConfig) { let storybus_sender::RestConfig { url, method, headers, content_type, key_header, key_form, answers, memory, connect_timeout } = v; } };
+// 0.8.0
+const _: () = { fn f(v: &storybus_protocol::restore::OpenRestore) { let _: &Vec<String> = &v.reordered_stories; } };
+const _: () = { fn f(v: &storybus_protocol::restore::OpenRestore) { let _: &bool = &v.has_unchecked_events; } };
+const _: () = { use storybus_sender::relay::ResendEvent::LeftOut as _; };
+const _: () = { fn f(v: &storybus_sender::relay::ResendEvent) { if let storybus_sender::relay::ResendEvent::LeftOut { messages: held, .. } = v { let _: &u64 = held; } } };
