@@ -149,7 +149,8 @@ pub trait DeadLetters: Send + Sync {
     /// If the job has already taken some after `after`, the call returns those and nothing else. So
     /// a repeated step delivers exactly what the step before it may have delivered. The list is
     /// empty if there are none for the job. `None` if another runner has written the job: each
-    /// transaction that takes a letter checks the job's version.
+    /// transaction that takes a letter checks the job's version. Also `None` if all letters that the
+    /// call had chosen went meanwhile. Either way, the step is taken again.
     async fn take(
         &self,
         queue: &QueueKey,

@@ -89,7 +89,8 @@ impl DynamoDeadLetters {
                 None => return Ok(None),
             }
         }
-        Ok(Some(taken))
+        // An empty list would end the job, although more letters may follow those that have gone.
+        Ok(Some(taken).filter(|taken| !taken.is_empty()))
     }
 
     /// Whether the job is as it was read.
