@@ -321,6 +321,35 @@ fn an_open_restore_names_the_stories_whose_events_may_have_swapped() {
 }
 
 #[test]
+fn an_event_that_reaches_the_archive_late_is_found_an_hour_later() {
+    let mut world = World::new();
+    let mut room = world.room();
+    let compliance = world.producer(&room.tenant, "compliance");
+    let lost = world.clock.now();
+    note_restore(&world, &room, HOUR);
+    for story in 1..=2 {
+        world.accept(&room, &snapshot_of(story, 1));
+        world.publish_as(&room, &compliance, &event(2 * story, story, "compliance", lost));
+        world.accept(&room, &event(2 * story + 1, story, "desk-1", lost));
+    }
+    let late = note(3)["message_id"].as_str().and_then(|id| id.parse().ok());
+    let whole = world.api.clone();
+    world.act_like_aws_without(Duration::ZERO, late);
+    world.clock.advance(Duration::from_secs(120));
+    assert_eq!(
+        open_restore(&world, &room)["reordered_stories"],
+        json!(["story-2"])
+    );
+
+    world.api = whole;
+    world.act_like_aws(Duration::ZERO);
+    pass(&mut world, &mut room, HOUR);
+    let open = open_restore(&world, &room);
+    assert_eq!(open["reordered_stories"], json!(["story-1", "story-2"]));
+    assert_ne!(open["has_unchecked_events"], true);
+}
+
+#[test]
 fn a_full_list_of_such_stories_says_that_there_are_more() {
     let world = World::new();
     let room = world.room();

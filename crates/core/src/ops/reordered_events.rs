@@ -34,6 +34,9 @@ const MAX_FOLLOWED: usize = 10_000;
 const MAX_FOUND: usize = 100;
 /// An archive that lags may still insert a message before one of this age.
 const ARCHIVE_LAG: Duration = Duration::from_secs(60);
+/// Such an archive is read again so long after a search has reached its end, in case it lagged more: a
+/// write that failed returns after six minutes.
+const RESTART_AFTER: Duration = Duration::from_secs(3600);
 const MEMO_LIFETIME: Duration = Duration::from_hours(30 * 24);
 /// Some events name no story, so its id is looked for among so many messages of their correlation id.
 const HEADS_FOR_NAME: usize = 20;
@@ -55,6 +58,8 @@ struct Search {
     senders: BTreeMap<u64, u32>,
     found: BTreeSet<CorrelationId>,
     has_overflowed: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restart_at: Option<Millis>,
 }
 
 const SEVERAL_SYSTEMS: u32 = 0;
@@ -127,7 +132,13 @@ impl Bus {
         };
         let lags = self.ports.capabilities.snapshots_lag;
         let mut scan = Scan::within(&*self.ports.clock, MESSAGES_PER_READER, TIME_PER_READER);
-        let mut search = stored.clone();
+        let mut search = match stored.restart_at {
+            Some(at) if at <= now => Search {
+                found: stored.found.clone(),
+                ..Search::default()
+            },
+            _ => stored.clone(),
+        };
         let mut settled = None;
         let everything = Selection::default();
         let has_ended = loop {
@@ -151,7 +162,10 @@ impl Bus {
                 break false;
             }
         };
-        let settled = settled.as_ref().unwrap_or(&search);
+        let settled = settled.as_mut().unwrap_or(&mut search);
+        if lags && has_ended && settled.through.is_some() {
+            settled.restart_at.get_or_insert(now.plus(RESTART_AFTER));
+        }
         if *settled != stored {
             let text = serde_json::json!(settled).to_string();
             if let Err(error) = self.ports.memos.put(&key, &text, now.plus(MEMO_LIFETIME)).await {

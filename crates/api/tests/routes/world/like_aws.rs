@@ -27,12 +27,18 @@ const METRIC_DELAY: Duration = Duration::from_secs(180);
 impl World {
     /// From now on the bus cannot look into queues, and sees messages and refusals `delay` late.
     pub(crate) fn act_like_aws(&mut self, delay: Duration) {
+        self.act_like_aws_without(delay, None);
+    }
+
+    /// The same while a read of the archive lacks a message whose write has failed.
+    pub(crate) fn act_like_aws_without(&mut self, delay: Duration, unarchived: Option<MessageId>) {
         self.api = self.with(|ports| {
             let real = ports.stores.clone();
             let blind = Arc::new(Blind {
                 real,
                 clock: self.clock.clone(),
                 delay,
+                unarchived,
             });
             ports.queues = Arc::new(LikeSqs(ports.queues.clone()));
             ports.queue_control = blind.clone();
@@ -84,6 +90,7 @@ struct Blind {
     real: EngineStores,
     clock: FakeClock,
     delay: Duration,
+    unarchived: Option<MessageId>,
 }
 
 impl Blind {
@@ -154,10 +161,11 @@ impl Archive for Blind {
         selection: &Selection,
         limits: PartLimits,
     ) -> Result<Part, StoreError> {
-        self.real
-            .archive
-            .read(workspace, range, after, selection, limits)
-            .await
+        let archive = &self.real.archive;
+        let mut part = archive.read(workspace, range, after, selection, limits).await?;
+        part.messages
+            .retain(|it| Some(it.head.message_id) != self.unarchived);
+        Ok(part)
     }
     async fn find(&self, workspace: &WorkspaceId, id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.real.archive.find(workspace, id).await
