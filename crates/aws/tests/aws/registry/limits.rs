@@ -146,8 +146,18 @@ async fn a_sweep_looks_at_all_workspaces() {
     });
     workspaces.buffer_unordered(8).collect::<()>().await;
     world.clock.advance(Duration::from_secs(10 * 60));
-    let swept = world.limited().sweep().await;
-    assert_eq!(swept, storybus_aws::sweeper::Swept::default());
+    // The first, a middle one and the last, in the order of their ids.
+    let broken = Vec::from_iter(["w0", "w50", "w99"].map(|id| id.parse().unwrap()));
+    for workspace in &broken {
+        world.aws.remove_topic(workspace).await.unwrap();
+    }
+    let mut swept = world.limited().sweep().await;
+    swept.topics_anew.sort();
+    let expected = storybus_aws::sweeper::Swept {
+        topics_anew: broken,
+        ..Default::default()
+    };
+    assert_eq!(swept, expected);
 }
 
 /// SQS throttles the first receive of an idle queue, and refuses an attempt id whose messages were settled.
