@@ -71,7 +71,7 @@ class Stack:
         check("FunctionError" not in answer, f"the sweep failed: {answer['Payload'].read()}")
 
     def move_clock(self, seconds: int) -> None:
-        """Moves the time of the whole emulator forward, for good. Tokens expire with it."""
+        """Moves the time of the whole emulator. Tokens expire with it."""
         url = f"{self.address}/2016-08-19/account-settings/clock"
         body = json.dumps({"Seconds": seconds}).encode()
         request = urllib.request.Request(url, body, method="PUT")
@@ -79,6 +79,14 @@ class Stack:
             urllib.request.urlopen(request, timeout=90).close()
         except urllib.error.HTTPError as error:
             raise Failure(f"cannot move the clock: {error.read().decode()}") from error
+
+    def enable_mappings(self, is_enabled: bool, *functions: str) -> None:
+        """Lets these functions read their queues, or stops that."""
+        path = "EventSourceMappings[].UUID"
+        for function in functions:
+            of = {"FunctionName": f"{self.name}-{function}"}
+            for mapping in self.search("lambda", "list_event_source_mappings", path, **of):
+                self.aws("lambda").update_event_source_mapping(UUID=mapping, Enabled=is_enabled)
 
     def outputs(self) -> dict[str, str]:
         return {o["OutputKey"]: o["OutputValue"] for o in self.describe()["Outputs"]}

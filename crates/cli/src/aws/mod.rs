@@ -153,6 +153,9 @@ pub struct RestoreStackArgs {
     /// Keep the producers out afterwards, so that you can repeat the changes of clients first
     #[arg(long, conflicts_with_all = ["abort", "admit_producers", "prepare"])]
     pub hold_producers: bool,
+    /// Pause all consumers before the traffic starts, so that you can repeat changes and erasures first
+    #[arg(long, conflicts_with_all = ["abort", "admit_producers", "prepare"])]
+    pub pause_consumers: bool,
     /// Which table
     #[arg(long, value_enum, default_value = "bus", conflicts_with = "abort")]
     pub table: RestoredTables,
@@ -185,11 +188,12 @@ before it replaces the table. Then it mends the signing keys, starts the traffic
 orphaned queues. After an interruption, run the same command again.
 
 Without --hold-producers, relays resend their messages as soon as the traffic runs. The clients and
-filters of the backup then decide who gets them.
+filters of the backup then decide who gets them. Without --pause-consumers, the bus at once delivers
+what waits in the queues, even if you had erased it or had disabled its consumer since the backup.
 
 Examples:
   storybus restore-stack storybus --to 2026-09-11T10:30:00Z --prepare
-  storybus restore-stack storybus --to 2026-09-11T10:30:00Z --hold-producers
+  storybus restore-stack storybus --to 2026-09-11T10:30:00Z --hold-producers --pause-consumers
   storybus restore-stack storybus --admit-producers
 
 Exit codes: 0 done; 2 the tables are unchanged. With 1, a step failed, and with 4, a signal ended

@@ -94,10 +94,18 @@ pub struct Connection {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Pause {
-    /// The name of the person or the operator.
+    /// The name of the person, the operator or the restore.
     pub by: String,
     /// When.
     pub at: Millis,
+}
+
+impl Pause {
+    /// A pause that begins at this time.
+    #[must_use]
+    pub fn new(by: String, at: Millis) -> Self {
+        Self { by, at }
+    }
 }
 
 impl Connection {

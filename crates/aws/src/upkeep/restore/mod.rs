@@ -9,6 +9,7 @@
 //! copy and backup are named after the [`Source`], and so is an item that the checked copy gets.
 
 mod check;
+mod pause;
 mod tables;
 
 use std::fmt;
@@ -266,6 +267,7 @@ impl Restore<'_> {
     /// It does not, or DynamoDB does not answer.
     pub async fn check_source(&self) -> Result<(), RestoreError> {
         let name = &self.name;
+        let region = &self.aws.config.region;
         if self.tables.describe(&self.copy).await?.is_some() {
             return Ok(());
         }
@@ -274,12 +276,12 @@ impl Restore<'_> {
                 Some(of) if of == *name || of.starts_with(&format!("{name}-restored-")) => return Ok(()),
                 Some(of) => format!("the backup is of the table {of}, not of {name}; check --table"),
                 None => format!(
-                    "there is no backup {arn}; `aws dynamodb list-backups --backup-type ALL` lists them"
+                    "there is no backup {arn}; `aws dynamodb list-backups --backup-type ALL --region {region}` lists them"
                 ),
             },
             Source::Time(_) if self.tables.describe(name).await?.is_none() => format!(
                 "the table {name} does not exist, so it has no history\n  to do: repeat an interrupted restore with its own time, \
-                 or give --backup one of `aws dynamodb list-backups --backup-type ALL`"
+                 or give --backup one of `aws dynamodb list-backups --backup-type ALL --region {region}`"
             ),
             Source::Time(at) => match self.tables.history(name).await? {
                 Some((first, last)) if (first..=last).contains(at) => return Ok(()),

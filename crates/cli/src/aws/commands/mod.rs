@@ -4,10 +4,11 @@
 //!   that need no SDK. `first_operator`: creates its first operator. `smoke_test`: sends a message
 //!   through it. `keys`: rotates the keys that sign tokens. `identity`: logs an operator in.
 //! - `preflight`: what an account would refuse, and `parameters` what the template would.
-//!   `restore`: restores tables, while `traffic` is stopped.
+//!   `restore`: restores tables, while `traffic` is stopped. `held`: the clients that wait afterwards.
 
 mod credentials;
 mod first_operator;
+mod held;
 pub(super) mod identity;
 mod key_policy;
 mod keys;
@@ -39,6 +40,14 @@ pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
             return Err(anyhow!(traffic::STOPPED).into());
         }
         let operator = first_operator::of(&stack, args).await?;
+        // After the operator, whom a restore may have lost, and who must repeat the changes of clients.
+        if traffic::are_producers_held(&stack).await {
+            return Err(anyhow!(
+                "cannot send a message, because {}",
+                held::producers_advice(&stack)
+            )
+            .into());
+        }
         preflight::check_deployed(&stack).await?;
         if traffic::is_closed(&stack) {
             return Err(

@@ -114,8 +114,8 @@ pub(super) async fn check_deployed(stack: &Stack) -> Result<(), Failure> {
         match caller.rest(LAMBDA, Method::GET, &path, Value::Null).await {
             Ok(reserved) if reserved["ReservedConcurrentExecutions"] == 0 => say(&format!(
                 "warning: {function} has a reserved concurrency of 0, so it never runs. Set {parameter}, or run \
-                 `aws lambda delete-function-concurrency --function-name {function}`. After a restore with --hold-producers, \
-                 run `storybus restore-stack STACK --admit-producers`."
+                 `aws lambda delete-function-concurrency --function-name {function} --region {}`.",
+                stack.account.region
             ))?,
             Ok(_) => {}
             Err(error) => return say(&format!("not checked: the reserved concurrency ({error:#})")),

@@ -6,7 +6,7 @@ use storybus_aws::restore::{Restore, RestoreError, Source, Table};
 use storybus_core::domain::time::{Millis, ceil_millis};
 
 use super::stack::{self, Stack};
-use super::{say, signalled, traffic};
+use super::{held, say, signalled, traffic};
 use crate::after_restore::{self, ProducerAccess};
 use crate::aws::{RestoreStackArgs, RestoredTables};
 use crate::exit::{self, Failure};
@@ -16,6 +16,8 @@ use crate::output::{self, confirm};
 const TO_DO: &str = "to do: run the same command again, or give up with --abort";
 const RESEND_WARNING: &str = "warning: without --hold-producers, relays resend their messages before you can repeat the changes of clients. \
     A consumer that was deleted since the backup then gets them";
+const DELIVERY_WARNING: &str = "warning: without --pause-consumers, the bus delivers the waiting messages before you can repeat a pause, \
+    a disabling or an erasure";
 
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;
@@ -32,7 +34,8 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         return say("the producers are admitted; storybus restores show lists those that have yet to resend");
     }
     let Some(source) = source else {
-        return abort(&stack).await;
+        abort(&stack).await?;
+        return print_what_is_held(&stack, args).await;
     };
     let tables: &[Table] = match args.table {
         RestoredTables::Bus => &[Table::Bus],
@@ -73,20 +76,24 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         if tables.contains(&Table::Bus) && !args.hold_producers {
             output::note(RESEND_WARNING);
         }
+        if tables.contains(&Table::Bus) && !args.pause_consumers {
+            output::note(DELIVERY_WARNING);
+        }
         confirm(&question, args.yes)?;
     } else if !traffic::is_stopped(&stack).await? {
-        clean_up(&stack, &all, args).await?;
+        clean_up(&stack, &all).await?;
         let backups: Vec<_> = all.iter().map(Restore::copy).collect();
-        return say(&format!(
+        say(&format!(
             "this restore had ended, so the tables stay as they are. To go back to its state once more, \
              give --backup the ARN of {}",
             backups.join(" or ")
-        ));
+        ))?;
+        return print_what_is_held(&stack, args).await;
     }
     let signal = signalled()?;
     let restore = async {
         replace_and_resume(&stack, &open, args).await?;
-        clean_up(&stack, &all, args).await
+        clean_up(&stack, &all).await
     };
     tokio::select! {
         restored = restore => restored?,
@@ -101,10 +108,24 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     }
     let backed_up_at = stack.aws.restored_to().await.unwrap_or_default();
     let access = match args.hold_producers {
-        true => ProducerAccess::held_on_aws(&args.stack.stack),
+        true => ProducerAccess::held_on_aws(&stack.arguments),
         false => ProducerAccess::unknown(),
     };
-    say(&after_restore::next_steps(backed_up_at, &access))
+    say(&after_restore::next_steps(backed_up_at, &access))?;
+    print_what_is_held(&stack, args).await
+}
+
+/// Asks the stack and not the flags, because an interrupted run may have had other flags.
+async fn print_what_is_held(stack: &Stack, args: &RestoreStackArgs) -> Result<(), Failure> {
+    if traffic::are_producers_held(stack).await {
+        say(&held::producers_advice(stack))?;
+        held::print_console_address(stack)?;
+    }
+    let has_paused = held::print_paused_consumers(stack).await?;
+    if args.pause_consumers && !has_paused {
+        say("no consumer is paused by this restore")?;
+    }
+    Ok(())
 }
 
 async fn replace_and_resume(
@@ -117,6 +138,12 @@ async fn replace_and_resume(
         let held = traffic::hold_producers(stack).await;
         held.map_err(|error| unfinished(&error))?;
     }
+    if args.pause_consumers && refused.is_none() {
+        let paused = stack.aws.pause_restored_consumers(times::now()).await;
+        let paused = paused.context("cannot pause the consumers");
+        paused.map_err(|error| unfinished(&error))?;
+        drop(say("the consumers are paused"));
+    }
     let resumed = resume(stack).await.map_err(|failure| unfinished(&failure.error));
     match (refused, resumed) {
         (Some(why), Ok(())) => Err(Failure::unusable(why)),
@@ -125,7 +152,7 @@ async fn replace_and_resume(
     }
 }
 
-async fn clean_up(stack: &Stack, all: &[Restore<'_>], args: &RestoreStackArgs) -> Result<(), Failure> {
+async fn clean_up(stack: &Stack, all: &[Restore<'_>]) -> Result<(), Failure> {
     for restore in all {
         let deleted = restore.delete_copy().await;
         deleted
@@ -134,7 +161,7 @@ async fn clean_up(stack: &Stack, all: &[Restore<'_>], args: &RestoreStackArgs) -
     if list_orphans(stack).await?.count() > 0 {
         say(&format!(
             "remove them with: storybus orphans {} --remove",
-            args.stack.stack
+            stack.arguments
         ))?;
     }
     Ok(())
@@ -145,6 +172,11 @@ fn source(args: &RestoreStackArgs) -> Result<Option<Source>, Failure> {
     if args.hold_producers && args.table == RestoredTables::Archive {
         return Err(Failure::unusable(
             "a restore of the archive changes no client, and no relay resends after it: leave --hold-producers out",
+        ));
+    }
+    if args.pause_consumers && args.table == RestoredTables::Archive {
+        return Err(Failure::unusable(
+            "a restore of the archive changes no consumer and no queue: leave --pause-consumers out",
         ));
     }
     if let Some(arn) = &args.backup {
@@ -214,7 +246,10 @@ async fn abort(stack: &Stack) -> Result<(), Failure> {
         ));
     }
     if !traffic::is_stopped(stack).await? {
-        return say("no restore is in progress; nothing was changed");
+        return say(match traffic::are_producers_held(stack).await {
+            true => "the restore has ended, so it cannot be given up; nothing was changed",
+            false => "no restore is in progress; nothing was changed",
+        });
     }
     for table in [Table::Bus, Table::Archive] {
         let copy = stack.aws.replacing_copy(table).await;

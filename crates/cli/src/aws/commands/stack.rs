@@ -9,6 +9,7 @@ use super::credentials::with_cached_credentials;
 use super::requests::{self, Caller, Description};
 use crate::aws::StackArgs;
 use crate::exit::Failure;
+use crate::output::quoted;
 use storybus_server::bus::ports::SystemClock;
 
 /// A deployed bus.
@@ -17,6 +18,8 @@ pub(super) struct Stack {
     pub(super) base_url: String,
     pub(super) account: Account,
     pub(super) description: Description,
+    /// What names the stack in a printed command: its name, and `--region` if that was given.
+    pub(super) arguments: String,
 }
 
 impl Stack {
@@ -128,6 +131,10 @@ pub(super) async fn find(args: &StackArgs) -> Result<Stack, Failure> {
             .with_kms_key(stack.parameters.get("KmsKeyArn").cloned()),
         account,
         description: stack,
+        arguments: match &args.region {
+            Some(region) => format!("{} --region {}", quoted(&args.stack), quoted(region)),
+            None => quoted(&args.stack),
+        },
     })
 }
 

@@ -92,6 +92,14 @@ pub(super) async fn hold_producers(stack: &Stack) -> anyhow::Result<()> {
     held.context("cannot hold the producers")
 }
 
+/// Without the permission to look, the answer is no: only advice depends on it.
+pub(super) async fn are_producers_held(stack: &Stack) -> bool {
+    let path = format!("/2019-09-30/functions/{}/concurrency", stack.function("publish"));
+    let caller = stack.account.caller();
+    let reserved = caller.rest(LAMBDA, Method::GET, &path, Value::Null).await;
+    reserved.is_ok_and(|reserved| reserved["ReservedConcurrentExecutions"] == 0)
+}
+
 pub(super) async fn admit_producers(stack: &Stack) -> anyhow::Result<()> {
     let reserved = stack.parameter("PublishConcurrency").unwrap_or("0");
     let reserved: u32 = reserved
