@@ -3,10 +3,12 @@
 MiniStack's CloudFormation obeys `DeletionPolicy`. But it overwrites an existing table, deletes a
 protected one, and ignores a function's reserved concurrency and `RecursiveLoop`.
 It also gives SAM's transform the defaults of the parameters, where AWS gives it their values.
+It transforms no nested stack, and finds no template whose URL has the bucket in its host.
 """
 
 import contextvars
 import importlib
+import re
 from typing import Any
 
 from .patching import Function, Json, service, wrap
@@ -17,6 +19,8 @@ MOST_RESERVED = 900
 
 dynamodb, functions = service("dynamodb"), service("lambda_svc")
 parameters: contextvars.ContextVar[Json] = contextvars.ContextVar("parameters")
+# By the stack's name and the resource's logical id.
+nested_attributes: dict[tuple[str, ...], Json] = {}
 
 
 def extend_language(inner: Function, template: Json, values: Json) -> Any:
@@ -69,8 +73,40 @@ def change_secret(inner: Function, arn: str, *rest: Any, **named: Any) -> Any:
     return updated and (updated[1]["Id"], updated[1])
 
 
+def parse_template_url(inner: Function, url: str) -> Any:
+    return inner(re.sub(r"^https://([^/]+)\.(s3\.[^/]+)/", r"https://\2/\1/", url))
+
+
+def check_nested_stack(inner: Function, parent: str, template: Json) -> None:
+    """This call does not get the parameters, so the transforms see only their defaults."""
+    inner(parent, template)
+    transformed = dict(service("cloudformation.engine")._apply_transforms(template))
+    template.clear()
+    template.update(transformed)
+
+
+def update_resource(inner: Function, kind: str, name: str, old: Json, new: Json, *rest: Any) -> Any:
+    """The update of a nested stack does not pass on the attributes of an unchanged resource."""
+    if len(rest) == 2:
+        rest = (*rest, nested_attributes.get(rest))
+    name, attributes = inner(kind, name, old, new, *rest)
+    nested_attributes[rest[:2]] = attributes
+    return name, attributes
+
+
+def provision_resource(inner: Function, kind: str, logical_id: str, new: Json, stack: str) -> Any:
+    name, attributes = inner(kind, logical_id, new, stack)
+    nested_attributes[stack, logical_id] = attributes
+    return name, attributes
+
+
 def install() -> None:
-    handlers = service("cloudformation.provisioners")._RESOURCE_HANDLERS
+    provisioners = service("cloudformation.provisioners")
+    wrap(provisioners, "_check_nested_stack_capabilities", check_nested_stack)
+    wrap(service("cloudformation.helpers"), "urlparse", parse_template_url)
+    wrap(provisioners, "_provision_resource", provision_resource)
+    wrap(provisioners, "_update_resource", update_resource)
+    handlers = provisioners._RESOURCE_HANDLERS
     wrap(handlers["AWS::DynamoDB::Table"], "create", create_table)
     wrap(handlers["AWS::DynamoDB::Table"], "delete", delete_table)
     wrap(handlers["AWS::Lambda::Function"], "create", create_function)

@@ -7,6 +7,7 @@
               the bundle's template for Terraform and CDK works too
   rehearsal   deploy/rehearse reports a failed deployment; with --long, it runs to its end
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
+  held        after a restore, producers and consumers wait until changes and erasures are repeated
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
@@ -18,6 +19,11 @@
 
 All drills run by default, in this order. `late-retry` and `retention` move the emulator's clock,
 with libfaketime. The teardown deletes the local stack: run local-aws/down afterwards.
+
+Two more drills install their tools, and run only when they are named:
+
+  terraform   the bundle's example with OpenTofu: apply, plan, upgrade and destroy; needs micromamba
+  cdk         the bundle's example with CDK: bootstrap, deploy, upgrade and destroy; needs Node.js
 
 With --long, the replay takes 30 minutes, the endpoint is away for an hour, the first day includes
 profiles, a sandbox and the tables of a deleted stack, and deployments really fail.
@@ -33,8 +39,10 @@ from collections.abc import Callable
 from . import (
     catch_up,
     deployment,
+    examples,
     first_day,
     health,
+    held_restore,
     late_retry,
     push,
     rehearsal,
@@ -47,8 +55,9 @@ from . import (
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore", "replay", "recursion"]
-DRILLS += ["push", "catch-up", "health", "late-retry", "retention", "teardown"]
+DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore", "held", "replay"]
+DRILLS += ["recursion", "push", "catch-up", "health", "late-retry", "retention", "teardown"]
+ON_REQUEST = ["terraform", "cdk"]
 
 
 def main() -> None:
@@ -72,7 +81,7 @@ def main() -> None:
         help="begin the upgrade with this unpacked bundle, or checkout after `sam build`",
     )
     options = parser.parse_args()
-    if unknown := set(options.drills) - set(DRILLS):
+    if unknown := set(options.drills) - {*DRILLS, *ON_REQUEST}:
         parser.error(f"no such drill: {', '.join(sorted(unknown))}")
     state = local.running() or sys.exit("drill: no local stack runs\nStart one with local-aws/up.")
     if "STORYBUS_IN_VENV" not in os.environ:
@@ -88,6 +97,7 @@ def main() -> None:
         "upgrade": lambda stack: upgrade.run(stack, options.upgrade_from),
         "rehearsal": lambda stack: rehearsal.run(stack, options.long),
         "restore": restore.run,
+        "held": lambda stack: held_restore.run(stack, options.long),
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,
@@ -96,8 +106,10 @@ def main() -> None:
         "late-retry": late_retry.run,
         "retention": retention.run,
         "teardown": teardown.run,
+        "terraform": examples.terraform,
+        "cdk": examples.cdk,
     }
-    order = list(DRILLS)
+    order = ON_REQUEST + DRILLS
     if options.long:
         # It moves the clock too, and the earlier drills compare the emulator's time with ours.
         order.remove("deployment")

@@ -22,6 +22,11 @@ resource "aws_cloudformation_stack" "bus" {
     Prefix     = "storybus"
     CodeBucket = var.bucket
   }
+
+  # Terraform gives up after 30 minutes, and a gradual Release alone can take that long.
+  timeouts {
+    update = "2h"
+  }
 }
 
 output "base_url" {
