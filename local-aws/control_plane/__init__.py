@@ -14,6 +14,7 @@ from . import (
     holds,
     metrics,
     new_account,
+    queue_contents,
     queues,
     rates,
     recursion,
@@ -37,4 +38,5 @@ def install() -> None:
     gateway.install()
     new_account.install()
     holds.install()
+    queue_contents.install()
     clock.install()

@@ -1,8 +1,8 @@
-"""A clock that a drill can move forward, with a call that AWS does not have.
+"""A clock that a drill can move, with a call that AWS does not have.
 
 A PUT of Lambda's `/2016-08-19/account-settings/clock` with `{"Seconds": N}` moves the time of the
 queues, topics and tables. It ends all instances of functions, and libfaketime gives the new ones
-the same time. The clock never goes back. The monotonic clock, and so every throttle, stays.
+the same time. A negative N sets it back. The monotonic clock, and so every throttle, stays.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ def environment_of_instance(inner: Function, *arguments: Any) -> Any:
         return inner(*arguments)
     return inner(*arguments) | {
         "LD_PRELOAD": str(find_libfaketime()),
-        "FAKETIME": f"+{seconds_ahead}",
+        "FAKETIME": f"{seconds_ahead:+d}",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
     }
 

@@ -2,10 +2,13 @@
 
     python3 tests/compatibility/record.py PROGRAM VERSION
 
+The stack of local-aws/up must run the same release: `just record-release VERSION` sees to both.
 It writes releases/VERSION. The secrets in there were made for it, and protect nothing.
 """
 
 import json
+import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -14,7 +17,9 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
+import on_machine
 import outboxes
+import stored_kinds
 from devtools.program import Bus, Program
 from surface import RELEASES, flags, variables
 
@@ -30,7 +35,7 @@ def event(name: str) -> str:
 
 
 def fill(bus: Bus) -> dict[str, Any]:
-    """Stores something of each kind. Returns the operator's view of it, by path."""
+    """Stores a message in each state. Returns the operator's view of it, by path."""
     operator, producer, consumer = (
         bus.log_in(bus.credentials[kind]) for kind in ("operator", "producer", "consumer")
     )
@@ -55,16 +60,11 @@ def fill(bus: Bus) -> dict[str, Any]:
     return {f"admin/{path}": bus.call(operator, f"admin/{path}") for path in lists}
 
 
-def main() -> None:
-    """Writes the folder of one release."""
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    out = RELEASES / sys.argv[2]
-    if out.exists():
-        sys.exit(f"{out} exists: what a release stored never changes")
+def record_commands(binary: Path, out: Path) -> None:
+    """The commands and routes, a backup, and outboxes with the bus that they send to."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        program = Program(Path(sys.argv[1]).resolve(), folder)
+        program = Program(binary, folder)
         with program.serve("bus", "--demo") as bus:
             answers, routes = fill(bus), bus.routes()
             program.run("backup", "bus", "backup")
@@ -91,12 +91,35 @@ def main() -> None:
             "answers": answers,
             "outboxes": shown,
         }
-        out.mkdir(parents=True)
         with tarfile.open(out / "data.tar.xz", "w:xz") as archive:
             for path in [folder / "bus", folder / "backup", *folder.glob("outbox.db*"), *edi_files]:
                 archive.add(path, path.name)
     for file, content in [("surface.json", surface), ("stored.json", stored)]:
         (out / file).write_text(json.dumps(content, indent=1, ensure_ascii=False) + "\n", "utf-8")
+
+
+def main() -> None:
+    """Writes the folder of one release, once the release itself has passed its checks."""
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    program = Path(sys.argv[1]).resolve()
+    version = sys.argv[2]
+    if (RELEASES / version).exists():
+        sys.exit(f"{RELEASES / version} exists: what a release stored never changes")
+    with tempfile.TemporaryDirectory() as folder:
+        if version not in Program(program, Path(folder)).run("--version").split():
+            sys.exit(f"{program} is not of release {version}: give that release's own program")
+        out = Path(folder, version)
+        out.mkdir()
+        on_aws = Path(__file__).with_name("on_aws.py")
+        subprocess.run([sys.executable, on_aws, "--record", out], check=True)
+        on_machine.record(program, out)
+        on_machine.check(program, out)
+        record_commands(program, out)
+        # A test of the core decodes and encodes each of them.
+        (out / "memos.json").write_text(json.dumps(stored_kinds.memos(out), indent=1) + "\n")
+        shutil.copytree(out, RELEASES / version)
+    stored_kinds.check(program, RELEASES / version)
 
 
 if __name__ == "__main__":

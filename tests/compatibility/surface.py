@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 RELEASES = Path(__file__).resolve().parent / "releases"
+AWS_RECORDING = "aws.json.xz"
 
 
 def flags(page: str) -> list[str]:
