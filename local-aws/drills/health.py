@@ -165,7 +165,9 @@ def refused_kill(stack: Stack) -> None:
         return moves_alarm(stack, "kill-refused")
 
     def counted() -> int:
-        return max((rule["count"] for rule in workspace.admin("refusals")["rules"]), default=0)
+        """The route `refusals` stops counting early on a busy emulator."""
+        health = workspace.admin("producer-health")["producers"]
+        return sum((one.get("refusals") or {}).get("count", 0) for one in health)
 
     check(publish(owner, [story]) == {202}, "the story was refused")
     # Other tests may have left refused kills, and a scheduled sweep may count them a second time.
