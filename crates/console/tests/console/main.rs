@@ -10,6 +10,8 @@ mod find;
 mod flow;
 mod forms;
 mod interrupted;
+mod log;
+mod memos;
 mod one_message;
 mod pages;
 mod provider;

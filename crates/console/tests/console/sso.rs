@@ -1,34 +1,14 @@
 //! Single sign-on: who gets which role, and what the log says when a sign-in fails.
 
-use std::cell::RefCell;
-use std::io::{self, Write};
-use std::sync::Once;
-
 use serde_json::{Value, json};
 
+use crate::log::logged;
 use crate::provider::{SECRET, Script, settings};
 use crate::world::{Page, World};
 
-thread_local!(static LOG: RefCell<Vec<u8>> = RefCell::default());
-
-struct ThreadLog;
-
-impl Write for ThreadLog {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        LOG.with_borrow_mut(|log| log.write(bytes))
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// The cookie of the session, or the log's one line about the failure.
 fn outcome(visit: impl FnOnce() -> Page) -> Result<String, String> {
-    static LOGGING: Once = Once::new();
-    LOGGING.call_once(|| tracing_subscriber::fmt().with_writer(|| ThreadLog).init());
-    LOG.take();
-    let (page, log) = (visit(), String::from_utf8(LOG.take()).unwrap());
+    let (page, log) = logged(visit);
     assert!(
         !log.contains("eyJ") && !log.contains(SECRET) && !log.contains("opaque-token"),
         "{log}"

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use storybus_protocol::admin::RedrivePreview;
-use storybus_protocol::id::{ConnectionId, MessageId};
+use storybus_protocol::id::MessageId;
 
 use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
 use super::jobs::{DeadLetterSelection as _, RedriveMembers};
@@ -17,9 +17,8 @@ use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, DeadLetter
 use crate::domain::delivery::QueueKey;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
 use crate::ports::dead_letters::DeadLetterLimits;
-use crate::ports::queues::RETENTION;
+use crate::ports::{Memo, StoreError};
 
 /// How long one request deletes or exports. A gateway waits for 30 s.
 const WORKING_TIME: Duration = Duration::from_secs(10);
@@ -77,15 +76,6 @@ pub struct Deleted {
     pub count: usize,
     /// If the time ran out: repeat the request with this as `after`.
     pub next: Option<String>,
-}
-
-/// The memo that says that this consumer's dead letter of a message was deleted, or without a
-/// message, that any was. A trace would otherwise take the message for acknowledged.
-pub(super) fn deleted_key(consumer: &ConnectionId, message: Option<MessageId>) -> String {
-    match message {
-        Some(message) => format!("deleted/{consumer}/{message}"),
-        None => format!("deleted/{consumer}"),
-    }
 }
 
 impl Bus {
@@ -275,13 +265,17 @@ impl Bus {
             let heads = part.map_err(failed)?;
             if !heads.is_empty() {
                 // The memos come first: a trace that says "unknown" too often is still true.
-                let messages = heads.iter().map(|head| Some(head.message_id)).chain([None]);
-                let mut keys: Vec<_> = messages.map(|id| deleted_key(&queue.consumer, id)).collect();
+                let of_any = Memo::any_deleted_dead_letter(&queue.consumer);
+                let expires_at = of_any.expires_at(began);
+                let marks = heads
+                    .iter()
+                    .map(|head| Memo::deleted_dead_letter(&queue.consumer, head.message_id));
+                let mut keys = Memo::keys(&Vec::from_iter(marks.chain([of_any])));
                 keys.sort_unstable();
                 keys.dedup();
                 self.ports
                     .memos
-                    .put(&keys, "", began.plus(RETENTION))
+                    .put(&keys, "", expires_at)
                     .await
                     .map_err(failed)?;
                 let positions: Vec<_> = heads.into_iter().map(|head| head.position).collect();

@@ -8,6 +8,7 @@ pub mod health;
 pub mod history;
 pub mod interruption;
 pub mod jobs;
+mod memo_kinds;
 pub mod message_state;
 mod outdated_letters;
 pub mod publish;

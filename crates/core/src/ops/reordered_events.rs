@@ -19,8 +19,8 @@ use crate::domain::archived::{Archived, Order, Position, Selection, TimeRange};
 use crate::domain::connection::Workspace;
 use crate::domain::record::story_digest;
 use crate::domain::time::{Millis, ceil_millis};
-use crate::ports::StoreError;
 use crate::ports::archive::{HeadQuery, PartLimits};
+use crate::ports::{Memo, StoreError};
 
 const LIMITS: PartLimits = PartLimits {
     messages: CHUNK,
@@ -37,7 +37,6 @@ const ARCHIVE_LAG: Duration = Duration::from_secs(60);
 /// Such an archive is read again so long after a search has reached its end, in case it lagged more: a
 /// write that failed returns after six minutes.
 const RESTART_AFTER: Duration = Duration::from_secs(3600);
-const MEMO_LIFETIME: Duration = Duration::from_hours(30 * 24);
 /// Some events name no story, so its id is looked for among so many messages of their correlation id.
 const HEADS_FOR_NAME: usize = 20;
 const NAMES_AT_ONCE: usize = 16;
@@ -51,7 +50,7 @@ pub(super) struct ReorderedStories {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Search {
+pub(crate) struct ReorderSearch {
     through: Option<Position>,
     /// For each correlation id, the system that has sent its events. Both are digests. 0 stands for
     /// several systems.
@@ -78,7 +77,7 @@ fn is_resent(message: &Archived, restores: &[Millis]) -> bool {
     })
 }
 
-impl Search {
+impl ReorderSearch {
     fn add(&mut self, message: &Archived, restores: &[Millis]) {
         let attributes = &message.head.attributes;
         if attributes.is_snapshot() {
@@ -120,11 +119,8 @@ impl Bus {
         let (Some(&first), Some(&last)) = (restores.first(), restores.last()) else {
             return Ok(ReorderedStories::default());
         };
-        let key = [format!("reordered-events/{}/{}", workspace.id, last.0)];
-        let stored = self.ports.memos.get(&key).await?.pop().flatten();
-        let stored: Search = stored
-            .and_then(|text| serde_json::from_str(&text).ok())
-            .unwrap_or_default();
+        let memo = Memo::reorder_search(&workspace.id, last);
+        let stored = memo.get(&*self.ports.memos).await?.unwrap_or_default();
         let now = self.ports.clock.now();
         let range = TimeRange {
             from: first,
@@ -133,9 +129,9 @@ impl Bus {
         let lags = self.ports.capabilities.snapshots_lag;
         let mut scan = Scan::within(&*self.ports.clock, MESSAGES_PER_READER, TIME_PER_READER);
         let mut search = match stored.restart_at {
-            Some(at) if at <= now => Search {
+            Some(at) if at <= now => ReorderSearch {
                 found: stored.found.clone(),
-                ..Search::default()
+                ..ReorderSearch::default()
             },
             _ => stored.clone(),
         };
@@ -166,11 +162,10 @@ impl Bus {
         if lags && has_ended && settled.through.is_some() {
             settled.restart_at.get_or_insert(now.plus(RESTART_AFTER));
         }
-        if *settled != stored {
-            let text = serde_json::json!(settled).to_string();
-            if let Err(error) = self.ports.memos.put(&key, &text, now.plus(MEMO_LIFETIME)).await {
-                tracing::warn!(%error, "cannot save the search for reordered events; the next one reads them again");
-            }
+        if *settled != stored
+            && let Err(error) = memo.put(&*self.ports.memos, settled, now).await
+        {
+            tracing::warn!(%error, "cannot save the search for reordered events; the next one reads them again");
         }
         let mut names = BTreeSet::new();
         for some in Vec::from_iter(search.found).chunks(NAMES_AT_ONCE) {

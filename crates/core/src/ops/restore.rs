@@ -1,9 +1,6 @@
 //! AFTER A RESTORE: producers resend what the bus has lost, and operators see what is left.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
-use storybus_protocol::id::ConnectionId;
 use storybus_protocol::restore::{
     NewestRestore, OpenRestore, RESEND_REACH, RefusedStory, ResendState, RestoreCheck, RestoreStatus,
     UnfinishedResend,
@@ -17,14 +14,13 @@ use crate::domain::connection::Workspace;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::restore::RestoreRecord;
 use crate::domain::time::Millis;
+use crate::ports::Memo;
 
-/// How long a producer's report is kept. A relay that runs repeats it.
-const REPORT_LIFETIME: Duration = Duration::from_hours(30 * 24);
 const LISTED_STORIES: usize = 100;
 
 /// A producer's last report about its resend, which is stored as a memo.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct ResendReport {
+pub(crate) struct ResendReport {
     finished_at: Option<Millis>,
     not_resent: u64,
 }
@@ -59,10 +55,6 @@ impl ResendReport {
             .is_some_and(is_too_old)
             .then_some(ResendState::BackupTooOld)
     }
-}
-
-fn report_key(restore: &RestoreRecord, producer: &ConnectionId) -> String {
-    format!("resend/{producer}/{}", restore.id())
 }
 
 /// Refuses a publish that could overtake a message which the producer has yet to resend.
@@ -100,12 +92,12 @@ impl Bus {
         let workspace = &caller.workspace;
         let now = self.ports.clock.now();
         if let Some(restore) = workspace.open_restore() {
-            let key = [report_key(&restore, &caller.connection.id)];
-            let earlier = self.resend_reports(&key).await?.pop().flatten();
+            let memo = Memo::resend_report(&caller.connection.id, restore.id());
+            let earlier = memo.get(&*self.ports.memos).await;
+            let earlier = earlier.map_err(|error| refused_by_store("restore_check", &error))?;
             let report = earlier.unwrap_or_default().after(check, &restore, now);
             if earlier != Some(report) {
-                let text = serde_json::to_string(&report).map_err(|_| Refusal::internal())?;
-                let written = self.ports.memos.put(&key, &text, now.plus(REPORT_LIFETIME)).await;
+                let written = memo.put(&*self.ports.memos, &report, now).await;
                 written.map_err(|error| refused_by_store("restore_check", &error))?;
             }
         }
@@ -156,8 +148,13 @@ impl Bus {
         let mut after = None;
         loop {
             let page = self.producer_list(tenant, after.as_deref(), MAX_PAGE).await?;
-            let keys = Vec::from_iter(page.entries.iter().map(|it| report_key(restore, &it.id)));
-            let reports = self.resend_reports(&keys).await?;
+            let memos = Vec::from_iter(
+                page.entries
+                    .iter()
+                    .map(|it| Memo::resend_report(&it.id, restore.id())),
+            );
+            let reports = Memo::get_all(&memos, &*self.ports.memos).await;
+            let reports = reports.map_err(|error| refused_by_store("resend_reports", &error))?;
             for (producer, report) in page.entries.into_iter().zip(reports) {
                 let state = report.map_or(Some(ResendState::NoReport), |report| report.state(restore));
                 unfinished
@@ -168,12 +165,5 @@ impl Bus {
                 return Ok(unfinished);
             }
         }
-    }
-
-    async fn resend_reports(&self, keys: &[String]) -> Result<Vec<Option<ResendReport>>, Refusal> {
-        let memos = self.ports.memos.get(keys).await;
-        let memos = memos.map_err(|error| refused_by_store("resend_reports", &error))?;
-        let read = |memo: Option<String>| serde_json::from_str(&memo?).ok();
-        Ok(memos.into_iter().map(read).collect())
     }
 }

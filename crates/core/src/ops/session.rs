@@ -8,11 +8,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
@@ -24,17 +21,13 @@ use crate::domain::connection::{Connection, Credential, Role};
 use crate::domain::grants::Grants;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
+use crate::ports::{Memo, StoreError};
 
 /// How long a session lasts: one shift.
 pub const SESSION_LIFETIME: Duration = Duration::from_secs(10 * 3600);
 /// How long a ticket of the operator API can be used.
 pub const TICKET_LIFETIME: Duration = Duration::from_secs(300);
 const TYPE: &str = "session+jwt";
-/// The memo with the time at which an admin last signed everyone out.
-const ALL_ENDED: &str = "signed-out/everyone";
-/// How long that memo is kept: longer than any session or ticket lasts.
-const ALL_ENDED_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
 /// Gives users of single sign-on their roles, by the settings as they are now.
 #[async_trait]
@@ -106,24 +99,11 @@ enum Identity {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredTicket {
+pub(crate) struct StoredTicket {
     #[serde(flatten)]
     identity: Identity,
     #[serde(default)]
     began: i64,
-}
-
-/// A ticket is a secret, so only its hash is stored.
-fn ticket_key(ticket: &str) -> String {
-    format!("ticket/{}", URL_SAFE_NO_PAD.encode(Sha256::digest(ticket)))
-}
-
-fn ended_key(session: &str) -> String {
-    format!("signed-out/{session}")
-}
-
-fn provider_key(session: &str) -> String {
-    format!("provider-sign-out/{session}")
 }
 
 impl Bus {
@@ -182,7 +162,7 @@ impl Bus {
         let stored = self
             .ports
             .memos
-            .put(&[ticket_key(&ticket)], &identity, ends_at)
+            .put(&Memo::keys(&[Memo::ticket(&ticket)]), &identity, ends_at)
             .await;
         stored.map_err(|e| refused_by_store("ticket_create", &e))?;
         Ok(ticket)
@@ -194,8 +174,9 @@ impl Bus {
     ///
     /// [`TokenRefusal::InvalidClient`] if the ticket is unknown, used or expired.
     pub async fn session_by_ticket(&self, ticket: &str) -> Result<String, TokenRefusal> {
-        let stored = self.ports.memos.take(&ticket_key(ticket)).await?;
-        let stored = stored.and_then(|text| serde_json::from_str(&text).ok());
+        let memo = Memo::ticket(ticket);
+        let stored = self.ports.memos.take(memo.key()).await?;
+        let stored = memo.decode(stored.as_deref());
         let StoredTicket { identity, began } = stored.ok_or(TokenRefusal::InvalidClient)?;
         let id = self.fresh_secret();
         if self.is_signed_out(&id, began).await? {
@@ -225,10 +206,8 @@ impl Bus {
         let actor = Actor::in_console(format!("sso:{}", user.subject), user.name.clone());
         let token = self.session_sign(Identity::User(user), id.clone(), now).await?;
         if let Some(url) = sign_out_url
-            && let Err(error) = self
-                .ports
-                .memos
-                .put(&[provider_key(&id)], url, now.plus(SESSION_LIFETIME))
+            && let Err(error) = Memo::provider_sign_out(&id)
+                .put_text(&*self.ports.memos, url, now)
                 .await
         {
             tracing::error!(%error, "this session will not offer to sign out at the provider");
@@ -334,10 +313,11 @@ impl Bus {
         if Millis(began) > self.ports.clock.now().plus(Duration::from_secs(3600)) {
             return Ok(true);
         }
-        let keys = [ended_key(session), ALL_ENDED.to_owned()];
+        let everyone = Memo::everyone_signed_out();
+        let keys = [Memo::signed_out(session).key(), everyone.key()].map(str::to_owned);
         Ok(match &self.ports.memos.get(&keys).await?[..] {
             [None, None] => false,
-            [None, Some(all_ended)] => !all_ended.parse().is_ok_and(|at: i64| began > at),
+            [None, Some(all_ended)] => everyone.decode(Some(all_ended)).is_none_or(|at| began <= at.0),
             _ => true,
         })
     }
@@ -387,15 +367,15 @@ impl Bus {
     /// `503 bus.unavailable`.
     pub async fn session_end(&self, session: &Session) -> Result<Option<String>, Refusal> {
         let (memos, unavailable) = (&self.ports.memos, |error| refused_by_store("session_end", &error));
-        let until = self.ports.clock.now().plus(SESSION_LIFETIME);
-        memos
-            .put(&[ended_key(&session.id)], "", until)
+        Memo::signed_out(&session.id)
+            .put_text(&**memos, "", self.ports.clock.now())
             .await
             .map_err(unavailable)?;
         if !session.is_user {
             return Ok(None);
         }
-        memos.take(&provider_key(&session.id)).await.map_err(unavailable)
+        let url = Memo::provider_sign_out(&session.id);
+        memos.take(url.key()).await.map_err(unavailable)
     }
 
     /// Ends every session, and voids every ticket. Access tokens stay valid.
@@ -405,8 +385,8 @@ impl Bus {
     /// `503 bus.unavailable`.
     pub(crate) async fn sessions_end_all(&self, actor: &Actor) -> Result<(), Refusal> {
         let entry = self.audit_entry(actor, "session.delete_all", Vec::new(), json!({}));
-        let (at, until) = (entry.at.0.to_string(), entry.at.plus(ALL_ENDED_LIFETIME));
-        let ended = self.ports.memos.put(&[ALL_ENDED.to_owned()], &at, until).await;
+        let memo = Memo::everyone_signed_out();
+        let ended = memo.put(&*self.ports.memos, &entry.at, entry.at).await;
         ended.map_err(|e| refused_by_registry("sessions_end_all", &e))?;
         if let Err(error) = self.ports.audit.append(&entry).await {
             tracing::error!(%error, actor = entry.actor, "signing everyone out is missing from the audit");

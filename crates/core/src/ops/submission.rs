@@ -5,9 +5,8 @@ use std::time::Duration;
 use super::refused_by_store;
 use crate::bus::Bus;
 use crate::domain::refusal::Refusal;
+use crate::ports::Memo;
 
-/// How long a form is remembered. A browser may restore a tab days later.
-const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 /// A repetition waits this often for the first request's result.
 const POLLS: u32 = 25;
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -23,10 +22,6 @@ pub enum Submission {
     Unknown,
 }
 
-fn memo_key(key: &str) -> [String; 1] {
-    [format!("form/{key}")]
-}
-
 impl Bus {
     /// Claims the request with this key. A repetition waits a few seconds for the first one's result.
     ///
@@ -34,14 +29,15 @@ impl Bus {
     ///
     /// `503 bus.unavailable`.
     pub async fn submission_begin(&self, key: &str) -> Result<Submission, Refusal> {
-        let (memos, key) = (&self.ports.memos, memo_key(key));
+        let memos = &*self.ports.memos;
+        let memo = Memo::form_result(key);
         let unavailable = |error| refused_by_store("submission_begin", &error);
         for _ in 0..POLLS {
-            let until = self.ports.clock.now().plus(LIFETIME);
-            if memos.add(&key[0], "", until).await.map_err(unavailable)? {
+            let until = memo.expires_at(self.ports.clock.now());
+            if memos.add(memo.key(), "", until).await.map_err(unavailable)? {
                 return Ok(Submission::First);
             }
-            match memos.get(&key).await.map_err(unavailable)?.pop().flatten() {
+            match memo.text(memos).await.map_err(unavailable)? {
                 Some(result) if !result.is_empty() => return Ok(Submission::Done(result)),
                 _ => self.ports.clock.sleep(POLL_EVERY).await,
             }
@@ -51,14 +47,11 @@ impl Bus {
 
     /// Keeps the result, which is not empty. `None` says that nothing was done, so a repetition acts.
     pub async fn submission_end(&self, key: &str, result: Option<&str>) {
-        let (memos, key) = (&self.ports.memos, memo_key(key));
+        let memos = &*self.ports.memos;
+        let memo = Memo::form_result(key);
         let written = match result {
-            Some(result) => {
-                memos
-                    .put(&key, result, self.ports.clock.now().plus(LIFETIME))
-                    .await
-            }
-            None => memos.take(&key[0]).await.map(drop),
+            Some(result) => memo.put_text(memos, result, self.ports.clock.now()).await,
+            None => memos.take(memo.key()).await.map(drop),
         };
         if let Err(error) = written {
             tracing::error!(%error, "the result of a form was not kept; a repetition will not act");

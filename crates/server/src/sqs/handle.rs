@@ -7,7 +7,7 @@ use storybus_core::Bus;
 use storybus_core::domain::delivery::Delivery;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::Caller;
-use storybus_core::ports::queues::RECEIVE_ATTEMPT_LIFETIME;
+use storybus_core::ports::Memo;
 
 pub(super) fn write(caller: &Caller, delivery: &Delivery, received_at: Millis) -> String {
     format!(
@@ -30,13 +30,12 @@ pub(super) fn read<'a>(caller: &Caller, text: &'a str) -> Option<(&'a str, Optio
 /// When a receive that can be repeated first returned this message, so that its handles stay the same.
 pub(super) async fn first_received_at(bus: &Bus, caller: &Caller, first: &Delivery) -> Millis {
     let (memos, now) = (&bus.ports().memos, bus.ports().clock.now());
-    let key = format!("sqs-received/{}/{}", caller.connection.id, first.receipt_handle);
+    let memo = Memo::sqs_receive(&caller.connection.id, &first.receipt_handle);
     if let Ok(true) = memos
-        .add(&key, &now.0.to_string(), now.plus(RECEIVE_ATTEMPT_LIFETIME))
+        .add(memo.key(), &now.0.to_string(), memo.expires_at(now))
         .await
     {
         return now;
     }
-    let stored = memos.get(&[key]).await.unwrap_or_default().pop().flatten();
-    stored.and_then(|at| at.parse().ok()).map_or(now, Millis)
+    memo.get(&**memos).await.unwrap_or_default().unwrap_or(now)
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use rusqlite::Row;
@@ -24,13 +23,10 @@ use crate::error::Failure;
 use crate::inner::Inner;
 use crate::messages;
 use crate::ports::queues::row::Counters;
-use crate::ports::{jobs, memos};
+use crate::ports::{jobs, memo_kinds, memos};
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
 use crate::write::tx::Tx;
-
-/// How long the count of a consumer's expired letters is kept after the last one.
-const EXPIRY_SHOWN: Duration = Duration::from_secs(24 * 3600);
 
 /// [`DeadLetters`] on SQLite.
 ///
@@ -67,10 +63,10 @@ impl SqliteDeadLetters {
 #[async_trait]
 impl DeadLetters for SqliteDeadLetters {
     async fn expired_lately(&self, key: &QueueKey) -> Result<u64, StoreError> {
-        let memo = expired_key(key.consumer.as_str());
+        let memo = memo_kinds::expired_dead_letters(key.consumer.as_str());
         let now = self.inner.clock.now();
         let read = self.inner.history.read(move |view| memos::find(view, &memo, now));
-        Ok(read.await?.and_then(|count| count.parse().ok()).unwrap_or(0))
+        Ok(read.await?.unwrap_or(0))
     }
 
     async fn list(
@@ -531,18 +527,14 @@ pub(crate) fn drop_expired(tx: &mut Tx<'_>, budget: usize) -> Result<bool, Failu
     Ok(over.len() == budget)
 }
 
-fn expired_key(consumer: &str) -> String {
-    format!("expired-dead-letters/{consumer}")
-}
-
 /// Counts in the transaction that deletes, so that a restart loses nothing. Only the first ones are logged.
 fn note_expired(tx: &Tx<'_>, queue: i64, letters: u64) -> Result<(), Failure> {
     let sql = "SELECT consumer FROM queue WHERE id = ?1 AND NOT closed";
     let Some(consumer) = tx.find(sql, [queue], |row| row.get::<_, String>(0))? else {
         return Ok(());
     };
-    let key = expired_key(&consumer);
-    let earlier = memos::find(tx, &key, tx.now())?.and_then(|count| count.parse::<u64>().ok());
+    let memo = memo_kinds::expired_dead_letters(&consumer);
+    let earlier = memos::find(tx, &memo, tx.now())?;
     if earlier.is_none() {
         tracing::warn!(
             consumer,
@@ -550,5 +542,5 @@ fn note_expired(tx: &Tx<'_>, queue: i64, letters: u64) -> Result<(), Failure> {
         );
     }
     let count = earlier.unwrap_or(0) + letters;
-    memos::write(tx, &key, &count.to_string(), tx.now().plus(EXPIRY_SHOWN))
+    memos::write(tx, memo.key(), &count.to_string(), memo.expires_at(tx.now()))
 }

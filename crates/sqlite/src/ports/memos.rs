@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::{Memos, StoreError};
+use storybus_core::ports::{Memo, Memos, StoreError};
 
 use crate::error::Failure;
 use crate::inner::Inner;
@@ -29,9 +29,10 @@ const WRITE: &str = "INSERT OR REPLACE INTO memo VALUES (?1, ?2, ?3)";
 const REMOVE_EXPIRED: &str =
     "DELETE FROM memo WHERE rowid IN (SELECT rowid FROM memo WHERE expires_at <= ?1 LIMIT ?2)";
 
-/// Reads a memo that the engine keeps for itself.
-pub(crate) fn find(rows: &impl Rows, key: &str, now: Millis) -> Result<Option<String>, Failure> {
-    rows.find(FIND, (key, now.0), |row| row.get(0))
+/// Reads a count that the engine keeps for itself.
+pub(crate) fn find(rows: &impl Rows, memo: &Memo<u64>, now: Millis) -> Result<Option<u64>, Failure> {
+    let text: Option<String> = rows.find(FIND, (memo.key(), now.0), |row| row.get(0))?;
+    Ok(memo.decode(text.as_deref()))
 }
 
 /// Writes one.

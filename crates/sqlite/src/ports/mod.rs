@@ -8,6 +8,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod eraser;
 pub(crate) mod jobs;
 pub(crate) mod ledger;
+mod memo_kinds;
 pub(crate) mod memos;
 pub(crate) mod queue_control;
 pub(crate) mod queues;

@@ -4,6 +4,7 @@
 //! receives, retention and order are the queue's own, as `resources` makes it; [`Receive::max_receives`] is not looked at.
 
 mod handle;
+mod memo_kinds;
 mod orders;
 mod receive;
 mod reject;

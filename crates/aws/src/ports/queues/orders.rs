@@ -8,21 +8,18 @@ use std::collections::{BTreeSet, HashMap};
 
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::queues::RETENTION;
-use storybus_core::ports::{Memos as _, StoreError};
+use storybus_core::ports::{Memo, StoreError};
 use storybus_protocol::id::MessageId;
 
+use super::memo_kinds::dead_letter_order;
 use super::{Handle, SqsQueues};
 use crate::dynamodb::writes::Action;
 use crate::ports::memos;
 
-fn key(queue: &QueueKey, message: MessageId) -> String {
-    format!("dead-letter-order/{}/{message}", queue.consumer)
-}
-
 /// The write of an order. It outlasts every message that is in the queue now.
 pub(crate) fn place_order(queue: &QueueKey, message: MessageId, now: Millis) -> Action {
-    memos::put(&key(queue, message), &now.0.to_string(), now.plus(RETENTION))
+    let memo = dead_letter_order(&queue.consumer, message);
+    memos::put(memo.key(), &now.0.to_string(), memo.expires_at(now))
 }
 
 /// When each order was placed.
@@ -51,10 +48,9 @@ impl SqsQueues {
         if ids.is_empty() {
             return Ok(DeadLetterOrders::default());
         }
-        let keys: Vec<_> = ids.iter().map(|id| key(queue, *id)).collect();
-        let memos = self.aws.memos(self.clock.clone()).get(&keys).await?;
-        let placed = ids.into_iter().zip(memos);
-        let placed = placed.filter_map(|(id, memo)| Some((id, Millis(memo?.parse().ok()?))));
+        let memos = Vec::from_iter(ids.iter().map(|id| dead_letter_order(&queue.consumer, *id)));
+        let times = Memo::get_all(&memos, &self.aws.memos(self.clock.clone())).await?;
+        let placed = ids.into_iter().zip(times).filter_map(|(id, at)| Some((id, at?)));
         Ok(DeadLetterOrders(placed.collect()))
     }
 }

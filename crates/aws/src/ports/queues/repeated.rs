@@ -10,36 +10,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::memos::bookkeeping;
-use storybus_core::ports::queues::MAX_VISIBILITY;
-use storybus_core::ports::{Clock, Memos, StoreError};
+use storybus_core::ports::{Clock, Memo, Memos, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId};
 
+use super::memo_kinds::{self, FailingMessage, GRACE, RepeatedMessage};
 use super::{Handle, SqsQueues};
 use crate::Aws;
 use crate::dynamodb::item::Attributes as _;
 use crate::dynamodb::keys;
 
-/// How long a note outlasts the visibility timeout. A consumer that runs has asked again by then.
-const GRACE: Duration = Duration::from_secs(600);
 /// A second receive may follow a restart of the consumer. A third means that the message fails.
 const FAILING_RECEIVES: u32 = 3;
 /// A message that is younger than this has not failed for long.
 const FAILING_AGE: Duration = Duration::from_secs(120);
 /// How many failing messages are noted for a queue: two full receives.
 const MOST_FAILING: usize = 20;
-
-/// A message at its last receive.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct RepeatedMessage {
-    pub(crate) message_id: MessageId,
-    pub(crate) receive_count: u32,
-    pub(crate) enqueued_at: Millis,
-    sqs_message_id: String,
-}
 
 impl RepeatedMessage {
     fn of(handle: &Handle) -> Self {
@@ -56,49 +45,14 @@ impl RepeatedMessage {
     }
 }
 
-/// An entry in a queue's list of failing messages. With a single entry, a message that recovers would
-/// hide one that does not.
-#[derive(Serialize, Deserialize)]
-struct FailingMessage {
-    message: RepeatedMessage,
-    expires_at: Millis,
-}
-
-/// The note about the first message of a group.
-fn group_key(queue: &QueueKey, group: CorrelationId) -> String {
-    format!("repeated/{}/{group}", queue.consumer)
-}
-
-/// The note about a message that its group's note does not lead to: it came behind the first one, or it is
-/// a job's copy, whose group the archive may not know.
-fn message_key(queue: &QueueKey, message: MessageId) -> String {
-    format!("repeated-message/{}/{message}", queue.consumer)
-}
-
-fn failing_key(queue: &QueueKey) -> String {
-    format!("failing/{}", queue.consumer)
-}
-
-fn deleted_key(queue: &QueueKey, sqs_message_id: &str) -> String {
-    format!("repeated-deleted/{}/{sqs_message_id}", queue.consumer)
-}
-
-async fn read_note<T: serde::de::DeserializeOwned>(
+async fn write_note<T: Serialize>(
     memos: &dyn Memos,
-    key: String,
-) -> Result<Option<T>, StoreError> {
-    let note = memos.get(&[key]).await?.pop().flatten();
-    Ok(note.and_then(|note| serde_json::from_str(&note).ok()))
-}
-
-async fn write_note(
-    memos: &dyn Memos,
-    key: String,
-    note: &(impl Serialize + Sync),
+    memo: &Memo<T>,
+    note: &T,
     expires_at: Millis,
 ) -> Result<(), StoreError> {
     let note = serde_json::to_string(note).unwrap_or_default();
-    memos.put(&[key], &note, expires_at).await
+    memos.put(&[memo.key().to_owned()], &note, expires_at).await
 }
 
 async fn read_failing(
@@ -106,7 +60,7 @@ async fn read_failing(
     queue: &QueueKey,
     now: Millis,
 ) -> Result<Vec<FailingMessage>, StoreError> {
-    let list = read_note(memos, failing_key(queue)).await?;
+    let list = memo_kinds::failing_messages(&queue.consumer).get(memos).await?;
     let mut list: Vec<FailingMessage> = list.unwrap_or_default();
     list.retain(|entry| entry.expires_at > now);
     Ok(list)
@@ -132,7 +86,8 @@ async fn add_failing(
     list.sort_by_key(|entry| Reverse(entry.message.is_old(now)));
     list.truncate(MOST_FAILING);
     let expires_at = list.iter().map(|entry| entry.expires_at).max();
-    write_note(memos, failing_key(queue), &list, expires_at.unwrap_or(now)).await
+    let memo = memo_kinds::failing_messages(&queue.consumer);
+    write_note(memos, &memo, &list, expires_at.unwrap_or(now)).await
 }
 
 impl SqsQueues {
@@ -159,10 +114,16 @@ impl SqsQueues {
             let message = RepeatedMessage::of(handle);
             let is_first = first == handle;
             if is_first {
-                notes.push((group_key(queue, group), message.clone()));
+                notes.push((
+                    memo_kinds::repeated_in_group(&queue.consumer, group),
+                    message.clone(),
+                ));
             }
             if !is_first || handle.redelivery.is_some() {
-                notes.push((message_key(queue, handle.message_id), message.clone()));
+                notes.push((
+                    memo_kinds::repeated_message(&queue.consumer, handle.message_id),
+                    message.clone(),
+                ));
             }
             if is_first && handle.receive_count >= FAILING_RECEIVES {
                 failing.push(FailingMessage { message, expires_at });
@@ -175,7 +136,7 @@ impl SqsQueues {
         let writes = async {
             let notes = notes
                 .iter()
-                .map(|(key, message)| write_note(&memos, key.clone(), message, expires_at));
+                .map(|(memo, message)| write_note(&memos, memo, message, expires_at));
             let (noted, listed) = futures::join!(join_all(notes), add_failing(&memos, queue, failing, now));
             noted.into_iter().chain([listed]).collect::<Result<(), _>>()
         };
@@ -187,10 +148,12 @@ impl SqsQueues {
     /// Notes that those of these messages are gone that were received before. A failure is only logged.
     pub(super) async fn note_deleted(&self, queue: &QueueKey, deleted: &[&Handle]) {
         let repeated = deleted.iter().filter(|handle| handle.receive_count > 1);
-        let keys: Vec<_> = repeated
-            .map(|handle| deleted_key(queue, &handle.sqs_message_id))
-            .collect();
-        let expires_at = self.clock.now().plus(MAX_VISIBILITY + GRACE);
+        let marks = Vec::from_iter(
+            repeated.map(|handle| memo_kinds::repeated_deleted(&queue.consumer, &handle.sqs_message_id)),
+        );
+        let Some(first) = marks.first() else { return };
+        let expires_at = first.expires_at(self.clock.now());
+        let keys = Memo::keys(&marks);
         let memos = self.aws.memos(self.clock.clone());
         if let Err(error) = bookkeeping(&memos, memos.put(&keys, "deleted", expires_at)).await {
             tracing::warn!(consumer = %queue.consumer, %error, "cannot note that a repeated message has left the queue");
@@ -206,7 +169,8 @@ impl Aws {
         queue: &QueueKey,
         group: CorrelationId,
     ) -> Result<Option<RepeatedMessage>, StoreError> {
-        let note = read_note(&self.memos(clock.clone()), group_key(queue, group)).await?;
+        let memo = memo_kinds::repeated_in_group(&queue.consumer, group);
+        let note = memo.get(&self.memos(clock.clone())).await?;
         self.first_in_queue(clock, queue, Vec::from_iter(note)).await
     }
 
@@ -218,7 +182,8 @@ impl Aws {
         queue: &QueueKey,
         message: MessageId,
     ) -> Result<Option<RepeatedMessage>, StoreError> {
-        let note = read_note(&self.memos(clock.clone()), message_key(queue, message)).await?;
+        let memo = memo_kinds::repeated_message(&queue.consumer, message);
+        let note = memo.get(&self.memos(clock.clone())).await?;
         self.first_in_queue(clock, queue, Vec::from_iter(note)).await
     }
 
@@ -247,7 +212,8 @@ impl Aws {
             return Ok(None);
         }
         let ids = messages.iter().map(|message| &message.sqs_message_id);
-        let keys: Vec<_> = ids.map(|id| deleted_key(queue, id)).collect();
+        let marks = ids.map(|id| memo_kinds::repeated_deleted(&queue.consumer, id));
+        let keys = Memo::keys(&Vec::from_iter(marks));
         let deletions = self.memos(clock.clone()).get(&keys).await?;
         let purged_at = match self.item(keys::purged(queue)).await? {
             Some(purge) => Some(Millis(purge.need_number("at")?)),

@@ -11,14 +11,13 @@ use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
 
-use super::open_refusals::{StoryRefusals, story_key};
+use super::open_refusals::StoryRefusals;
 use crate::bus::Bus;
 use crate::domain::archived::Order;
 use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
-use crate::ports::activity::ACTIVITY_RETENTION;
 use crate::ports::archive::HeadQuery;
+use crate::ports::{Memo, StoreError};
 
 /// How many of a story's newest messages are read to find its writers.
 const MESSAGES_FOR_WRITERS: usize = 200;
@@ -26,7 +25,7 @@ const MESSAGES_FOR_WRITERS: usize = 200;
 /// The last reset or dismissal of a story. It has a memo of its own, because only the sampler writes the
 /// refusals, and on AWS a refusal may arrive after the operator has ended it.
 #[derive(Serialize, Deserialize)]
-struct EndedRefusals {
+pub(crate) struct EndedRefusals {
     at: Millis,
     owner: Option<ConnectionId>,
     /// The producers whose snapshots of the story the bus has accepted.
@@ -43,10 +42,6 @@ impl EndedRefusals {
         let is_writer = self.writers.contains(&refused.producer_id) && refused.rule != rule::STORY_NOT_OWNER;
         Some(refused.at) <= self.dismissed_at || (refused.at <= self.at && !is_owner && !is_writer)
     }
-}
-
-fn key(story: &StoryKey) -> [String; 1] {
-    [format!("reset/{}/{}", story.workspace, story_key(story.digest))]
 }
 
 impl Bus {
@@ -84,14 +79,12 @@ impl Bus {
     }
 
     async fn ended_refusals(&self, story: &StoryKey) -> Result<Option<EndedRefusals>, StoreError> {
-        let memo = self.ports.memos.get(&key(story)).await?.pop().flatten();
-        Ok(memo.and_then(|text| serde_json::from_str(&text).ok()))
+        Memo::ended_refusals(story).get(&*self.ports.memos).await
     }
 
     async fn store_ended_refusals(&self, story: &StoryKey, ended: &EndedRefusals) -> Result<(), StoreError> {
-        let memo = serde_json::json!(ended).to_string();
-        let expires_at = ended.at.plus(ACTIVITY_RETENTION);
-        self.ports.memos.put(&key(story), &memo, expires_at).await
+        let memo = Memo::ended_refusals(story);
+        memo.put(&*self.ports.memos, ended, ended.at).await
     }
 
     /// Leaves out the refusals that an operator has ended.

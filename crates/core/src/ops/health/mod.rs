@@ -21,6 +21,7 @@ use crate::domain::connection::{Connection, Role};
 use crate::domain::delivery::QueueKey;
 use crate::domain::refusal::Refusal;
 
+pub(super) use dismissal::EndedRefusals;
 pub(crate) use evidence::Call;
 pub use evidence::DEPTH_HISTORY;
 pub use refused_snapshots::{RefusedKill, RefusedStory};

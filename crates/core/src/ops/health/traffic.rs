@@ -22,9 +22,8 @@ use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
 use crate::ops::scan::{CHUNK, Scan};
-use crate::ports::activity::ACTIVITY_RETENTION;
 use crate::ports::archive::HeadQuery;
-use crate::ports::{Clock, StoreError};
+use crate::ports::{Clock, Memo, StoreError};
 
 /// How far back messages are counted.
 pub const TRAFFIC_HISTORY: Duration = Duration::from_secs(3 * 3600);
@@ -163,10 +162,6 @@ impl Traffic {
     }
 }
 
-fn key(workspace: &WorkspaceId) -> [String; 1] {
-    [format!("traffic/{workspace}")]
-}
-
 impl Bus {
     /// The traffic of each workspace until now. Where the newest messages are too many to count at once,
     /// [`Traffic::uncounted_until`] says so.
@@ -227,9 +222,9 @@ impl Bus {
             let stories = Vec::from_iter(counted.stories);
             self.close_refusals(workspace, &mut traffic.open_refusals, stories, since)
                 .await?;
-            let memo = serde_json::json!(traffic).to_string();
-            let expires_at = now.plus(ACTIVITY_RETENTION);
-            self.ports.memos.put(&key(workspace), &memo, expires_at).await?;
+            Memo::traffic(workspace)
+                .put(&*self.ports.memos, &traffic, now)
+                .await?;
         }
         // A streak that persists began before the lag. What came since may end it, or make it long enough.
         if !traffic.open_refusals.producers.is_empty() {
@@ -262,10 +257,8 @@ impl Bus {
     }
 
     async fn sampled_traffic(&self, workspace: &WorkspaceId) -> Result<Traffic, StoreError> {
-        let memo = self.ports.memos.get(&key(workspace)).await?.pop().flatten();
-        Ok(memo
-            .and_then(|text| serde_json::from_str(&text).ok())
-            .unwrap_or_default())
+        let stored = Memo::traffic(workspace).get(&*self.ports.memos).await?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// Adds what was sent before `to`. It reads the newest first, so what a scan leaves out is the oldest.

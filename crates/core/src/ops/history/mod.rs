@@ -23,6 +23,7 @@ pub use not_routed::NotRoutedBecause;
 pub use refusals::{RuleCount, RuleCounts};
 pub use stories::{StoryTimeline, TimelinePage, TitledStory};
 pub use story_history::{Neighbours, StoryEvent, StoryHistory};
+pub(super) use story_index::StoryIndex;
 pub use story_status::{OpenEvent, OpenEventsGap, StoryStatus, StoryTrouble};
 pub use storybus_som::story::{Change, Difference, Title};
 pub(crate) use trace::unknown as message_not_found;

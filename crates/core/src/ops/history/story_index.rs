@@ -16,9 +16,9 @@ use crate::domain::archived::{Archived, Head, Order, Position};
 use crate::domain::kill_notice::is_head_of_erased;
 use crate::domain::record::{StoryKey, story_digest};
 use crate::domain::time::{Millis, ceil_millis};
-use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 use crate::ports::stories::NamedStory;
+use crate::ports::{Memo, StoreError};
 
 const HEADS_PER_READ: usize = 1000;
 const BODIES_AT_ONCE: usize = 25;
@@ -119,7 +119,7 @@ pub(super) struct DecisionEntry {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct StoryIndex {
+pub(crate) struct StoryIndex {
     through: Option<Position>,
     through_time: Option<Millis>,
     messages: u64,
@@ -258,27 +258,21 @@ impl Bus {
             &self.ports.clock,
             self.ports.capabilities.snapshots_lag,
         );
+        let lifetime = if lags {
+            LAGGING_LIFETIME
+        } else {
+            archive.retention()
+        };
         // An erasure voids what was read. The story has no memo then, and another one in its next epoch.
-        let memo = Vec::from_iter(
-            story
-                .filter(|named| !is_head_of_erased(named.story.head))
-                .map(|named| {
-                    let (digest, begun_at, epoch) = (
-                        u128::from_be_bytes(key.digest),
-                        named.begun_at.unwrap_or_default(),
-                        named.story.state.epoch().unwrap_or_default(),
-                    );
-                    // The number changes with the form of the memo.
-                    format!(
-                        "story-index-2/{}/{digest:x}/{}/{epoch}",
-                        key.workspace, begun_at.0
-                    )
-                }),
-        );
-        let stored = self.ports.memos.get(&memo).await?.pop().flatten();
-        let mut index: StoryIndex = stored
-            .and_then(|text| serde_json::from_str(&text).ok())
-            .unwrap_or_default();
+        let live = story.filter(|named| !is_head_of_erased(named.story.head));
+        let memo = live.map(|named| {
+            let epoch = named.story.state.epoch().unwrap_or_default();
+            Memo::story_index(key, named.begun_at.unwrap_or_default(), epoch, lifetime)
+        });
+        let mut index = match &memo {
+            Some(memo) => memo.get(&*self.ports.memos).await?.unwrap_or_default(),
+            None => StoryIndex::default(),
+        };
         let (stored_messages, now, mut settled) = (index.messages, clock.now(), None);
         let stored_through = index.through.clone();
         'read: while !index.is_complete {
@@ -310,18 +304,18 @@ impl Bus {
         }
         let saved = settled.as_mut().unwrap_or(&mut index);
         let was_slow = saved.through != stored_through && now.until(clock.now()) >= SLOW_READ;
-        if saved.messages >= stored_messages + MIN_SAVED || was_slow {
-            let expires_at = if lags {
-                *saved.expires_at.get_or_insert(now.plus(LAGGING_LIFETIME))
-            } else {
-                now.plus(archive.retention())
+        if let Some(memo) = memo
+            && (saved.messages >= stored_messages + MIN_SAVED || was_slow)
+        {
+            // Where the archive lags, the lifetime counts from the first save.
+            let since = match lags {
+                true => saved
+                    .expires_at
+                    .get_or_insert(memo.expires_at(now))
+                    .minus(lifetime),
+                false => now,
             };
-            if let Err(error) = self
-                .ports
-                .memos
-                .put(&memo, &serde_json::json!(saved).to_string(), expires_at)
-                .await
-            {
+            if let Err(error) = memo.put(&*self.ports.memos, saved, since).await {
                 tracing::warn!(%error, "cannot save what a story has open; its next page reads the messages again");
             }
         }

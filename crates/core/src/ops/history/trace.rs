@@ -19,11 +19,10 @@ use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::domain::trace::{QueueTrace, Trace, TraceState};
 use crate::ops::Caller;
-use crate::ops::dead_letters::deleted_key;
 use crate::ops::refused_by_store;
-use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
 use crate::ports::queues::RETENTION;
+use crate::ports::{Memo, StoreError};
 
 /// How many consumers are read at a time.
 const CONSUMERS: usize = 200;
@@ -334,7 +333,11 @@ impl Bus {
         consumers: &[ConnectionId],
         message: Option<MessageId>,
     ) -> Result<Vec<ConnectionId>, Refusal> {
-        let keys: Vec<_> = consumers.iter().map(|id| deleted_key(id, message)).collect();
+        let marks = consumers.iter().map(|id| match message {
+            Some(message) => Memo::deleted_dead_letter(id, message),
+            None => Memo::any_deleted_dead_letter(id),
+        });
+        let keys = Memo::keys(&Vec::from_iter(marks));
         let memos = self
             .ports
             .memos

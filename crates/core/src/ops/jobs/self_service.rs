@@ -1,7 +1,5 @@
 //! The jobs that a consumer starts for its own queue, and their limits.
 
-use std::time::Duration;
-
 use serde_json::Value;
 use storybus_protocol::rule;
 
@@ -13,9 +11,7 @@ use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ops::admin::Actor;
 use crate::ops::{Caller, refused_by_store};
-
-/// How long a start keeps other starts of the consumer out, if its process ends before it is done.
-const LOCK: Duration = Duration::from_secs(30);
+use crate::ports::Memo;
 
 fn limit(why: impl Into<String>) -> Refusal {
     Refusal::policy(RefusalKind::Conflict, rule::JOB_LIMIT, why)
@@ -48,8 +44,8 @@ impl Bus {
             ));
         }
         // Workers of one consumer often start at the same moment.
-        let lock = format!("job-start/{}", consumer.id);
-        let locked = self.ports.memos.add(&lock, "", now.plus(LOCK)).await;
+        let lock = Memo::job_start_lock(&consumer.id);
+        let locked = self.ports.memos.add(lock.key(), "", lock.expires_at(now)).await;
         if !locked.map_err(|e| refused_by_store("job_start", &e))? {
             return Err(limit("this consumer is starting another job; wait for that one"));
         }
@@ -64,7 +60,7 @@ impl Bus {
             }
         };
         let started = started.await;
-        if let Err(error) = self.ports.memos.take(&lock).await {
+        if let Err(error) = self.ports.memos.take(lock.key()).await {
             tracing::warn!(%error, consumer = %consumer.id, "the consumer cannot start a job for 30 s");
         }
         started

@@ -11,7 +11,7 @@ use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 use storybus_protocol::push::{PushAttempt, PushResult};
 
 use super::endpoint::FinishedAttempt;
-use super::memos::{WaitingMessage, parsed, waiting_key};
+use super::memos::WaitingMessage;
 use super::url_key::hide_url_key;
 use crate::bus::Bus;
 use crate::domain::delivery::QueueKey;
@@ -20,12 +20,10 @@ use crate::domain::record::story_digest;
 use crate::domain::refusal::Refusal;
 use crate::domain::webhook::Reply;
 use crate::ops::refused_by_store;
-use crate::ports::StoreError;
+use crate::ports::{Memo, StoreError};
 
 /// How long an attempt is kept at most.
 pub const ATTEMPTS_KEPT_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
-/// Longer than the erasure takes to empty the queues, and than any request runs.
-pub(super) const ERASURE_MARK_KEPT_FOR: Duration = Duration::from_secs(3600);
 /// The length of each ring.
 const RING: u64 = 50;
 const BUCKETS: u16 = 1024;
@@ -35,35 +33,33 @@ const IN_BUCKET: usize = 10;
 #[derive(Default)]
 pub(super) struct RingPlaces([AtomicU64; 2]);
 
-fn ring_key(consumer: &ConnectionId, is_failure: bool, place: u64) -> String {
+/// One place of the log.
+pub(super) type LogMemo = Memo<Vec<PushAttempt>>;
+
+fn ring_memo(consumer: &ConnectionId, is_failure: bool, place: u64) -> LogMemo {
     let ring = if is_failure { "failed" } else { "delivered" };
-    format!("push-log/{consumer}/{ring}/{}", place % RING)
+    Memo::push_log(consumer, ring, place % RING)
 }
 
-fn bucket_key(consumer: &ConnectionId, message: MessageId) -> String {
+fn bucket_memo(consumer: &ConnectionId, message: MessageId) -> LogMemo {
     let hash = (message.as_bytes().iter()).fold(0_u16, |hash, byte| {
         hash.wrapping_mul(31).wrapping_add((*byte).into())
     });
-    format!("push-log/{consumer}/message/{}", hash % BUCKETS)
+    Memo::push_log(consumer, "message", (hash % BUCKETS).into())
 }
 
-pub(super) fn ring_keys(consumer: &ConnectionId) -> impl Iterator<Item = String> {
-    (0..RING).flat_map(|place| [true, false].map(|ring| ring_key(consumer, ring, place)))
+pub(super) fn ring_memos(consumer: &ConnectionId) -> impl Iterator<Item = LogMemo> {
+    (0..RING).flat_map(|place| [true, false].map(|ring| ring_memo(consumer, ring, place)))
 }
 
-pub(super) fn bucket_keys(consumer: &ConnectionId) -> Vec<String> {
+pub(super) fn bucket_memos(consumer: &ConnectionId) -> Vec<LogMemo> {
     (0..BUCKETS)
-        .map(|bucket| format!("push-log/{consumer}/message/{bucket}"))
+        .map(|bucket| Memo::push_log(consumer, "message", bucket.into()))
         .collect()
 }
 
-/// The memo that marks a story's digest, or a correlation id, as erased.
-pub(super) fn erasure_mark_key(workspace: &WorkspaceId, id: &[u8; 16]) -> String {
-    format!("erased/{workspace}/{:032x}", u128::from_be_bytes(*id))
-}
-
-/// The key of the mark that would erase this attempt. Attempts at a kill notice stay.
-pub(super) fn erasure_mark(workspace: &WorkspaceId, attempt: &PushAttempt) -> Option<String> {
+/// The mark that would erase this attempt. Attempts at a kill notice stay.
+pub(super) fn erasure_mark(workspace: &WorkspaceId, attempt: &PushAttempt) -> Option<Memo<bool>> {
     let correlation = attempt
         .correlation_id
         .filter(|_| !is_kill_notice_id(attempt.message_id))?;
@@ -71,7 +67,7 @@ pub(super) fn erasure_mark(workspace: &WorkspaceId, attempt: &PushAttempt) -> Op
         .story_id
         .as_deref()
         .map_or(*correlation.as_bytes(), story_digest);
-    Some(erasure_mark_key(workspace, &id))
+    Some(Memo::erasure_mark(workspace, &id))
 }
 
 pub(super) fn logged(attempt: &FinishedAttempt, url: &str) -> PushAttempt {
@@ -109,17 +105,17 @@ impl RingPlaces {
         let place = self.0[usize::from(is_failure)].fetch_add(1, Ordering::Relaxed);
         let ring = bus.put_attempts(
             workspace,
-            ring_key(consumer, is_failure, place),
+            ring_memo(consumer, is_failure, place),
             vec![entry.clone()],
         );
         futures::join!(ring, async {
             if has_failed {
-                let key = bucket_key(consumer, entry.message_id);
-                let earlier = bus.push_memo(key.clone()).await.ok().flatten();
+                let memo = bucket_memo(consumer, entry.message_id);
+                let earlier = memo.get(&*bus.ports.memos).await.ok().flatten();
                 let mut entries: Vec<PushAttempt> = earlier.unwrap_or_default();
                 entries.insert(0, entry.clone());
                 entries.truncate(IN_BUCKET);
-                bus.put_attempts(workspace, key, entries).await;
+                bus.put_attempts(workspace, memo, entries).await;
             }
         });
     }
@@ -128,12 +124,11 @@ impl RingPlaces {
 impl Bus {
     /// Writes a log without the answers of erased stories. It checks again after the write, because an
     /// erasure may have marked the story and read this log in between.
-    async fn put_attempts(&self, workspace: &WorkspaceId, key: String, mut attempts: Vec<PushAttempt>) {
+    async fn put_attempts(&self, workspace: &WorkspaceId, memo: LogMemo, mut attempts: Vec<PushAttempt>) {
         self.drop_erased_answers(workspace, &mut attempts).await;
-        self.put_push_note(key.clone(), &attempts, ATTEMPTS_KEPT_FOR)
-            .await;
+        self.put_push_memo_unless_slow(&memo, &attempts).await;
         if self.drop_erased_answers(workspace, &mut attempts).await {
-            self.put_push_memo(key, &attempts, ATTEMPTS_KEPT_FOR).await;
+            self.put_push_memo(&memo, &attempts).await;
         }
     }
 
@@ -141,14 +136,14 @@ impl Bus {
     async fn drop_erased_answers(&self, workspace: &WorkspaceId, attempts: &mut [PushAttempt]) -> bool {
         let (mut marks, mut has_dropped) = (HashMap::new(), false);
         for attempt in attempts.iter_mut().filter(|attempt| attempt.answer.is_some()) {
-            let Some(key) = erasure_mark(workspace, attempt) else {
+            let Some(mark) = erasure_mark(workspace, attempt) else {
                 continue;
             };
-            let is_erased = match marks.get(&key) {
+            let is_erased = match marks.get(mark.key()) {
                 Some(known) => *known,
-                None => !matches!(self.push_memo::<bool>(key.clone()).await, Ok(None)),
+                None => !matches!(mark.get(&*self.ports.memos).await, Ok(None)),
             };
-            marks.insert(key, is_erased);
+            marks.insert(mark.key().to_owned(), is_erased);
             if is_erased {
                 (attempt.answer, has_dropped) = (None, true);
             }
@@ -199,17 +194,15 @@ impl Bus {
             Some(message) => Some(message),
             None => (self.ports.queue_control.oldest(queue).await?).map(|oldest| oldest.message_id),
         };
-        let keys: Vec<_> = ring_keys(consumer)
-            .chain(named.map(|message| bucket_key(consumer, message)))
+        let memos: Vec<_> = ring_memos(consumer)
+            .chain(named.map(|message| bucket_memo(consumer, message)))
             .collect();
-        let (texts, since) = (
-            self.ports.memos.get(&keys).await?,
-            self.ports.clock.now().minus(ATTEMPTS_KEPT_FOR),
-        );
+        let logs = Memo::get_all(&memos, &*self.ports.memos).await?;
+        let since = self.ports.clock.now().minus(ATTEMPTS_KEPT_FOR);
         let mut attempts: Vec<PushAttempt> = Vec::new();
-        for (index, text) in (0..).zip(&texts) {
+        for (index, log) in (0..).zip(logs) {
             let only = if index < 2 * RING { message } else { named };
-            let entries = parsed::<Vec<PushAttempt>>(text.as_ref()).into_iter().flatten();
+            let entries = log.into_iter().flatten();
             attempts.extend(
                 entries.filter(|entry| entry.at > since && only.is_none_or(|id| entry.message_id == id)),
             );
@@ -251,21 +244,16 @@ impl Bus {
         if messages.is_empty() {
             return Ok(Vec::new());
         }
-        let keys: Vec<_> = messages
+        let memos: Vec<_> = messages
             .iter()
-            .map(|id| waiting_key(&queue.consumer, *id))
+            .map(|id| Memo::failed_push(&queue.consumer, *id))
             .collect();
-        let (texts, counts) = (
-            self.ports.memos.get(&keys).await?,
-            self.ports.queues.live_counts(queue).await?,
-        );
+        let stored = Memo::get_all(&memos, &*self.ports.memos).await?;
+        let counts = self.ports.queues.live_counts(queue).await?;
         // A purge leaves the memos behind.
         let may_be_there = |one: &WaitingMessage| {
             counts.visible + counts.in_flight > 0 && counts.oldest_at <= one.enqueued_at
         };
-        Ok(texts
-            .iter()
-            .map(|text| parsed(text.as_ref()).filter(may_be_there))
-            .collect())
+        Ok(stored.into_iter().map(|one| one.filter(may_be_there)).collect())
     }
 }

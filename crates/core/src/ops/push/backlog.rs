@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::bus::Bus;
 use crate::domain::delivery::{Delivery, QueueKey, Settled};
 use crate::domain::time::Millis;
-use crate::ports::StoreError;
-use crate::ports::queues::{RETENTION, Receive};
+use crate::ports::queues::Receive;
+use crate::ports::{Memo, StoreError};
 
 /// How long Lambda may go on receiving after the endpoint is removed.
 const PUSH_LINGERS: Duration = Duration::from_secs(300);
@@ -59,14 +59,12 @@ impl Bus {
     /// How often the message has been pulled. If the store fails, this pull counts as the first.
     async fn pulls(&self, queue: &QueueKey, message: &Delivery, push_ended_at: Millis) -> u32 {
         let copy = message.redelivery.as_deref().unwrap_or_default();
-        let key = format!(
-            "push-receives/{}/{}/{}/{copy}",
-            queue.consumer, push_ended_at.0, message.message_id
-        );
-        match self.push_memo(key.clone()).await {
+        let memo = Memo::receives_by_push(&queue.consumer, push_ended_at, message.message_id, copy);
+        let key = memo.key();
+        match memo.get(&*self.ports.memos).await {
             Ok(Some(by_push)) => return message.receive_count.saturating_sub(by_push).max(1),
             Ok(None) => {
-                self.put_push_memo(key, &message.receive_count.saturating_sub(1), RETENTION)
+                self.put_push_memo(&memo, &message.receive_count.saturating_sub(1))
                     .await
             }
             Err(error) => tracing::warn!(key, %error, "cannot read how often push has received a message"),

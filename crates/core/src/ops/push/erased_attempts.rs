@@ -3,14 +3,11 @@
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 use storybus_protocol::push::{PushAttempt, PushResult};
 
-use super::attempts::{
-    ATTEMPTS_KEPT_FOR, ERASURE_MARK_KEPT_FOR, bucket_keys, erasure_mark, erasure_mark_key, ring_keys,
-};
-use super::memos::parsed;
+use super::attempts::{LogMemo, bucket_memos, erasure_mark, ring_memos};
 use crate::Bus;
 use crate::domain::kill_notice::is_kill_notice_id;
-use crate::ports::StoreError;
 use crate::ports::eraser::ErasureScope;
+use crate::ports::{Memo, StoreError};
 
 /// Each may have a thousand memos.
 const CONSUMERS_PER_STEP: usize = 5;
@@ -24,14 +21,12 @@ impl Bus {
         after: Option<&ConnectionId>,
     ) -> Result<Option<ConnectionId>, StoreError> {
         let workspace = &scope.story.workspace;
-        let ids = scope
-            .correlations
-            .iter()
-            .map(|id| id.as_bytes())
-            .chain([&scope.story.digest]);
-        let marks: Vec<_> = ids.map(|id| erasure_mark_key(workspace, id)).collect();
+        let of_story = Memo::erasure_mark(workspace, &scope.story.digest);
+        let expires_at = of_story.expires_at(self.ports.clock.now());
+        let ids = scope.correlations.iter();
+        let marks = ids.map(|id| Memo::erasure_mark(workspace, id.as_bytes()));
+        let marks = Memo::keys(&Vec::from_iter(marks.chain([of_story])));
         if after.is_none() {
-            let expires_at = self.ports.clock.now().plus(ERASURE_MARK_KEPT_FOR);
             self.ports.memos.put(&marks, "true", expires_at).await?;
         }
         let consumers = self
@@ -47,10 +42,10 @@ impl Bus {
         for consumer in &consumers {
             // Each attempt is written to a ring, so a consumer without rings has no buckets.
             if self
-                .erase_from_logs(scope, &marks, ring_keys(&consumer.id).collect())
+                .erase_from_logs(scope, &marks, ring_memos(&consumer.id).collect())
                 .await?
             {
-                self.erase_from_logs(scope, &marks, bucket_keys(&consumer.id))
+                self.erase_from_logs(scope, &marks, bucket_memos(&consumer.id))
                     .await?;
             }
         }
@@ -62,16 +57,16 @@ impl Bus {
         &self,
         scope: &ErasureScope,
         marks: &[String],
-        keys: Vec<String>,
+        logs: Vec<LogMemo>,
     ) -> Result<bool, StoreError> {
         let (memos, workspace) = (&self.ports.memos, &scope.story.workspace);
-        let texts = memos.get(&keys).await?;
-        for (key, text) in keys.into_iter().zip(&texts) {
-            let attempts: Vec<PushAttempt> = parsed(text.as_ref()).unwrap_or_default();
+        let texts = memos.get(&Memo::keys(&logs)).await?;
+        for (log, text) in logs.iter().zip(&texts) {
+            let attempts: Vec<PushAttempt> = log.decode(text.as_deref()).unwrap_or_default();
             let mut kept = Vec::new();
             for attempt in &attempts {
                 let is_erased = match erasure_mark(workspace, attempt) {
-                    Some(mark) => marks.contains(&mark),
+                    Some(mark) => marks.iter().any(|key| key == mark.key()),
                     None if attempt.test || is_kill_notice_id(attempt.message_id) => false,
                     None if attempt.answer.is_none() && attempt.result == PushResult::Delivered => false,
                     // Release 0.3 stored no story with an attempt.
@@ -82,13 +77,10 @@ impl Bus {
                             .all(|head| scope.covers(&head.attributes, &head.about))
                     }
                 };
-                kept.extend((!is_erased).then_some(attempt));
+                kept.extend((!is_erased).then(|| attempt.clone()));
             }
             if kept.len() < attempts.len() {
-                let expires_at = self.ports.clock.now().plus(ATTEMPTS_KEPT_FOR);
-                memos
-                    .put(&[key], &serde_json::json!(kept).to_string(), expires_at)
-                    .await?;
+                log.put(&**memos, &kept, self.ports.clock.now()).await?;
             }
         }
         Ok(texts.iter().any(Option::is_some))
@@ -96,7 +88,8 @@ impl Bus {
 
     /// Overwrites the log of a deleted consumer, because no erasure would find it.
     pub(crate) async fn clear_push_attempts(&self, consumer: &ConnectionId) -> Result<(), StoreError> {
-        for keys in [ring_keys(consumer).collect(), bucket_keys(consumer)] {
+        for logs in [ring_memos(consumer).collect(), bucket_memos(consumer)] {
+            let keys = Memo::keys(&logs);
             let texts = self.ports.memos.get(&keys).await?;
             let used: Vec<_> = keys
                 .into_iter()

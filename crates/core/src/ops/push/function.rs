@@ -14,6 +14,7 @@ use crate::domain::delivery::Delivery;
 use crate::domain::time::Millis;
 use crate::ops::admin::push_settings::MAX_PUSH_CONCURRENCY;
 use crate::ops::token_cache::locked;
+use crate::ports::{Memo, PlainText};
 
 /// The most functions of a bus that wait for endpoints which are known to be slow.
 const SLOW_FUNCTIONS: u32 = 100;
@@ -88,7 +89,7 @@ impl Pusher {
             Err(rest) => Err(rest),
         };
         for seat in seats {
-            self.bus.put_push_note(seat, &(), Duration::ZERO).await;
+            self.bus.end_push_memo(&seat).await;
         }
         match pushed {
             Ok(left) => left,
@@ -112,14 +113,15 @@ impl<'a> Function<'a> {
         }
     }
 
-    /// Whether this function has the key for so long. If the store fails, pushing goes on.
-    async fn claim(&self, key: &str, span: Duration) -> bool {
+    /// Whether this function has the lock. If the store fails, pushing goes on.
+    async fn claim(&self, lock: &Memo<PlainText>) -> bool {
+        let key = lock.key();
         let claimed = self
             .pusher
             .bus
             .ports
             .memos
-            .add(key, "null", self.pusher.now().plus(span))
+            .add(key, "null", lock.expires_at(self.pusher.now()))
             .await;
         claimed.unwrap_or_else(|error| {
             tracing::warn!(key, %error, "cannot agree with the other functions that push");
@@ -127,9 +129,9 @@ impl<'a> Function<'a> {
         })
     }
 
-    /// Takes a seat where only some functions may run, and adds its key to `taken`. Returns whether this
+    /// Takes a seat where only some functions may run, and adds it to `taken`. Returns whether this
     /// function may run.
-    async fn take_seats(&self, target: &Target, taken: &mut Vec<String>) -> bool {
+    async fn take_seats(&self, target: &Target, taken: &mut Vec<Memo<PlainText>>) -> bool {
         let own = target.push.concurrency.filter(|most| *most == 1);
         let is_slow = self.pusher.endpoint(|endpoint| endpoint.is_slow);
         let groups = [
@@ -143,9 +145,9 @@ impl<'a> Function<'a> {
             let mut first = [0];
             self.pusher.bus.ports.random.fill(&mut first);
             for step in 0..seats.min(SEATS_TRIED) {
-                let key = format!("push-seat/{group}/{}", (u32::from(first[0]) + step) % seats);
-                if self.claim(&key, span).await {
-                    taken.push(key);
+                let seat = Memo::push_seat(group, (u32::from(first[0]) + step) % seats, span);
+                if self.claim(&seat).await {
+                    taken.push(seat);
                     continue 'groups;
                 }
             }
@@ -220,7 +222,7 @@ impl<'a> Function<'a> {
         let consumer = &self.pusher.queue.consumer;
         if let Some(wait) = probe {
             let has_asked = std::mem::replace(&mut *locked(&self.has_asked_to_probe), true);
-            if has_asked || !self.claim(&format!("push-probe/{consumer}"), wait).await {
+            if has_asked || !self.claim(&Memo::push_probe(consumer, wait)).await {
                 return false;
             }
         }
@@ -229,7 +231,7 @@ impl<'a> Function<'a> {
         }
         let mut granted = self.turn.lock().await;
         if granted.is_none() {
-            let has_turn = self.claim(&format!("push-turn/{consumer}"), turn).await;
+            let has_turn = self.claim(&Memo::push_turn(consumer, turn)).await;
             *granted = Some(if has_turn { turn } else { Duration::ZERO });
         }
         granted.is_some_and(|granted| turn <= granted * 2)

@@ -4,25 +4,20 @@
 //! instance makes one request at a time, however large its batch is.
 //! <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/FIFO-queues-understanding-logic.html>
 
-use std::time::Duration;
-
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::push::ConcurrencyLimit;
 
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Push};
 use crate::domain::time::Millis;
-use crate::ports::{Memos, StoreError};
+use crate::ports::{Memo, Memos, StoreError};
 
-/// Each sweep renews the memo of a mapping.
-const GRANT_KEPT: Duration = Duration::from_secs(24 * 3600);
-
-/// The consumer's `push_concurrency`, if Lambda may have too few instances for it, and the key of the
+/// The consumer's `push_concurrency`, if Lambda may have too few instances for it, and the
 /// memo that says how many it got.
-fn grant_key(consumer: &ConnectionId, push: &Push) -> Option<(u32, String)> {
+fn grant_memo(consumer: &ConnectionId, push: &Push) -> Option<(u32, Memo<u32>)> {
     let wanted = PushMapping::for_concurrency(push.concurrency);
-    let key = format!("push-instances/{consumer}/{}", wanted.instances);
-    wanted.exceeds_default().then_some((wanted.instances, key))
+    let memo = Memo::push_instances(consumer, wanted.instances);
+    wanted.exceeds_default().then_some((wanted.instances, memo))
 }
 
 /// The settings of a push consumer's event source mapping.
@@ -68,11 +63,10 @@ impl PushMapping {
 
     /// Records for operators that a consumer with this endpoint has this mapping. A failure is only logged.
     pub async fn record(self, memos: &dyn Memos, consumer: &ConnectionId, push: &Push, now: Millis) {
-        let Some((_, key)) = grant_key(consumer, push) else {
+        let Some((_, memo)) = grant_memo(consumer, push) else {
             return;
         };
-        let instances = self.instances.to_string();
-        if let Err(error) = memos.put(&[key], &instances, now.plus(GRANT_KEPT)).await {
+        if let Err(error) = memo.put(memos, &self.instances, now).await {
             tracing::warn!(%consumer, %error, "cannot record how many instances a push consumer has");
         }
     }
@@ -84,10 +78,10 @@ impl Bus {
         &self,
         consumer: &Connection,
     ) -> Result<Option<ConcurrencyLimit>, StoreError> {
-        let Some((requested, key)) = consumer.push().and_then(|push| grant_key(&consumer.id, push)) else {
+        let Some((requested, memo)) = consumer.push().and_then(|push| grant_memo(&consumer.id, push)) else {
             return Ok(None);
         };
-        let granted: Option<u32> = self.push_memo(key).await?;
+        let granted = memo.get(&*self.ports.memos).await?;
         let granted = granted.filter(|granted| *granted < requested);
         Ok(granted.map(|granted| ConcurrencyLimit::new(requested, granted)))
     }

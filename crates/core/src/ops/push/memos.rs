@@ -1,10 +1,8 @@
 //! What push stores between attempts. A memo that is lost costs a few more attempts, never a message.
 
-use std::time::Duration;
-
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use storybus_protocol::id::{ConnectionId, MessageId};
+use storybus_protocol::id::ConnectionId;
 use storybus_protocol::push::{PushState, PushStatus};
 
 use super::endpoint::{EndpointState, Failures};
@@ -13,8 +11,8 @@ use crate::domain::connection::Connection;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::Millis;
 use crate::ops::refused_by_store;
-use crate::ports::StoreError;
 use crate::ports::memos::bookkeeping;
+use crate::ports::{Memo, StoreError};
 
 /// What an operator wants done with a message that holds up its story.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +26,7 @@ pub enum Order {
 
 /// An order until the pusher next gets its message.
 #[derive(Serialize, Deserialize)]
-pub(super) struct PlacedOrder {
+pub(crate) struct PlacedOrder {
     pub(super) order: Order,
     pub(super) at: Millis,
     pub(super) redelivery: Option<String>,
@@ -36,7 +34,7 @@ pub(super) struct PlacedOrder {
 
 /// A message in the queue that has failed.
 #[derive(Serialize, Deserialize)]
-pub(super) struct WaitingMessage {
+pub(crate) struct WaitingMessage {
     #[serde(flatten)]
     pub(super) failures: Failures,
     /// Failures at an earlier endpoint do not count.
@@ -47,62 +45,37 @@ pub(super) struct WaitingMessage {
     pub(super) enqueued_at: Option<Millis>,
 }
 
-pub(super) fn endpoint_key(consumer: &ConnectionId, revision: u64) -> String {
-    format!("push/{consumer}/{revision}")
-}
-
-pub(super) fn waiting_key(consumer: &ConnectionId, message: MessageId) -> String {
-    format!("push-waiting/{consumer}/{message}")
-}
-
-pub(super) fn order_key(consumer: &ConnectionId, message: MessageId) -> String {
-    format!("push-order/{consumer}/{message}")
-}
-
-/// Changes with each order, so that a process can fetch its hidden messages early.
-pub(super) fn last_order_key(consumer: &ConnectionId) -> String {
-    format!("push-order/{consumer}")
-}
-
-pub(super) fn parsed<T: DeserializeOwned>(text: Option<&String>) -> Option<T> {
-    serde_json::from_str(text?).ok()
+/// Logs a failure, which must not fail the push. Returns whether the memo was written.
+fn is_written(key: &str, written: Result<(), StoreError>) -> bool {
+    written
+        .inspect_err(|error| tracing::warn!(key, %error, "cannot record the result of a push"))
+        .is_ok()
 }
 
 impl Bus {
-    pub(super) async fn push_memo<T: DeserializeOwned>(&self, key: String) -> Result<Option<T>, StoreError> {
-        let texts = self.ports.memos.get(&[key]).await?;
-        Ok(parsed(texts.iter().flatten().next()))
-    }
-
-    /// Writes a memo for so long. A failure is only logged.
-    pub(super) async fn put_push_memo(&self, key: String, value: &(impl Serialize + Sync), kept: Duration) {
-        if let Err(error) = self.write_push_memo(&key, value, kept).await {
-            tracing::warn!(key, %error, "cannot record the result of a push");
-        }
+    /// Writes a memo. A failure is only logged.
+    pub(super) async fn put_push_memo<T: Serialize + DeserializeOwned>(&self, memo: &Memo<T>, value: &T) {
+        let write = memo.put(&*self.ports.memos, value, self.ports.clock.now());
+        is_written(memo.key(), write.await);
     }
 
     /// The same for a memo that no push may wait for. Returns whether it was written.
-    pub(super) async fn put_push_note(
+    pub(super) async fn put_push_memo_unless_slow<T: Serialize + DeserializeOwned>(
         &self,
-        key: String,
-        value: &(impl Serialize + Sync),
-        kept: Duration,
+        memo: &Memo<T>,
+        value: &T,
     ) -> bool {
-        let written = bookkeeping(&*self.ports.memos, self.write_push_memo(&key, value, kept)).await;
-        written
-            .inspect_err(|error| tracing::warn!(key, %error, "cannot record the result of a push"))
-            .is_ok()
+        let store = &*self.ports.memos;
+        let write = memo.put(store, value, self.ports.clock.now());
+        is_written(memo.key(), bookkeeping(store, write).await)
     }
 
-    async fn write_push_memo(
-        &self,
-        key: &str,
-        value: &(impl Serialize + Sync),
-        kept: Duration,
-    ) -> Result<(), StoreError> {
-        let text = serde_json::json!(value).to_string();
-        let expires_at = self.ports.clock.now().plus(kept);
-        self.ports.memos.put(&[key.to_owned()], &text, expires_at).await
+    /// Overwrites a memo with one that has expired, because the function `push` may not delete.
+    pub(super) async fn end_push_memo<T>(&self, memo: &Memo<T>) {
+        let store = &*self.ports.memos;
+        let keys = [memo.key().to_owned()];
+        let write = store.put(&keys, "null", self.ports.clock.now());
+        is_written(memo.key(), bookkeeping(store, write).await);
     }
 
     pub(super) async fn endpoint_at(
@@ -110,10 +83,8 @@ impl Bus {
         consumer: &ConnectionId,
         revision: u64,
     ) -> Result<EndpointState, StoreError> {
-        Ok(self
-            .push_memo(endpoint_key(consumer, revision))
-            .await?
-            .unwrap_or_default())
+        let memo = Memo::push_endpoint(consumer, revision);
+        Ok(memo.get(&*self.ports.memos).await?.unwrap_or_default())
     }
 
     /// What is stored about a consumer's endpoint, if it has one.

@@ -29,6 +29,7 @@ pub use budget::Budget;
 pub use endpoint::{EndpointState, Failures, FinishedAttempt, Limits, Step};
 pub use mapping::PushMapping;
 pub use memos::Order;
+pub(super) use memos::{PlacedOrder, WaitingMessage};
 pub use process::AT_ONCE;
 pub use pusher::Pusher;
 pub(crate) use steer::check_self_service;

@@ -12,12 +12,12 @@ use futures::{FutureExt as _, StreamExt as _, select_biased};
 
 use super::budget::{Budget, Claim, Permit, Speed};
 use super::endpoint::{Failures, LONGEST_REST, Limits};
-use super::memos::last_order_key;
 use super::pusher::{Next, Pusher, SETTLING};
 use super::target::Target;
 use crate::domain::delivery::Delivery;
 use crate::domain::time::Millis;
 use crate::ops::token_cache::locked;
+use crate::ports::Memo;
 use crate::ports::queues::Receive;
 
 /// The most requests at a time to an endpoint that has no setting of its own.
@@ -268,7 +268,8 @@ impl Process<'_> {
             let Ok(target) = pusher.target().await else {
                 continue;
             };
-            let order = pusher.bus.push_memo(last_order_key(&pusher.queue.consumer)).await;
+            let memo = Memo::last_push_order(&pusher.queue.consumer);
+            let order = memo.get(&*pusher.bus.ports.memos).await;
             let order: Option<String> = order.unwrap_or_else(|_| last_order.clone());
             let has_order = order.is_some() && order != last_order;
             last_order = order;

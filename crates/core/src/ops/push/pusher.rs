@@ -9,7 +9,7 @@ use storybus_protocol::push::PushResult;
 
 use super::attempts::{RingPlaces, logged};
 use super::endpoint::{EndpointState, Failures, FinishedAttempt, LONGEST_REST, Limits, Step};
-use super::memos::{Order, PlacedOrder, WaitingMessage, endpoint_key, order_key, parsed, waiting_key};
+use super::memos::{Order, WaitingMessage};
 use super::target::Target;
 use crate::bus::Bus;
 use crate::domain::delivery::{Delivery, QueueKey, Settled};
@@ -17,8 +17,7 @@ use crate::domain::message::About;
 use crate::domain::time::Millis;
 use crate::domain::webhook::{Webhook, rejection_reason};
 use crate::ops::token_cache::locked;
-use crate::ports::queues::RETENTION;
-use crate::ports::{Endpoints, StoreError};
+use crate::ports::{Endpoints, Memo, StoreError};
 
 /// The time to settle a message after its request has timed out.
 pub(super) const SETTLING: Duration = Duration::from_secs(4);
@@ -167,14 +166,18 @@ impl Pusher {
         if message.receive_count <= 1 {
             return Ok((None, None));
         }
-        let keys = [waiting_key, order_key].map(|key| key(&self.queue.consumer, message.message_id));
+        let waiting = Memo::failed_push(&self.queue.consumer, message.message_id);
+        let order = Memo::push_order(&self.queue.consumer, message.message_id);
+        let keys = [waiting.key(), order.key()].map(str::to_owned);
         let texts = self.bus.ports.memos.get(&keys).await?;
-        let text = |index: usize| texts.get(index).and_then(Option::as_ref);
-        let waiting = parsed::<WaitingMessage>(text(0)).filter(|one| one.redelivery == message.redelivery);
+        let text = |index: usize| texts.get(index).and_then(Option::as_deref);
+        let waiting = waiting
+            .decode(text(0))
+            .filter(|one| one.redelivery == message.redelivery);
         let Some(waiting) = waiting else {
             return Ok((None, None));
         };
-        let order = parsed::<PlacedOrder>(text(1)).filter(|placed| {
+        let order = order.decode(text(1)).filter(|placed| {
             let is_open = placed.order == Order::DeadLetter || Some(placed.at) > waiting.failures.began;
             is_open && placed.redelivery == message.redelivery
         });
@@ -207,8 +210,8 @@ impl Pusher {
     }
 
     async fn forget(&self, message: &Delivery) {
-        let key = waiting_key(&self.queue.consumer, message.message_id);
-        self.bus.put_push_note(key, &(), Duration::ZERO).await;
+        let memo = Memo::failed_push(&self.queue.consumer, message.message_id);
+        self.bus.end_push_memo(&memo).await;
     }
 
     /// Sends the message once. If it stays in the queue, the error says how long it must be hidden.
@@ -269,10 +272,9 @@ impl Pusher {
             redelivery: message.redelivery.clone(),
             enqueued_at: Some(message.enqueued_at),
         };
+        let memo = Memo::failed_push(consumer, message.message_id);
         join!(
-            // No message that waits now outlives it.
-            self.bus
-                .put_push_memo(waiting_key(consumer, message.message_id), &waiting, RETENTION),
+            self.bus.put_push_memo(&memo, &waiting),
             self.log.log(&self.bus, &self.queue, &entry, true),
         );
         let is_present = locked(&self.known).revision == Some(target.push.revision);
@@ -323,10 +325,8 @@ impl Pusher {
         let (consumer, revision) = (&self.queue.consumer, target.push.revision);
         let asked_at = self.now();
         let mut failed_at = self.storing.lock().await;
-        let (stored, depth) = join!(
-            self.bus.push_memo(endpoint_key(consumer, revision)),
-            self.crowded_depth()
-        );
+        let memo = Memo::push_endpoint(consumer, revision);
+        let (stored, depth) = join!(memo.get(&*self.bus.ports.memos), self.crowded_depth());
         let (result, changed) = {
             let (mut known, now) = (locked(&self.known), self.now());
             // The reply of a former endpoint says nothing about the present one.
@@ -348,8 +348,7 @@ impl Pusher {
         };
         // The pushes that have waited behind a write that failed do not try one after the other.
         if failed_at.is_none_or(|at| at < asked_at) {
-            let key = endpoint_key(consumer, revision);
-            let is_written = self.bus.put_push_note(key, &changed, RETENTION).await;
+            let is_written = self.bus.put_push_memo_unless_slow(&memo, &changed).await;
             *failed_at = (!is_written).then(|| self.now());
         }
         result

@@ -9,7 +9,7 @@ use storybus_protocol::rule;
 
 use super::attempts::{RingPlaces, logged};
 use super::endpoint::FinishedAttempt;
-use super::memos::{Order, PlacedOrder, last_order_key, order_key};
+use super::memos::{Order, PlacedOrder};
 use super::target::Target;
 use crate::bus::Bus;
 use crate::domain::connection::{Connection, Role};
@@ -19,8 +19,7 @@ use crate::domain::webhook::Webhook;
 use crate::ops::admin::Actor;
 use crate::ops::admin::push_settings::no_endpoint;
 use crate::ops::refused_by_store;
-use crate::ports::StoreError;
-use crate::ports::queues::RETENTION;
+use crate::ports::{Memo, StoreError};
 
 /// How long an endpoint has for a test request. A person waits, and so does a gateway.
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -119,11 +118,11 @@ impl Bus {
         self.audit_push(actor, action, &queue, message)
             .await
             .map_err(refused)?;
-        let (key, text) = ([order_key(&queue.consumer, message)], json!(placed).to_string());
-        let written = self.ports.memos.put(&key, &text, placed.at.plus(RETENTION)).await;
+        let memo = Memo::push_order(&queue.consumer, message);
+        let written = memo.put(&*self.ports.memos, &placed, placed.at).await;
         written.map_err(refused)?;
         let news = format!("{message} {}", placed.at.0);
-        self.put_push_memo(last_order_key(&queue.consumer), &news, RETENTION)
+        self.put_push_memo(&Memo::last_push_order(&queue.consumer), &news)
             .await;
         Ok(())
     }
