@@ -125,7 +125,9 @@ impl Bus {
             .survey_story(key, time)
             .await
             .map_err(|e| refused_by_store("survey_story", &e))?;
-        (survey.story.is_some() || survey.messages > 0)
+        // After a restore on AWS, the archive may have only the kill of an erased story, while the queues
+        // still hold its messages.
+        (survey.story.is_some() || survey.messages > 0 || survey.last_route.is_some())
             .then_some(survey)
             .ok_or_else(story_not_found)
     }
