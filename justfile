@@ -2,6 +2,9 @@
 
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
+# The commit of the last release
+released := "c3d7eae7"
+
 # What a change must pass before it is proposed
 check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "program_tests" "doc_tests")
 
@@ -58,9 +61,10 @@ platforms:
 # One function through cargo-lambda and zig, as `sam build` builds it
 lambda-build: (ci "lambda_build")
 
-# The RustSec advisories; needs the network
+# The advisories of the crates, and of what both libraries need at run time; needs the network
 audit:
     cargo deny --all-features check advisories
+    .ci/audit-libraries
 
 # Our own schema checks against an independent validator over the published schemas, in SOM_DIR
 conformance SOM_DIR:
@@ -124,7 +128,7 @@ test-java: (ci "program")
     clients/check-java target/quick/storybus
 
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
-libraries-released COMMIT="c3d7eae7": (ci "program")
+libraries-released COMMIT=released: (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
 # The serverless example on the emulator of AWS, in both languages, while its functions are killed
@@ -194,7 +198,7 @@ bench-sender *ARGS:
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
 # How fast the libraries' loops catch up, next to those of a commit; takes eight minutes
-bench-loops COMMIT="c3d7eae7": (ci "program")
+bench-loops COMMIT=released: (ci "program")
     clients/bench target/quick/storybus {{ COMMIT }} --catch-up
 
 # A save of a story next to an enqueue, in three languages and with up to 100,000 stories
@@ -244,11 +248,26 @@ local-aws-rehearsal:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill --long rehearsal
 
 # The upgrade of a stack from a released commit to this one
-local-aws-upgrade COMMIT:
+local-aws-upgrade COMMIT=released:
     rm -rf target/released && mkdir -p target/released && git archive {{ COMMIT }} | tar -xC target/released
-    trap local-aws/down EXIT; local-aws/up && cd target/released && \
+    trap "$PWD/local-aws/down" EXIT; local-aws/up && cd target/released && \
       CARGO_TARGET_DIR=$PWD/.. STORYBUS_CARGO=plain STORYBUS_PROFILE=dev STORYBUS_ARCHITECTURE=$(uname -m | sed s/aarch64/arm64/) \
-      SAM_CLI_TELEMETRY=0 ../local-aws/venv-sam/bin/sam build && ../../local-aws/drill upgrade --upgrade-from "$PWD"
+      SAM_CLI_TELEMETRY=0 "${STORYBUS_LOCAL_AWS:-../local-aws}/venv-sam/bin/sam" build && ../../local-aws/drill upgrade --upgrade-from "$PWD"
+
+# The bundle's example for Terraform, with OpenTofu on the emulator; needs micromamba
+terraform:
+    trap local-aws/down EXIT; local-aws/up && local-aws/drill terraform
+
+# The bundle's example for CDK, on the emulator; needs Node.js 20
+cdk:
+    trap local-aws/down EXIT; local-aws/up && local-aws/drill cdk
+
+# Records what later releases must keep of this one: stored data, commands, routes, Rust items and the stack; needs libfaketime and PostgreSQL
+record-release VERSION:
+    cargo build --no-default-features
+    trap local-aws/down EXIT; local-aws/up && python3 tests/compatibility/record.py target/debug/storybus {{ VERSION }}
+    python3 tests/compatibility/rust/record.py {{ VERSION }}
+    tests/template/run --release
 
 # A second opinion on DynamoDB: the port suites, the function proofs and the acceptance suite on Dynoxide
 dynoxide $STORYBUS_DYNOXIDE=(justfile_directory() / "target/dynoxide/bin/dynoxide"):

@@ -118,8 +118,8 @@ def main() -> None:
         record_commands(program, out)
         # A test of the core decodes and encodes each of them.
         (out / "memos.json").write_text(json.dumps(stored_kinds.memos(out), indent=1) + "\n")
+        stored_kinds.check(program, out)
         shutil.copytree(out, RELEASES / version)
-    stored_kinds.check(program, RELEASES / version)
 
 
 if __name__ == "__main__":

@@ -167,7 +167,8 @@ class Scenario(Newsroom):
         """One producer has reported its resend, and the events of one story may have swapped."""
         self.deployment.restore()
         newest = self.call("desk", "jwt/restore-check", {"known_restore": 0})
-        self.call("desk", "jwt/restore-check", {"known_restore": newest["restore"], "not_resent": 2})
+        report = {"known_restore": newest["restore"], "not_resent": 2}
+        self.call("desk", "jwt/restore-check", report)
         for system in ("wire", "desk"):
             self.accept(self.note(f"resent by {system}", "nobody", "ferry", system))
         self.admin("stories/reset/reset", {})

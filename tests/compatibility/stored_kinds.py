@@ -8,8 +8,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import on_machine
 from devtools.program import Program
+from on_machine import DATA, database, unpacked
 from surface import AWS_RECORDING
 
 CRATES = Path(__file__).resolve().parents[2] / "crates"
@@ -36,9 +36,8 @@ def aws_items(release: Path) -> list[Any]:
 
 def memos(release: Path) -> dict[str, str]:
     """The texts of both deployments by their keys, without those that mark a memo as ended."""
-    with on_machine.unpacked(release) as folder:
-        with on_machine.database(folder / on_machine.DATA) as tables:
-            found = dict(tables.execute("SELECT key, value FROM memo"))
+    with unpacked(release) as folder, database(folder / DATA) as tables:
+        found = dict(tables.execute("SELECT key, value FROM memo"))
     for item in aws_items(release):
         if "memo" in item:
             found[item["pk"]["S"].removeprefix("MEMO#")] = item["memo"]["S"]
@@ -76,13 +75,12 @@ def table_names(tables: sqlite3.Connection) -> list[str]:
 
 
 def recorded_tables(program: Path, release: Path) -> dict[str, bool]:
-    with on_machine.unpacked(release) as folder:
-        with on_machine.database(folder / on_machine.DATA) as old:
-            filled = [it for it in table_names(old) if any(old.execute(f"SELECT 1 FROM {it}"))]
+    with unpacked(release) as folder, database(folder / DATA) as old:
+        filled = [it for it in table_names(old) if any(old.execute(f"SELECT 1 FROM {it}"))]
     with tempfile.TemporaryDirectory() as name:
         with Program(program, Path(name)).serve("empty"):
             pass
-        with on_machine.database(Path(name, "empty")) as new:
+        with database(Path(name, "empty")) as new:
             return {f"table {table}": table in filled for table in table_names(new)}
 
 
