@@ -150,6 +150,6 @@ def outdated_letters(w):
         d.ask("a preview", "POST", f"{queue}/redrive-previews", body, lag=operating.ARCHIVED)
         d.ask("not for a redrive", "POST", f"{queue}/redrives", body)
         for types in (["asset.*"], ["*"], ["*"]):
-            d.ask("another filter", "PATCH", queue, {"message_types": types}, drop=("queue_url",))
+            d.ask("another filter", "PATCH", queue, {"message_types": types}, drop=("settled_by",))
             d.ask("deleted", "POST", f"{queue}/dead-letter-deletions", body)
             d.dead_letters()

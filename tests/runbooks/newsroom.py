@@ -59,7 +59,7 @@ class Newsroom(contextlib.ExitStack):
         self.clients = {"operator": demo["operator"], CONSUMER: demo["consumer"]}
         self.clients["demo-ncs"] = demo["producer"]
         self.logins = {}
-        # The last accepted snapshot of each story, and every snapshot that the consumer has handled.
+        # The last accepted snapshot of each story, and all that the consumer has handled.
         self.newest = {}
         self.handled = []
         self.endpoint_status = None

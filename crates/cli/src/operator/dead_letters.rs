@@ -49,6 +49,7 @@ Example:
     },
     /// Delete dead letters without delivering them
     #[command(
+        override_usage = "storybus dead-letters delete [OPTIONS] CONSUMER <--outdated|--message|--reason|--all>",
         after_help = "The messages stay in the archive: `storybus replay` delivers them again, even outdated snapshots. Dead letters that a redrive
 is moving stay.
 
@@ -146,9 +147,16 @@ fn explain_kept(api: &Api, consumer: &str, left: &RedrivePreview) -> Result<(), 
         return Ok(());
     };
     let letters = output::count(left.outdated, "outdated letter", "outdated letters");
-    output::note(&format!("kept {letters}. {KEPT_LETTERS_NOTE}"));
-    let show = format!("storybus dead-letters show {consumer} {first}{}", api.carried);
-    output::next(&[(show, "show the first of them")])
+    let carried = &api.carried;
+    output::note(&format!(
+        "kept {letters}. {KEPT_LETTERS_NOTE}\n\
+         To give up the first: storybus dead-letters delete {consumer} --message {first}{carried}\n\
+         To deliver it, if its story is still live: storybus redrive {consumer} --message {first} --wait{carried}"
+    ));
+    output::next(&[(
+        format!("storybus message show {first}{carried}"),
+        "find its story",
+    )])
 }
 
 /// The step that deletes the outdated letters among these messages, or among all.

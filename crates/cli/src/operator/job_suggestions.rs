@@ -2,6 +2,7 @@
 //!
 //! New messages wait behind everything that a job delivers. So a suggestion selects no more than the job did.
 
+use storybus_core::domain::filter::TypePattern;
 use storybus_core::ops::jobs::MAX_SELECTED;
 use storybus_protocol::admin::{Job, JobKind, JobState, ReplayMembers};
 use storybus_protocol::time::Millis;
@@ -43,7 +44,7 @@ pub(super) fn print(api: &Api, job: &Job) -> Result<(), Failure> {
 /// The steps for the outdated snapshots that a job has delivered, or has left as dead letters.
 pub(super) fn repairs(api: &Api, job: &Job) -> Vec<Suggestion> {
     match job.kind {
-        JobKind::Replay if job.moved > 0 && !job.latest => newest_snapshots(api, job),
+        JobKind::Replay if may_deliver_outdated(job) => newest_snapshots(api, job),
         JobKind::Redrive if job.skip_outdated && job.scanned > job.moved => {
             let messages = job.message_ids.as_deref().unwrap_or_default();
             vec![dead_letters::suggest_deletion(
@@ -56,6 +57,16 @@ pub(super) fn repairs(api: &Api, job: &Job) -> Vec<Suggestion> {
     }
 }
 
+fn may_deliver_outdated(job: &Job) -> bool {
+    let types = job.message_types.as_deref().unwrap_or_default();
+    let is_for_snapshots = |text: &String| {
+        text.parse()
+            .is_ok_and(|it: TypePattern| it.matches("story.context"))
+    };
+    let takes_snapshots = types.is_empty() || types.iter().any(is_for_snapshots);
+    job.moved > 0 && !job.latest && takes_snapshots
+}
+
 fn newest_snapshots(api: &Api, job: &Job) -> Vec<Suggestion> {
     const PURPOSE: &str = "end with the newest snapshots, or an outdated one can bring a killed story back";
     let replay = |flags: &str| {
@@ -65,8 +76,8 @@ fn newest_snapshots(api: &Api, job: &Job) -> Vec<Suggestion> {
         )
     };
     let stories = outdated_stories(api, job).or_else(|| texts(job.story_ids.as_deref()));
-    // The terminal would show another id than the story has.
-    let stories = stories.filter(|ids| ids.iter().all(|id| plain(id) == *id));
+    // A printed command cannot name an id with control characters, and `--story` trims its value.
+    let stories = stories.filter(|ids| ids.iter().all(|id| plain(id).trim() == id));
     match (stories, texts(job.correlation_ids.as_deref())) {
         (Some(stories), _) => {
             let flags = stories.chunks(MAX_SELECTED).map(story_flags);
