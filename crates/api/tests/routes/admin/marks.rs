@@ -282,6 +282,14 @@ fn archiving_does_not_make_up_for_a_kill() {
 }
 
 #[test]
+fn a_late_copy_of_a_kill_does_not_mark_the_story_after_its_archiving() {
+    let mut it = Newsroom::new(0);
+    assert!(it.send(1, 1, ending("KILLED")) && it.send(1, 2, ending("ARCHIVED")));
+    assert!(!it.send(1, 1, stale(ending("KILLED"))));
+    assert_eq!(it.mark(), "");
+}
+
+#[test]
 fn an_interrupted_kill_has_not_ended_its_story() {
     for delay in [0, 400] {
         for number in [1, 3] {

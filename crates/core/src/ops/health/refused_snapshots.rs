@@ -191,6 +191,9 @@ impl Bus {
             Some(ARCHIVED) => {
                 endings.retain(|refused| is_urgent(refused.ending.as_deref()));
                 if endings.is_empty() || self.was_taken_down_before_archiving(key).await? {
+                    // A late copy of that kill is no news either.
+                    open.newest
+                        .take_if(|newest| endings.iter().any(|it| it.at == newest.at));
                     return Ok(open);
                 }
             }
