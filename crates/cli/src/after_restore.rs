@@ -77,7 +77,7 @@ pub(crate) fn steps(backed_up_at: Option<Millis>, access: &ProducerAccess, carri
     let commands = [
         Some(access.keep_out.clone()),
         Some(format!(
-            "{}\n   A producer with a relay of release 0.6 or earlier runs:\n   {resend}",
+            "{}\n   If a relay's resend is off, or its release is 0.6 or earlier, its producer stops it, runs this, and starts it again:\n   {resend}",
             access.let_in
         )),
         Some(format!("storybus stories erase STORY{carried}")),

@@ -119,7 +119,7 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
     let preview = api.optional(queue.preview_redrive(&selection), &[rule::ROUTE_NOT_FOUND])?;
     if let Some(preview) = preview.filter(|preview| preview.outdated > 0) {
         let what = if args.skip_outdated {
-            "they stay dead letters"
+            "such snapshots stay dead letters"
         } else {
             "--skip-outdated leaves such snapshots out, and --dry-run lists them"
         };

@@ -272,9 +272,9 @@ fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
         403 => "an operator has to grant this; until then the message is refused",
         409 if is(rule::STORY_ERASED) => "stop publishing this story, or ask an admin to reset it",
         409 if is(rule::MESSAGE_ID_REUSED) => "a changed message needs a new message_id",
-        409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: a newer snapshot of the story is published",
+        409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: the bus has a newer snapshot of the story",
         409 if violations.iter().any(|v| v.source == "sequence") => {
-            "the story has changed: create the next snapshot from its current state"
+            "the story has changed: create the next snapshot from its current state, with a number above the one that the bus has recorded"
         }
         413 => "send references instead of content",
         400 if violations.iter().any(lacks_som_version) => {

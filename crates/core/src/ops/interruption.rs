@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::try_join_all;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
-use super::story::READS_AT_ONCE;
+use super::story::{READS_AT_ONCE, unless_damaged};
 use crate::bus::Bus;
 use crate::domain::archived::Head;
 use crate::domain::kill_notice::is_head_of_erased;
@@ -41,11 +41,7 @@ impl Bus {
         if (record.as_ref()).is_some_and(|record| !record.is_left_over(now, self.settings.window)) {
             return Ok(None);
         }
-        let stored = match self.ports.snapshots.get(story).await {
-            // A damaged snapshot proves nothing, and must not stop a redrive or hide a page.
-            Err(StoreError::Internal { .. }) => None,
-            found => found?.map(|snapshot| snapshot.head),
-        };
+        let stored = unless_damaged(self.ports.snapshots.get(story).await)?.map(|snapshot| snapshot.head);
         let is_interrupted = self.is_interrupted(head, record.as_ref(), stored.as_ref());
         Ok(is_interrupted.then(|| InterruptedHead {
             message_id: head,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use storybus_protocol::id::MessageId;
 use storybus_protocol::{Source, Violation, rule};
-use storybus_som::story::{StoryState, has_ended};
+use storybus_som::story::StoryState;
 
 use super::check::Message;
 use crate::domain::record::{Record, RecordState, StoryKey, Token};
@@ -163,12 +163,8 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
         },
     };
     if !judgement.refused.is_empty() {
-        // An ending is still news if the story has only ended in a publish that was interrupted.
-        let is_interrupted = (reading.head.as_ref()).is_some_and(|head| head.state == RecordState::Recorded);
-        let may_be_news = is_interrupted && has_ended(snapshot.payload);
-        let is_replaced = last.is_some_and(|last| last.replaces(snapshot.payload));
         return Step::Refuse(Refusal {
-            is_outdated: is_replaced && !may_be_news && trusts_last(),
+            is_outdated: last.is_some_and(|last| last.replaces(snapshot.payload)) && trusts_last(),
             ..Refusal::of(RefusalKind::Conflict, judgement.refused)
         });
     }

@@ -42,15 +42,20 @@ impl Bus {
         }) {
             return refusal;
         }
-        let Ok(stored) = self.ports.snapshots.get(&snapshot.story).await else {
-            return refusal;
-        };
-        let stored = stored.map(|stored| stored.head);
-        if self.is_interrupted(story.head, record, stored.as_ref()) {
+        // If this read fails, the record alone can still show an interruption.
+        let read = self.ports.snapshots.get(&snapshot.story).await;
+        let stored = read
+            .as_ref()
+            .ok()
+            .and_then(Option::as_ref)
+            .map(|stored| &stored.head);
+        if self.is_interrupted(story.head, record, stored) {
             violation.message.push_str(INTERRUPTED);
             // Consumers may have nothing newer than the refused snapshot, so the refusal marks the story.
             refusal.is_outdated = false;
-        } else if !stored.is_some_and(|stored| self.keeps_snapshot(&snapshot.workspace, &stored)) {
+        } else if read.is_ok()
+            && !stored.is_some_and(|stored| self.keeps_snapshot(&snapshot.workspace, stored))
+        {
             violation.message.push_str(EXPIRED);
         }
         refusal
