@@ -47,14 +47,14 @@ fn an_outage_ranks_above_a_pause_which_says_who_paused() {
     assert!(
         page.says("archive was paused by Ada at")
             .html
-            .contains("<title>Overview")
+            .contains("<title>All workspaces")
     );
 
     world.publish(&down, world.snapshot(&down, "one"));
     world.wait(300);
     let page = world.get(&cookie, "overview");
     assert!(page.says("web Stalled").text().find("web Stalled") < page.text().find("archive Paused"));
-    assert!(page.html.contains("<title>⚠ 1 needs attention · Overview"));
+    assert!(page.html.contains("<title>⚠ 1 needs attention · All workspaces"));
 }
 
 #[test]

@@ -322,6 +322,10 @@ fn what_is_not_known_of_a_way_is_told_so() {
         &[
             way("published", false, json!([])),
             way("superseded", false, json!([])),
+            Turn::from(json!({
+                "message_id": ID, "state": "in_flight", "interrupted": true, "archived": false,
+                "producer_id": "p1", "consumers": [],
+            })),
             way("published", true, json!([])),
             way("published", true, json!([{"state": "delivered"}])),
         ],
@@ -335,7 +339,8 @@ fn what_is_not_known_of_a_way_is_told_so() {
     };
     for told in [
         "a new message is there within a minute",
-        "delivered to no consumer: a newer snapshot",
+        "a newer snapshot superseded it",
+        "the publish was interrupted",
         "delivered to no consumer\n",
     ] {
         let (_, notes) = shown();
