@@ -123,6 +123,8 @@ def restore(stack: Stack, tables: str, partner: Firewall, website: Firewall) -> 
     repeated = stack.storybus("restore-stack", *words, "--yes")
     check(resume_commands(repeated) == commands, f"a repetition lists others: {repeated}")
     check(f"({room.reader.id}) directly" in output, f"no warning of the role in: {output}")
+    status = room.shell(f"storybus status --workspace {room.workspace.id}")
+    check(status.count("paused") >= len(paused), f"status does not show the pauses: {status}")
     admit = check_advice(stack, output)
 
     room.change(room.partner, disabled=True)
