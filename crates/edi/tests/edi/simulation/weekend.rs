@@ -37,7 +37,6 @@ async fn run(seed: u64) {
     hub.relay_until(scenario.faults_end + Duration::from_hours(1), || false)
         .await;
     let parked = hub.documents("parked").await.len();
-    println!("seed {seed}: {tried} were tried, and {parked} are parked");
     assert!(parked <= tried as usize, "{parked} are parked: {scenario:?}");
     assert_eq!(hub.documents("pending").await.len(), 0, "{scenario:?}");
     let books = &hub.gateway.lock().await.books;
