@@ -8,6 +8,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use aws_config::BehaviorVersion;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
@@ -28,6 +29,16 @@ const FOR_ALARM: Duration = Duration::from_secs(11);
 /// The first pause before a repetition, doubled each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+
+/// The SDK's defaults. They are pinned, so that an update of the SDK cannot change what a failed call means.
+///
+/// With later versions, DynamoDB's client makes four attempts, although the shared settings turn retries off.
+/// Those versions also keep a connection after a 5xx, and cache credentials in another way.
+#[must_use]
+#[expect(deprecated, reason = "the SDK deprecates every version but its latest")]
+pub fn sdk_behavior() -> BehaviorVersion {
+    BehaviorVersion::v2026_01_12()
+}
 
 /// The SDK's settings for every client: time limits, and no automatic retries.
 #[must_use]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
 
-use crate::call::{Caller, command_time_limits, retries_off, time_limits};
+use crate::call::{Caller, command_time_limits, retries_off, sdk_behavior, time_limits};
 use crate::config::Config;
 
 /// A deployment and the clients that reach it. Cheap to clone; a client connects when it is first used.
@@ -52,6 +52,7 @@ impl Aws {
     fn with_time_limits(shared: &SdkConfig, config: Config, limits: TimeoutConfig) -> Self {
         let shared = shared
             .to_builder()
+            .behavior_version(sdk_behavior())
             .retry_config(retries_off())
             .timeout_config(limits)
             .build();

@@ -30,7 +30,7 @@ mod sso;
 mod upkeep;
 
 pub use arrived::{Arrived, REDELIVERY};
-pub use call::CONNECT_TIMEOUT;
+pub use call::{CONNECT_TIMEOUT, sdk_behavior};
 pub use clients::Aws;
 pub use config::{ARCHIVE_SETTLE, Config};
 pub use endpoints::MessageService;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use aws_config::environment::EnvironmentVariableCredentialsProvider;
-use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_config::{Region, SdkConfig};
 use aws_credential_types::provider::SharedCredentialsProvider;
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 use futures::future::LocalBoxFuture;
@@ -134,7 +134,7 @@ async fn serve(
     // Lambda has only the environment. The SDK's loader of profiles and other sources would slow every start.
     let credentials = SharedCredentialsProvider::new(EnvironmentVariableCredentialsProvider::new());
     let mut shared = SdkConfig::builder()
-        .behavior_version(BehaviorVersion::latest())
+        .behavior_version(storybus_aws::sdk_behavior())
         .region(Region::new(settings.config.region.clone()))
         .credentials_provider(credentials)
         .use_fips(is_on("AWS_USE_FIPS_ENDPOINT"))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use aws_config::{BehaviorVersion, SdkConfig};
+use aws_config::SdkConfig;
 use storybus_client::Signer;
 use storybus_server::bus::ports::SystemClock;
 use tokio::sync::OnceCell;
@@ -24,7 +24,7 @@ struct AwsIdentity(OnceCell<SdkConfig>);
 impl Signer for AwsIdentity {
     async fn sign(&self, request: &mut http::Request<String>) -> Result<(), String> {
         let load = || async {
-            with_cached_credentials(aws_config::defaults(BehaviorVersion::latest()).load().await)
+            with_cached_credentials(aws_config::defaults(storybus_aws::sdk_behavior()).load().await)
         };
         let shared = self.0.get_or_init(load).await;
         let of_url = request.uri().host().and_then(region_of).map(str::to_owned);

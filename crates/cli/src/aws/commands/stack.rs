@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aws_config::{BehaviorVersion, Region, SdkConfig};
+use aws_config::{Region, SdkConfig};
 use storybus_aws::{ARCHIVE_SETTLE, Aws, Config};
 
 use super::credentials::with_cached_credentials;
@@ -64,7 +64,7 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) async fn load(args: &StackArgs) -> Result<Self, Failure> {
-        let mut loader = aws_config::defaults(BehaviorVersion::latest());
+        let mut loader = aws_config::defaults(storybus_aws::sdk_behavior());
         if let Some(region) = &args.region {
             loader = loader.region(Region::new(region.clone()));
         }
