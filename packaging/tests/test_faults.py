@@ -8,7 +8,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support import ROOT, run
+from support import ROOT, run, running, wait_for
 
 
 def post(client, body, path="jwt/messages"):
@@ -84,7 +84,6 @@ def test_each_producer_outlasts_an_interrupted_publish_with_its_default_retries(
         "relay": [
             [program, "outbox", "migrate"],
             [sys.executable, examples / "enqueue.py", "relay.db", *files],
-            [program, "relay", "--no-listen", "--until-empty"],
         ],
     }
 
@@ -94,6 +93,10 @@ def test_each_producer_outlasts_an_interrupted_publish_with_its_default_retries(
             env = os.environ | bus.producer.env | {"STORYBUS_OUTBOX": f"{name}.db"}
             for command in producers[name]:
                 run(*command, env=env, cwd=tmp_path)
+            if name == "relay":
+                listing = [program, "outbox", "list"]
+                with running(program, "relay", "--no-listen", env=env, cwd=tmp_path):
+                    wait_for(lambda: run(*listing, env=env, cwd=tmp_path).count("delivered") == 2)
             assert "interrupted a publish" in bus.log()
             return name, bus.consumer.pull()
 
