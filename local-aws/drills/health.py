@@ -56,10 +56,16 @@ def refused_producer(stack: Stack, workspace: Workspace) -> None:
     def story() -> Json:
         return dict(workspace.admin("story-status?story_id=ferry-strike-2026"))
 
+    def is_counted(client: Client) -> bool:
+        """The metric also counts the producers of earlier tests. The sweep logs each one."""
+        group = f"/aws/lambda/{stack.name}-setup"
+        lines = stack.search("logs", "filter_log_events", "events[].message", logGroupName=group)
+        return any(client.id in line and "keep being refused" in line for line in lines)
+
     before = alarm_metric()
     stack.sweep()
-    wait_for("the alarm's metric", lambda: alarm_metric() > before)
-    check(alarm_metric() == before + 1, "one typo counts towards the alarm")
+    wait_for("the alarm's metric", lambda: alarm_metric() > before and is_counted(producer))
+    check(not is_counted(with_typo), "one typo counts towards the alarm")
     check(streak().get("count") == 3, f"status says {streak()}")
 
     first = json.loads((local.ROOT / "events/story/1-planned.json").read_text())
