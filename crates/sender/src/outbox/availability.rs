@@ -1,15 +1,19 @@
 //! Whether a target is available, by its stored answers. They outlast a relay, and commands can read them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::OutboxError;
 use super::conn::{Arg, Conn, Sql};
 use super::entry::MAY_REPEAT;
+use super::operator::millis;
 
 /// A gateway's statuses for a server that it cannot reach. Those from 520 on are Cloudflare's.
 pub(crate) const GATEWAY_STATUSES: [u16; 11] = [502, 503, 504, 520, 521, 522, 523, 524, 525, 526, 530];
 /// After so many messages in a row have failed at a gateway, a partner that deduplicates is probed.
 pub(crate) const GATEWAY_FAILURES_TO_PROBE: usize = 5;
+/// After so many different messages have failed at a gateway, they are hardly all bad.
+pub(crate) const MESSAGES_OF_CERTAIN_OUTAGE: usize = 100;
 
 /// A target whose latest attempts have failed at a gateway, so that relays send it probes instead of messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +25,9 @@ pub struct GatewayOutage {
     pub duration: Duration,
     /// The time since the last of them began.
     pub since_attempt: Duration,
-    /// How many pending or parked messages have failed that way.
-    pub failed_messages: usize,
+    /// The ids of the messages that have failed that way since the last delivery, up to
+    /// [`MESSAGES_OF_CERTAIN_OUTAGE`].
+    pub(crate) failed_messages: BTreeSet<i64>,
 }
 
 pub(super) async fn gateway_outages(
@@ -35,15 +40,23 @@ pub(super) async fn gateway_outages(
         "unsure_since IS NOT NULL AND last_attempt_at IS NOT NULL AND (last_status IN ({statuses})
             OR last_status IS NULL AND (last_outcome = 'network_error' OR last_outcome = 'refused' AND last_rule = $2))"
     );
-    // One message in doubt is enough at a partner that does not deduplicate.
-    let select = Sql::new(&format!(
-        "SELECT target, {{now}} + $1 - min(unsure_since), {{now}} + $1 - max(last_attempt_at), count(*) FROM (
-            SELECT target, unsure_since, last_attempt_at, 0 AS is_parked FROM sender_log {{by sender_log_due}}
+    let messages = format!(
+        "(
+            SELECT id, target, unsure_since, last_attempt_at, 0 AS is_parked FROM sender_log {{by sender_log_due}}
             WHERE turn = 'first' AND state = 'pending' AND {failed}
             UNION ALL
-            SELECT target, unsure_since, last_attempt_at, 1 FROM sender_log
+            SELECT id, target, unsure_since, last_attempt_at, 1 FROM sender_log
             WHERE state = 'parked' AND last_rule = $2 AND {failed}
-        ) AS failed GROUP BY target HAVING count(*) >= {GATEWAY_FAILURES_TO_PROBE} OR max(is_parked) = 1"
+        ) AS failed"
+    );
+    // One message in doubt is enough at a partner that does not deduplicate.
+    let select = Sql::new(&format!(
+        "SELECT target, {{now}} + $1 - min(unsure_since), {{now}} + $1 - max(last_attempt_at), {{now}} + $1 FROM {messages}
+        GROUP BY target HAVING count(*) >= {GATEWAY_FAILURES_TO_PROBE} OR max(is_parked) = 1"
+    ));
+    // An earlier outage may have left hundreds of messages parked.
+    let select_since = Sql::new(&format!(
+        "SELECT id FROM {messages} WHERE target = $3 AND last_attempt_at >= $1 LIMIT {MESSAGES_OF_CERTAIN_OUTAGE}"
     ));
     let mut outages = Vec::new();
     for row in conn
@@ -54,12 +67,21 @@ pub(super) async fn gateway_outages(
             target: row.text(0)?,
             duration: span(row.int(1)?),
             since_attempt: span(row.int(2)?),
-            failed_messages: usize::try_from(row.int(3)?).unwrap_or_default(),
+            failed_messages: BTreeSet::new(),
         };
         if let Some(since) = since_delivery(&mut conn, &outage.target, offset).await? {
             outage.duration = outage.duration.min(since);
         }
         if outage.duration >= outage.since_attempt {
+            let began_at = row.int(3)?.saturating_sub(millis(outage.duration));
+            let args = [
+                Arg::Int(began_at),
+                Arg::Text(MAY_REPEAT),
+                Arg::Text(&outage.target),
+            ];
+            for message in conn.rows(&select_since, &args).await? {
+                outage.failed_messages.insert(message.int(0)?);
+            }
             outages.push(outage);
         }
     }

@@ -47,7 +47,7 @@ use tokio::sync::{Mutex, Notify};
 
 pub use arrival::{ArrivalEvidence, ArrivalStatus};
 pub use availability::GatewayOutage;
-pub(crate) use availability::{GATEWAY_FAILURES_TO_PROBE, GATEWAY_STATUSES};
+pub(crate) use availability::{GATEWAY_FAILURES_TO_PROBE, GATEWAY_STATUSES, MESSAGES_OF_CERTAIN_OUTAGE};
 pub use conn::Conn;
 pub use enqueue::{Enqueued, enqueue};
 pub use entry::{

@@ -119,7 +119,7 @@ fn leased(until: i64, now: i64) -> bool {
     until > now && until.saturating_sub(now) <= millis(FAR)
 }
 
-fn millis(span: Duration) -> i64 {
+pub(super) fn millis(span: Duration) -> i64 {
     i64::try_from(span.as_millis()).unwrap_or(i64::MAX)
 }
 

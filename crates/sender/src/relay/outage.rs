@@ -6,15 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::outbox::GATEWAY_FAILURES_TO_PROBE;
+use crate::outbox::{GATEWAY_FAILURES_TO_PROBE, MESSAGES_OF_CERTAIN_OUTAGE};
 
 /// The time between two messages is the outage's duration divided by this, within these limits.
 const TRIALS_IN_DURATION: u32 = 16;
 const SHORTEST_TRIAL_INTERVAL: Duration = Duration::from_secs(2);
 const LONGEST_TRIAL_INTERVAL: Duration = Duration::from_mins(1);
-/// After so many different messages have failed, they are hardly all bad. A trial each minute would put a
-/// whole backlog in doubt over a weekend, so the limit rises.
-const MESSAGES_OF_CERTAIN_OUTAGE: usize = 100;
+/// A trial each minute would put a whole backlog in doubt over a weekend.
 const LONGEST_TRIAL_INTERVAL_IF_CERTAIN: Duration = Duration::from_mins(15);
 
 /// The failures at a gateway since the partner itself last answered.
@@ -26,9 +24,7 @@ pub(super) enum GatewayFailures {
         noticed_at: Duration,
         /// How long it had lasted when this relay noticed it.
         earlier: Duration,
-        /// How many messages had failed before this relay started. One that fails again counts twice.
-        earlier_messages: usize,
-        /// The first of those that have failed since.
+        /// The first of the messages that have failed.
         messages: BTreeSet<i64>,
     },
 }
@@ -51,7 +47,7 @@ impl GatewayFailures {
             *self = Self::Outage {
                 noticed_at: now,
                 earlier: Duration::ZERO,
-                earlier_messages: 0,
+
                 messages: std::mem::take(messages),
             };
         }
@@ -66,14 +62,14 @@ impl GatewayFailures {
         let Self::Outage {
             noticed_at,
             earlier,
-            earlier_messages,
+
             messages,
         } = self
         else {
             return None;
         };
         let duration = *earlier + now.saturating_sub(*noticed_at);
-        let longest = match earlier_messages + messages.len() >= MESSAGES_OF_CERTAIN_OUTAGE {
+        let longest = match messages.len() >= MESSAGES_OF_CERTAIN_OUTAGE {
             true => LONGEST_TRIAL_INTERVAL_IF_CERTAIN,
             false => LONGEST_TRIAL_INTERVAL,
         };

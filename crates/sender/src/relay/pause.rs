@@ -329,8 +329,7 @@ impl TargetPause {
         self.gateway = GatewayFailures::Outage {
             noticed_at: now,
             earlier: outage.duration,
-            earlier_messages: outage.failed_messages,
-            messages: BTreeSet::new(),
+            messages: outage.failed_messages.clone(),
         };
         let trial_interval = self.gateway.trial_interval(now).unwrap_or_default();
         self.begin_probing(Probing {

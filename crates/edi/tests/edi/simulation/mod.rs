@@ -4,6 +4,7 @@
 //!
 //! `STORYBUS_SEEDS` sets the number of runs, and `STORYBUS_SEED` names a single one.
 
+mod bad_documents;
 mod clock;
 mod gateway;
 mod hub;
