@@ -737,6 +737,8 @@ Resources:
               - Effect: Allow
                 Action: [sqs:CreateQueue, sqs:DeleteQueue, sqs:SetQueueAttributes, sqs:GetQueueAttributes, sqs:PurgeQueue, sqs:TagQueue]
                 Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
+              # After a restore: whether the archive has all events yet.
+              - {Effect: Allow, Action: ["sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
               # The tags of the stack, for what the bus creates. This call returns no key.
               - {Effect: Allow, Action: ["secretsmanager:DescribeSecret"], Resource: !Ref SigningKeys}
               # The console judges each request of a user of single sign-on by the present settings.
@@ -893,7 +895,7 @@ Resources:
             Statement:
               - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt RedriveLogs.Arn}
               - Effect: Allow
-                Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               # Which snapshot is the newest one, if the last publish of its story was interrupted.
               - Effect: Allow

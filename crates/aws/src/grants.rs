@@ -192,6 +192,11 @@ pub const ARCHIVE_WATERMARK: Grants = &[
     (On::ArchiveQueue, &["sqs:GetQueueAttributes"]),
     (On::Everything, &["cloudwatch:GetMetricStatistics"]),
 ];
+/// The same, without storing it.
+pub const ARCHIVE_WATERMARK_READ: Grants = &[
+    (On::ArchiveTable, &["dynamodb:GetItem"]),
+    (On::ArchiveQueue, &["sqs:GetQueueAttributes"]),
+];
 /// A range of time, as far as the archive is whole.
 pub const ARCHIVE_RANGES: Grants = &[
     (
@@ -277,6 +282,9 @@ pub const STORY_REPLACE: Grants = &[(
 
 /// Reading the head of one story.
 pub const STORY_ONE: Grants = &[(On::BusTable, &["dynamodb:GetItem"])];
+
+/// The heads of several stories.
+pub const STORY_HEADS: Grants = &[(On::BusTable, &["dynamodb:BatchGetItem"])];
 
 /// Who published the snapshots of a story, and when.
 pub const STORY_PUBLISHERS: Grants = &[

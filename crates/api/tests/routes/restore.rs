@@ -321,9 +321,9 @@ fn an_open_restore_names_the_stories_whose_events_may_have_swapped() {
 }
 
 #[test]
-fn an_event_that_reaches_the_archive_late_is_found_an_hour_later() {
+fn an_event_that_reaches_the_archive_late_is_found_by_the_next_reader() {
     let mut world = World::new();
-    let mut room = world.room();
+    let room = world.room();
     let compliance = world.producer(&room.tenant, "compliance");
     let lost = world.clock.now();
     note_restore(&world, &room, HOUR);
@@ -343,10 +343,31 @@ fn an_event_that_reaches_the_archive_late_is_found_an_hour_later() {
 
     world.api = whole;
     world.act_like_aws(Duration::ZERO);
-    pass(&mut world, &mut room, HOUR);
     let open = open_restore(&world, &room);
     assert_eq!(open["reordered_stories"], json!(["story-1", "story-2"]));
     assert_ne!(open["has_unchecked_events"], true);
+}
+
+#[test]
+fn a_search_that_took_several_readers_stays_complete() {
+    let mut world = World::new();
+    let mut room = world.room();
+    let lost = world.clock.now();
+    note_restore(&world, &room, HOUR);
+    for number in 0..600 {
+        world.accept(&room, &event(number, 1, "desk-1", lost));
+    }
+    world.act_like_aws(Duration::from_secs(60));
+    pass(&mut world, &mut room, HOUR);
+    assert_eq!(open_restore(&world, &room)["has_unchecked_events"], true);
+    for hour in 0..3 {
+        assert_ne!(
+            open_restore(&world, &room)["has_unchecked_events"],
+            true,
+            "{hour}"
+        );
+        pass(&mut world, &mut room, HOUR);
+    }
 }
 
 #[test]

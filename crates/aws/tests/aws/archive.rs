@@ -542,6 +542,24 @@ async fn what_is_still_on_its_way_is_not_passed_over() {
 }
 
 #[tokio::test]
+async fn the_archive_is_incomplete_since_its_queue_was_last_seen_empty() {
+    let world = World::new().await;
+    let since = async || world.archive.incomplete_since().await.unwrap().unwrap();
+    world.wait_in_queue().await;
+    assert_eq!(since().await, Millis(0));
+    world.leave_queue().await;
+    // A replay stores how far the archive is complete.
+    world.all().await;
+    let seen_empty = world.now().plus(MS);
+    world.clock.advance(SECOND);
+    world.wait_in_queue().await;
+    world.clock.advance(HOUR);
+    assert_eq!(since().await, seen_empty);
+    world.leave_queue().await;
+    assert_eq!(since().await, world.now().plus(MS));
+}
+
+#[tokio::test]
 async fn counts_are_believed_for_what_is_older_than_they_may_lag() {
     let world = World::settling(SECOND * 60).await;
     let now = world.now();

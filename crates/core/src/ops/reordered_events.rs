@@ -32,11 +32,6 @@ const TIME_PER_READER: Duration = Duration::from_secs(1);
 /// These keep the memo below the 400 kB of a DynamoDB item.
 const MAX_FOLLOWED: usize = 10_000;
 const MAX_FOUND: usize = 100;
-/// An archive that lags may still insert a message before one of this age.
-const ARCHIVE_LAG: Duration = Duration::from_secs(60);
-/// Such an archive is read again so long after a search has reached its end, in case it lagged more: a
-/// write that failed returns after six minutes.
-const RESTART_AFTER: Duration = Duration::from_secs(3600);
 /// Some events name no story, so its id is looked for among so many messages of their correlation id.
 const HEADS_FOR_NAME: usize = 20;
 const NAMES_AT_ONCE: usize = 16;
@@ -57,8 +52,6 @@ pub(crate) struct ReorderSearch {
     senders: BTreeMap<u64, u32>,
     found: BTreeSet<CorrelationId>,
     has_overflowed: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    restart_at: Option<Millis>,
 }
 
 const SEVERAL_SYSTEMS: u32 = 0;
@@ -126,15 +119,13 @@ impl Bus {
             from: first,
             to: last.plus(RESEND_REACH),
         };
-        let lags = self.ports.capabilities.snapshots_lag;
+        // The saved search stops at this time, so that the next reader finds a message that was stored late.
+        let incomplete_since = self.ports.archive.incomplete_since().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot tell whether the archive has all events; the next search reads them again");
+            Some(first)
+        });
         let mut scan = Scan::within(&*self.ports.clock, MESSAGES_PER_READER, TIME_PER_READER);
-        let mut search = match stored.restart_at {
-            Some(at) if at <= now => ReorderSearch {
-                found: stored.found.clone(),
-                ..ReorderSearch::default()
-            },
-            _ => stored.clone(),
-        };
+        let mut search = stored.clone();
         let mut settled = None;
         let everything = Selection::default();
         let has_ended = loop {
@@ -144,7 +135,7 @@ impl Bus {
                 .read_stored(&workspace.id, range, after.as_ref(), &everything, LIMITS)
                 .await?;
             for message in &part.messages {
-                if lags && message.head.published_at.plus(ARCHIVE_LAG) > now {
+                if incomplete_since.is_some_and(|since| message.head.published_at >= since) {
                     settled.get_or_insert_with(|| search.clone());
                 }
                 search.add(message, &restores);
@@ -158,10 +149,7 @@ impl Bus {
                 break false;
             }
         };
-        let settled = settled.as_mut().unwrap_or(&mut search);
-        if lags && has_ended && settled.through.is_some() {
-            settled.restart_at.get_or_insert(now.plus(RESTART_AFTER));
-        }
+        let settled = settled.as_ref().unwrap_or(&search);
         if *settled != stored
             && let Err(error) = memo.put(&*self.ports.memos, settled, now).await
         {

@@ -109,6 +109,12 @@ pub trait Archive: Send + Sync {
         self.read(workspace, range, after, selection, limits).await
     }
 
+    /// Messages from this time on may still appear before others that are stored. `None` if the engine
+    /// stores each message as it is published.
+    async fn incomplete_since(&self) -> Result<Option<Millis>, StoreError> {
+        Ok(None)
+    }
+
     /// All publications of a message, the oldest first: one, or two after a late retry.
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError>;
 

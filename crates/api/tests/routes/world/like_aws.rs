@@ -23,6 +23,8 @@ use super::World;
 
 /// How late CloudWatch has the age of a queue's oldest message.
 const METRIC_DELAY: Duration = Duration::from_secs(180);
+/// How long it takes to read a full part of the archive.
+const FULL_PART_TIME: Duration = Duration::from_secs(1);
 
 impl World {
     /// From now on the bus cannot look into queues, and sees messages and refusals `delay` late.
@@ -165,7 +167,16 @@ impl Archive for Blind {
         let mut part = archive.read(workspace, range, after, selection, limits).await?;
         part.messages
             .retain(|it| Some(it.head.message_id) != self.unarchived);
+        if !part.end {
+            self.clock.advance(FULL_PART_TIME);
+        }
         Ok(part)
+    }
+    async fn incomplete_since(&self) -> Result<Option<Millis>, StoreError> {
+        Ok(Some(match self.unarchived {
+            Some(_) => Millis(0),
+            None => self.clock.now().minus(self.delay),
+        }))
     }
     async fn find(&self, workspace: &WorkspaceId, id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.real.archive.find(workspace, id).await

@@ -238,6 +238,10 @@ impl Archive for DynamoArchive {
         self.stored_part(workspace, range, after, selection, limits).await
     }
 
+    async fn incomplete_since(&self) -> Result<Option<Millis>, StoreError> {
+        Ok(Some(self.watermark.peek().await?.unwrap_or(Millis(0))))
+    }
+
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.publications(workspace, message_id).await
     }

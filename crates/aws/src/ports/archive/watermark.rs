@@ -128,6 +128,16 @@ impl Watermark {
         Ok(known.until)
     }
 
+    /// The same for a function that may not write the archive. Unless the queue is empty, it is the time
+    /// that the last sweep or replay has stored.
+    pub(super) async fn peek(&self) -> Result<Option<Millis>, StoreError> {
+        let now = self.clock.now();
+        match self.queue().await?.empty {
+            true => Ok(Some(by_count(now, self.aws.config.archive_settle))),
+            false => self.kept().await,
+        }
+    }
+
     async fn queue(&self) -> Result<Queue, StoreError> {
         let counts = [
             QueueAttributeName::ApproximateNumberOfMessages,

@@ -112,6 +112,10 @@ impl Archive for Filed {
             .await
     }
 
+    async fn incomplete_since(&self) -> Result<Option<Millis>, StoreError> {
+        self.archive().await.incomplete_since().await
+    }
+
     async fn find(&self, workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError> {
         self.archive().await.find(workspace, message_id).await
     }
