@@ -14,7 +14,7 @@ use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::ledger::Written;
 use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories};
-use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::Aws;
 use crate::call::{Failed, Outcome};
@@ -97,6 +97,18 @@ impl Stories for DynamoStories {
             named(&item, Position(place))
         })
         .transpose()
+    }
+
+    async fn heads(&self, stories: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
+        let wanted = Vec::from_iter(stories.iter().map(keys::story));
+        // The items keep the order of their keys.
+        let mut found = self.aws.items(wanted.clone()).await?.into_iter().peekable();
+        let items = wanted
+            .iter()
+            .map(|key| found.next_if(|item| item.text("pk") == key.text("pk")));
+        items
+            .map(|item| item.map(|item| item.need_parsed("head")).transpose())
+            .collect()
     }
 
     async fn replace(

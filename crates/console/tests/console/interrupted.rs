@@ -28,7 +28,7 @@ fn id(message: &Value) -> &str {
 }
 
 /// For each view of the story, whether it reports an interruption.
-fn story_warnings(world: &World, room: &Room) -> [bool; 7] {
+fn story_warnings(world: &World, room: &Room) -> [bool; 8] {
     let cookie = world.sign_in(&world.admin);
     let get = |path: &str| world.manage("GET", &format!("tenants/{}/{path}", room.id), json!({}));
     [
@@ -43,6 +43,7 @@ fn story_warnings(world: &World, room: &Room) -> [bool; 7] {
             .contains("interrupted"),
         get("story-status?story_id=desk")["interrupted_snapshot"].is_string(),
         get("stories")["stories"][0]["marks"][0] == "interrupted",
+        get("stories?search=desk")["stories"][0]["marks"][0] == "interrupted",
         get("stories/desk").to_string().contains("interrupted"),
         get("stories?mark=interrupted")["stories"][0].is_object(),
     ]
@@ -78,11 +79,11 @@ fn every_view_warns_from_the_end_of_the_window_until_the_retry() {
     world.settle_all(&room, &room.consumer, None);
     let kill = kill(&world, &room);
     publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &kill);
-    assert_eq!(story_warnings(&world, &room), [false; 7]);
+    assert_eq!(story_warnings(&world, &room), [false; 8]);
     assert_eq!(message_warnings(&world, &room, &kill), [false; 3]);
 
     world.wait(30);
-    assert_eq!(story_warnings(&world, &room), [true; 7]);
+    assert_eq!(story_warnings(&world, &room), [true; 8]);
     assert_eq!(message_warnings(&world, &room, &kill), [true; 3]);
     let page = world.get(&world.sign_in(&world.admin), "story?id=desk");
     page.says("Not known: desk. The publish of the last snapshot was interrupted.");
@@ -92,7 +93,7 @@ fn every_view_warns_from_the_end_of_the_window_until_the_retry() {
     assert_eq!(message_warnings(&world, &room, &kill), [false; 3]);
     for days in [0, 8, 40] {
         world.wait(days * DAY);
-        assert_eq!(story_warnings(&world, &room), [false; 7], "{days}");
+        assert_eq!(story_warnings(&world, &room), [false; 8], "{days}");
         assert!(!refusal_of_rebuilt(&world, &room, &kill).contains("interrupted"));
     }
 }
@@ -113,13 +114,13 @@ fn the_warning_outlives_the_record_and_a_higher_number_ends_it() {
     };
     for seconds in [30, 8 * DAY] {
         world.wait(seconds);
-        assert_eq!(story_warnings(&world, &room), [true; 7]);
+        assert_eq!(story_warnings(&world, &room), [true; 8]);
         assert!(refusal_of_rebuilt(&world, &room, &interrupted).contains("was interrupted"));
         assert_eq!(refused_kills(), 1, "{seconds}");
     }
     world.wait(1);
     assert_eq!(world.publish(&room, kill(&world, &room))["accepted"], true);
-    assert_eq!(story_warnings(&world, &room)[1..], [false; 6]);
+    assert_eq!(story_warnings(&world, &room)[1..], [false; 7]);
     assert_eq!(refused_kills(), 0);
 }
 
@@ -131,7 +132,7 @@ fn a_snapshot_that_went_out_before_the_interruption_raises_no_warning() {
     let kill = kill(&world, &room);
     publish_with(FaultSwitch::PublishAnswerLost, &mut world, &room, &kill);
     world.wait(30);
-    assert_eq!(story_warnings(&world, &room), [false; 7]);
+    assert_eq!(story_warnings(&world, &room), [false; 8]);
     assert!(!refusal_of_rebuilt(&world, &room, &kill).contains("interrupted"));
 }
 

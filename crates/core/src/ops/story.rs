@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use futures::future::try_join_all;
 use serde_json::json;
 use storybus_protocol::admin::HandoverMembers;
 use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
@@ -135,9 +134,8 @@ impl Bus {
         };
         let (keys, mut heads) = (Vec::from_iter(stories.into_iter().map(key)), HashMap::new());
         for keys in keys.chunks(READS_AT_ONCE) {
-            let found = try_join_all(keys.iter().map(|key| self.ports.stories.get(key))).await?;
-            let found = keys.iter().zip(found);
-            heads.extend(found.filter_map(|(key, named)| Some((key.digest, named?.story.head))));
+            let found = keys.iter().zip(self.ports.stories.heads(keys).await?);
+            heads.extend(found.filter_map(|(key, head)| Some((key.digest, head?))));
         }
         Ok(heads)
     }

@@ -1,7 +1,8 @@
 //! Stories, as operators list and repair them.
 
 use async_trait::async_trait;
-use storybus_protocol::id::WorkspaceId;
+use futures::future::try_join_all;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::StoreError;
 use super::audit::AuditEntry;
@@ -37,6 +38,12 @@ pub trait Stories: Send + Sync {
 
     /// Gets a story, also an erased one. Sees every write of the ledger that was answered before the call.
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError>;
+
+    /// The head of each story, as [`get`](Self::get) would give it. The keys differ from each other.
+    async fn heads(&self, keys: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
+        let found = try_join_all(keys.iter().map(|key| self.get(key))).await?;
+        Ok(found.into_iter().map(|named| Some(named?.story.head)).collect())
+    }
 
     /// Replaces a story, in one write with the audit entry. `Lost` unless it has the version `read`.
     async fn replace(

@@ -31,6 +31,24 @@ impl SqliteStories {
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
         Self { inner }
     }
+
+    fn row_key(&self, key: &StoryKey) -> (i64, [u8; 16]) {
+        let workspace = self.inner.registry.number(&key.workspace).unwrap_or_default();
+        (workspace, key.digest)
+    }
+
+    /// Only a story that has just changed makes the applier commit early.
+    async fn wait_until_applied(&self, keys: Vec<(i64, [u8; 16])>) -> Result<(), StoreError> {
+        let is_unapplied = move |state: &mut State| {
+            Ok(keys
+                .iter()
+                .any(|key| state.unapplied(|batch| batch.stories.get(key)).is_some()))
+        };
+        if self.inner.writer.decide(is_unapplied).await? {
+            self.inner.writer.applied().await?;
+        }
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -66,19 +84,23 @@ impl Stories for SqliteStories {
     }
 
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError> {
-        let key = (
-            self.inner.registry.number(&key.workspace).unwrap_or_default(),
-            key.digest,
-        );
-        // Only a story that has just changed makes the applier commit early.
-        let is_unapplied =
-            move |state: &mut State| Ok(state.unapplied(|batch| batch.stories.get(&key)).is_some());
-        if self.inner.writer.decide(is_unapplied).await? {
-            self.inner.writer.applied().await?;
-        }
+        let key = self.row_key(key);
+        self.wait_until_applied(vec![key]).await?;
         let found = self.inner.history.read(move |view| {
             let sql = format!("{COLUMNS} WHERE workspace = ?1 AND digest = ?2");
             view.find(&sql, key, Found::read)?.map(Found::named).transpose()
+        });
+        found.await
+    }
+
+    async fn heads(&self, keys: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
+        let keys = Vec::from_iter(keys.iter().map(|key| self.row_key(key)));
+        self.wait_until_applied(keys.clone()).await?;
+        let found = self.inner.history.read(move |view| {
+            let sql = "SELECT head FROM story WHERE workspace = ?1 AND digest = ?2";
+            keys.iter()
+                .map(|key| view.find(sql, *key, |row| row.get(0).map(MessageId::from_bytes)))
+                .collect()
         });
         found.await
     }

@@ -22,7 +22,7 @@ use crate::ports::{Memo, StoreError};
 /// How many of a story's newest messages are read to find its writers.
 const MESSAGES_FOR_WRITERS: usize = 200;
 
-/// The last reset or dismissal of a story. It has a memo of its own, because only the sampler writes the
+/// The last reset or dismissal of a story. It has a separate memo, because only the sampler writes the
 /// refusals, and on AWS a refusal may arrive after the operator has ended it.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct EndedRefusals {

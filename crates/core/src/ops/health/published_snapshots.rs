@@ -30,12 +30,12 @@ pub(super) enum InFlightHead {
 }
 
 /// Who published a snapshot, and when the bus accepted it.
-pub(super) struct Acceptance {
+pub(super) struct SnapshotAcceptance {
     pub(super) producer: ConnectionId,
     pub(super) at: Millis,
 }
 
-impl From<Record> for Acceptance {
+impl From<Record> for SnapshotAcceptance {
     fn from(record: Record) -> Self {
         Self {
             producer: record.producer,
@@ -47,7 +47,7 @@ impl From<Record> for Acceptance {
 /// What the bus still knows of a story's last published snapshot.
 #[derive(Default)]
 pub(super) struct LastPublished {
-    pub(super) acceptance: Option<Acceptance>,
+    pub(super) acceptance: Option<SnapshotAcceptance>,
     pub(super) story_type: Option<String>,
 }
 
@@ -74,7 +74,7 @@ impl Bus {
             record.state == RecordState::Published || (is_in_flight && in_flight == InFlightHead::Trust)
         };
         if record.as_ref().is_some_and(is_trusted) {
-            return Ok(of_head(record.map(Acceptance::from)));
+            return Ok(of_head(record.map(SnapshotAcceptance::from)));
         }
         // The record has expired, or its function has ended between the publication and the mark.
         let publications = self.ports.archive.find(&key.workspace, story.head).await?;
@@ -157,10 +157,10 @@ impl Bus {
 }
 
 /// Prefers the record, whose time is that of the request, as the time of a refusal is.
-fn acceptance(record: Option<Record>, publication: &Head) -> Acceptance {
+fn acceptance(record: Option<Record>, publication: &Head) -> SnapshotAcceptance {
     match record {
         Some(record) => record.into(),
-        None => Acceptance {
+        None => SnapshotAcceptance {
             producer: publication.attributes.producer_id.clone(),
             at: publication.published_at,
         },

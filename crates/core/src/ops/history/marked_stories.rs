@@ -135,11 +135,13 @@ impl Bus {
             let (some, later) = rest.split_at(AT_ONCE.min(limit - entries.len()).min(rest.len()));
             let mut stories = Vec::new();
             for refused in some {
-                let Some(named) = refused.story.clone() else {
+                let Some(named) = &refused.story else {
                     continue;
                 };
-                let story = self.titled(workspace, search.detail, named).await?;
-                if story.contains(&words) {
+                if let Some(story) = self
+                    .titled_if_matching(workspace, search.detail, named, &words)
+                    .await?
+                {
                     stories.push(MarkedStory::unchecked(story, Some(refused.refused.clone())));
                 }
             }

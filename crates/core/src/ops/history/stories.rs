@@ -94,18 +94,15 @@ impl Bus {
                 if !continues {
                     return Ok(found);
                 }
-                for story in try_join_all(
-                    stories
-                        .iter()
-                        .map(|named| self.titled(&workspace, detail, named.clone())),
-                )
-                .await?
-                {
+                let matches = stories
+                    .iter()
+                    .map(|named| self.titled_if_matching(&workspace, detail, named, &search));
+                for (named, story) in stories.iter().zip(try_join_all(matches).await?) {
                     if found.entries.len() == limit {
                         return Ok(found);
                     }
-                    found.next = Some(story.named.position.0.clone());
-                    found.entries.extend(story.contains(&search).then_some(story));
+                    found.next = Some(named.position.0.clone());
+                    found.entries.extend(story);
                 }
                 continues = search.is_empty() || scan.continues_after(stories.len());
             }
@@ -116,8 +113,36 @@ impl Bus {
         }
     }
 
-    /// Adds the title. For a story that an earlier release has stored, it comes from the archive.
+    /// A search passes over most stories, so it checks the takedown only of those that match.
+    pub(super) async fn titled_if_matching(
+        &self,
+        workspace: &WorkspaceId,
+        detail: StoryDetail,
+        named: &NamedStory,
+        search: &Words,
+    ) -> Result<Option<TitledStory>, Refusal> {
+        let mut story = self.with_title(workspace, detail, named.clone()).await?;
+        if !story.contains(search) {
+            return Ok(None);
+        }
+        story.is_takedown_interrupted = self.is_takedown_interrupted(workspace, &story.named).await?;
+        Ok(Some(story))
+    }
+
+    /// Adds the title, and whether its takedown was interrupted.
     pub(crate) async fn titled(
+        &self,
+        workspace: &WorkspaceId,
+        detail: StoryDetail,
+        named: NamedStory,
+    ) -> Result<TitledStory, Refusal> {
+        let mut story = self.with_title(workspace, detail, named).await?;
+        story.is_takedown_interrupted = self.is_takedown_interrupted(workspace, &story.named).await?;
+        Ok(story)
+    }
+
+    /// Adds only the title. For a story that an earlier release has stored, it comes from the archive.
+    async fn with_title(
         &self,
         workspace: &WorkspaceId,
         detail: StoryDetail,
@@ -136,7 +161,7 @@ impl Bus {
             (title.headline, title.slug) = (None, None);
         }
         Ok(TitledStory {
-            is_takedown_interrupted: self.is_takedown_interrupted(workspace, &named).await?,
+            is_takedown_interrupted: false,
             named,
             title,
         })

@@ -16,6 +16,7 @@ super::behaviours![
     a_story_is_read_with_its_name,
     a_later_snapshot_changes_neither_name_nor_beginning,
     an_unknown_story_is_absent,
+    heads_come_in_the_order_of_their_keys,
     stories_come_newest_first,
     a_new_snapshot_does_not_move_a_story_in_the_list,
     pages_meet_without_gap_or_overlap,
@@ -114,6 +115,21 @@ async fn a_story_is_read_with_its_name(world: &mut World) {
         );
         assert_eq!(listed(world, &workspace, None, 1).await, [story]);
     }
+}
+
+/// Also the head that has just been recorded, and nothing for an unknown story.
+async fn heads_come_in_the_order_of_their_keys(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    snapshot(world, &workspace, "a", 1, None).await;
+    let of_b = snapshot(world, &workspace, "b", 2, None).await;
+    let first = get(world, &workspace, "a").await.unwrap();
+    world.clock.advance(WINDOW);
+    let of_a = snapshot(world, &workspace, "a", 3, Some(&first.story)).await;
+    let keys = ["b", "unknown", "a"].map(|story_id| key(&workspace, story_id));
+    assert_eq!(
+        world.stories().heads(&keys).await.unwrap(),
+        [Some(of_b.key.message_id), None, Some(of_a.key.message_id)]
+    );
 }
 
 /// The story is the newest, its name and its beginning are the first's.
