@@ -31,8 +31,7 @@ pub(super) fn print_console_address(stack: &Stack) -> Result<(), Failure> {
 /// Prints a command for each consumer that the restore has paused. Returns whether there is one.
 pub(super) async fn print_paused_consumers(stack: &Stack) -> Result<bool, Failure> {
     let paused = stack.aws.consumers_paused_by_restore().await;
-    let paused =
-        paused.context("the bus runs, but its paused consumers cannot be listed; see storybus status")?;
+    let paused = paused.context("cannot list the paused consumers, which storybus status shows too")?;
     if paused.is_empty() {
         return Ok(false);
     }

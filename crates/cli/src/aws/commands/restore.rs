@@ -121,11 +121,12 @@ async fn print_what_is_held(stack: &Stack, args: &RestoreStackArgs) -> Result<()
         say(&held::producers_advice(stack))?;
         held::print_console_address(stack)?;
     }
-    let has_paused = held::print_paused_consumers(stack).await?;
-    if args.pause_consumers && !has_paused {
-        say("no consumer is paused by this restore")?;
+    match held::print_paused_consumers(stack).await {
+        Ok(false) if args.pause_consumers => say("no consumer is paused by this restore"),
+        // The command has done all that it was asked for.
+        Err(failure) if !args.pause_consumers => say(&format!("warning: {:#}", failure.error)),
+        listed => listed.map(drop),
     }
-    Ok(())
 }
 
 async fn replace_and_resume(
