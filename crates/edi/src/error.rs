@@ -34,7 +34,8 @@ pub enum Error {
     /// The EDI tables do not exist, or this role may not use them.
     #[error(
         "the EDI tables are missing, or this user may not write them: run `storybus outbox migrate --edi` as the \
-         database's owner; `storybus outbox schema --edi` prints the SQL and the GRANTs"
+         database's owner; `storybus outbox schema --edi` prints the SQL and the GRANTs. If this outbox has \
+         used those of another one, first read docs/sender.md#separate-two-outboxes"
     )]
     NoTables,
     /// As from the outbox's own `enqueue`. After a conflict, repeat the whole transaction.
