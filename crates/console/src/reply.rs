@@ -94,7 +94,7 @@ impl Reply {
     pub(crate) fn header(mut self, name: HeaderName, value: impl Display) -> Self {
         self.0
             .headers_mut()
-            .extend(HeaderValue::try_from(value.to_string()).map(|value| (name, value)));
+            .extend(HeaderValue::from_bytes(value.to_string().as_bytes()).map(|value| (name, value)));
         self
     }
 

@@ -36,7 +36,7 @@ pub(crate) fn header_map(entity: &Entity<'_>) -> HeaderMap {
     let header = |(name, value): &(String, String)| {
         Some((
             HeaderName::try_from(name).ok()?,
-            HeaderValue::try_from(value).ok()?,
+            HeaderValue::from_bytes(value.as_bytes()).ok()?,
         ))
     };
     entity.headers.iter().filter_map(header).collect()

@@ -32,6 +32,10 @@ pub(super) fn prepared(mut event: ApiGatewayV2httpRequest) -> (ApiGatewayV2httpR
     event.headers.remove(HOST);
     event.request_context.domain_name = None;
     event.request_context.stage = None;
+    // One cookie beyond ASCII would make `lambda_http` drop them all. Only other programs set such cookies.
+    if let Some(cookies) = &mut event.cookies {
+        cookies.retain(|cookie| cookie.is_ascii());
+    }
     let body = take_body(&mut event);
     (event, body)
 }
@@ -61,5 +65,22 @@ fn take_body(event: &mut ApiGatewayV2httpRequest) -> Body {
         Body::Altered
     } else {
         Body::Complete(Bytes::from(bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lambda_http::request::LambdaRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_cookie_beyond_ascii_does_not_take_the_others_with_it() {
+        let mut event = ApiGatewayV2httpRequest::default();
+        event.raw_path = Some("/console/overview".to_owned());
+        event.cookies = Some(vec!["desk=Zürich".to_owned(), "session=1".to_owned()]);
+        let request = lambda_http::Request::from(LambdaRequest::ApiGatewayV2(prepared(event).0));
+        let cookies = request.headers().get("cookie").map(|it| it.as_bytes());
+        assert!(cookies.is_some_and(|it| it.ends_with(b"session=1")));
     }
 }

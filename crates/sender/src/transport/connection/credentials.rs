@@ -46,7 +46,8 @@ pub struct CredentialHeaders {
 
 impl CredentialHeaders {
     fn set(&mut self, name: &HeaderName, (value, secret): (String, Secret), is_secret: bool) -> Option<()> {
-        let mut value = HeaderValue::try_from(value).ok()?;
+        // As bytes, because `http` converts a text only if it is ASCII.
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
         value.set_sensitive(true);
         self.headers.insert(name, value);
         if is_secret {

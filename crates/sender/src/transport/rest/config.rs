@@ -167,7 +167,7 @@ impl RestConfig {
         let key_header = self.parsed_key_header(connection.dedupes)?;
         let mut credentials = PartnerCredentials::new(connection.oauth2);
         self.read_headers(&mut credentials, key_header.as_ref(), variable)?;
-        if HeaderValue::from_str(&self.content_type).is_err() || self.content_type.is_empty() {
+        if HeaderValue::from_bytes(self.content_type.as_bytes()).is_err() || self.content_type.is_empty() {
             return Err(RestConfigError::ContentType(self.content_type));
         }
         let options = Options {

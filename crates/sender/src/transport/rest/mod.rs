@@ -184,14 +184,14 @@ impl RestTransport {
             .http
             .request(self.method.clone(), Url::parse(&url).ok()?)
             .headers(credentials.headers.clone())
-            .header(CONTENT_TYPE, content_type)
+            .header(CONTENT_TYPE, content_type.as_bytes())
             .body(message.body.to_vec());
         if let Some(name) = &self.key_header {
             let value = match self.key_form {
                 KeyForm::Quoted => quoted(message.key)?,
                 KeyForm::Bare => message.key.to_owned(),
             };
-            request = request.header(name, HeaderValue::from_str(&value).ok()?);
+            request = request.header(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
         }
         request.build().ok()
     }

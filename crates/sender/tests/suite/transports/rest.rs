@@ -125,6 +125,34 @@ async fn everything_of_a_request_can_be_set() {
 }
 
 #[tokio::test]
+async fn headers_beyond_ascii_and_the_path_arrive_as_they_were_written() {
+    let server = Server::start(|_| answer(201, "")).await;
+    let transport = made(&format!(
+        r#"
+        url = "{}"
+        content_type = "text/plain; desk=Zürich"
+        headers = {{ X-Desk = "Zürich" }}
+        "#,
+        server.url("/orders^2")
+    ))
+    .unwrap();
+    for content_type in [None, Some("text/csv; desk=Genève")] {
+        let message = Outgoing {
+            content_type,
+            ..order()
+        };
+        assert_eq!(transport.attempt(message, AMPLE).await.outcome, Outcome::Accepted);
+        let seen = server.seen().pop().unwrap();
+        assert_eq!(seen.header("x-desk"), Some("Zürich"));
+        assert_eq!(
+            seen.header("content-type"),
+            content_type.or(Some("text/plain; desk=Zürich"))
+        );
+        assert_eq!(seen.target, "/orders^2", "see the note on url in Cargo.toml");
+    }
+}
+
+#[tokio::test]
 async fn a_status_has_its_usual_meaning() {
     use About::{Message, Moment, Sender};
     use Left::{Maybe, Nothing};
