@@ -225,6 +225,7 @@ faulty!(Archive {
         workspace: &WorkspaceId, range: TimeRange, after: Option<&Position>, selection: &Selection,
         limits: PartLimits
     ) -> Result<Part, StoreError>;
+    ArchiveRead: incomplete_since() -> Result<Option<Millis>, StoreError>;
     ArchiveFind: find(workspace: &WorkspaceId, message_id: MessageId) -> Result<Vec<Head>, StoreError>;
     ArchiveFind: publication_since(workspace: &WorkspaceId, message_id: MessageId, since: Millis, timeout: Duration)
         -> Result<Option<Archived>, StoreError>;
@@ -249,6 +250,7 @@ faulty!(Stories {
     StoryList: list(workspace: &WorkspaceId, after: Option<&Position>, limit: usize)
         -> Result<Vec<NamedStory>, StoreError>;
     StoryGet: get(key: &StoryKey) -> Result<Option<NamedStory>, StoreError>;
+    StoryGet: heads(keys: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError>;
     StoryReplace: replace(key: &StoryKey, read: Token, story: &Story, audit: Option<&AuditEntry>)
         -> Result<Written, StoreError>;
 } without_faults {
