@@ -507,13 +507,15 @@ Resources:
               - Effect: Allow
                 Action: [sns:Publish]
                 Resource: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
-              # A late retry asks the archive whether its message was published.
+              # A late retry asks the archive whether its message was published, and a late kill whether one was.
               - Effect: Allow
-                Action: [dynamodb:GetItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
               - Effect: Allow
                 Action: [dynamodb:Query]
-                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
 
   PublishFunction:
     Type: AWS::Serverless::Function

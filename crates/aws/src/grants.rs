@@ -179,6 +179,11 @@ pub const ARCHIVE_ONE: Grants = &[
     (On::ArchiveTable, &["dynamodb:GetItem"]),
     (On::ArchiveByMessage, &["dynamodb:Query"]),
 ];
+/// The publications that name one story.
+pub const ARCHIVE_OF_STORY: Grants = &[
+    (On::ArchiveTable, &["dynamodb:BatchGetItem"]),
+    (On::ArchiveByStory, &["dynamodb:Query"]),
+];
 /// Lists of publications.
 pub const ARCHIVE_LISTS: Grants = &[
     (On::ArchiveTable, &["dynamodb:Query", "dynamodb:BatchGetItem"]),

@@ -84,6 +84,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
             ("ledger", grants::LEDGER),
             ("topic", grants::TOPIC),
             ("archive, for late retries", grants::ARCHIVE_ONE),
+            ("archive, for a late copy of a kill", grants::ARCHIVE_OF_STORY),
             ("snapshots, to explain a refusal", grants::SNAPSHOT_ONE),
             ("activity", grants::ACTIVITY_NOTE),
             ("memos, for resends after a restore", grants::MEMOS),

@@ -57,21 +57,24 @@ impl StoryState {
         judgement
     }
 
-    /// Whether a snapshot is an earlier version than this one: it has a lower number and no later
-    /// time, and it is not the first to end the story, nor a kill or a spike of an archived one.
-    pub fn replaces(&self, payload: Value<'_>) -> bool {
+    /// Whether a snapshot is an earlier version than this one: it has a lower number and no later time.
+    pub fn follows(&self, payload: Value<'_>) -> bool {
         let snapshot = Snapshot(payload);
         let numbers =
             (self.sequence_number.as_deref().and_then(Number::parse)).zip(snapshot.sequence_number());
         let last_time = self.updated_at.as_deref().and_then(Timestamp::parse);
         let times = last_time.zip(snapshot.updated_at().and_then(Timestamp::parse));
+        numbers.is_some_and(|(last, number)| number < last) && times.is_some_and(|(last, time)| time <= last)
+    }
+
+    /// Whether this one [follows](Self::follows) a snapshot that is neither the first to end the story,
+    /// nor a kill or a spike of an archived one.
+    pub fn replaces(&self, payload: Value<'_>) -> bool {
         let is_new_ending = matches!(
-            (self.end, snapshot.story_type().and_then(End::of)),
+            (self.end, Snapshot(payload).story_type().and_then(End::of)),
             (None, Some(_)) | (Some(End::Archived), Some(End::Killed | End::Spiked))
         );
-        numbers.is_some_and(|(last, number)| number < last)
-            && times.is_some_and(|(last, time)| time <= last)
-            && !is_new_ending
+        self.follows(payload) && !is_new_ending
     }
 
     /// Judges a snapshot against the last accepted one, by all rules at once.

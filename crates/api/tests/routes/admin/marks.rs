@@ -290,6 +290,34 @@ fn a_late_copy_of_a_kill_does_not_mark_the_story_after_its_archiving() {
 }
 
 #[test]
+fn a_late_kill_of_an_archived_story_counts_against_its_producer_only_if_no_kill_went_out() {
+    for takedown in ["KILLED", "SPIKED"] {
+        for is_published in [true, false] {
+            let mut it = Newsroom::new(0);
+            assert!(it.send(1, 1, json!({})));
+            match is_published {
+                true => assert!(it.send(1, 1, ending(takedown))),
+                false => it.interrupt(1, ending(takedown)),
+            }
+            it.world.clock.advance(60 * SECOND);
+            assert!(it.send(1, 2, ending("ARCHIVED")));
+            assert!(!it.send(1, 1, stale(ending(takedown))));
+            assert_eq!(it.mark(), if is_published { "" } else { takedown });
+            let health = it
+                .world
+                .operate("GET", &it.room.of_tenant("producer-health"), None)
+                .json;
+            let mut producers = health["producers"].as_array().expect("a list").iter();
+            assert_eq!(
+                producers.any(|it| it["refusals"].is_object()),
+                !is_published,
+                "{health}"
+            );
+        }
+    }
+}
+
+#[test]
 fn an_interrupted_kill_has_not_ended_its_story() {
     for delay in [0, 400] {
         for number in [1, 3] {

@@ -98,7 +98,7 @@ impl Bus {
     }
 
     /// Whether an archived story was killed or spiked first, as far as its newest messages tell.
-    pub(super) async fn was_taken_down_before_archiving(&self, key: &StoryKey) -> Result<bool, StoreError> {
+    pub(crate) async fn was_taken_down_before_archiving(&self, key: &StoryKey) -> Result<bool, StoreError> {
         let archive = &self.ports.archive;
         let query = HeadQuery::Story(key.digest, None, Order::NewestFirst, None);
         let mut heads = archive.heads(&key.workspace, query, PAGE).await?;

@@ -94,7 +94,9 @@ impl Bus {
             let mut give_up = patience;
             let in_the_way = match decide(message, &reading, now, self.settings.window) {
                 Step::Duplicate => return Ok(duplicate(message, self.first_epoch(message, &reading).await)),
-                Step::Refuse(refusal) => {
+                Step::Refuse(mut refusal) => {
+                    refusal.is_outdated =
+                        refusal.is_outdated || self.is_late_takedown(message, &reading, &refusal).await;
                     return Err(self.explain_unreadable_head(message, &reading, refusal).await);
                 }
                 Step::InFlight(until) => {

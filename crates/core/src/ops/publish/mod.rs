@@ -12,6 +12,7 @@ mod commit;
 mod decide;
 mod kill;
 mod late_retry;
+mod late_takedown;
 mod offline;
 mod refused;
 mod unreadable_head;
