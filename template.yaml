@@ -507,7 +507,7 @@ Resources:
               - Effect: Allow
                 Action: [sns:Publish]
                 Resource: !Sub "arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-w*.fifo"
-              # A late retry asks the archive whether its message was published, and a late kill whether one was.
+              # A late retry asks the archive whether its message was published. So does a late copy of a kill.
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
