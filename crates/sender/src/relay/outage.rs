@@ -47,7 +47,6 @@ impl GatewayFailures {
             *self = Self::Outage {
                 noticed_at: now,
                 earlier: Duration::ZERO,
-
                 messages: std::mem::take(messages),
             };
         }
@@ -62,7 +61,6 @@ impl GatewayFailures {
         let Self::Outage {
             noticed_at,
             earlier,
-
             messages,
         } = self
         else {
