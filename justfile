@@ -3,7 +3,7 @@
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # The commit of the last release
-released := "c3d7eae7"
+released := "2cc4e77a"
 
 # What a change must pass before it is proposed
 check: (ci "formatting" "lints" "documentation" "scripts" "dependencies" "tests" "program_tests" "doc_tests")
