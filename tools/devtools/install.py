@@ -52,6 +52,18 @@ def install_group(group: str, python: str = sys.executable) -> Path:
     return home
 
 
+def install_newest(group: str, python: str, home: Path) -> Path:
+    """Like `install_group`, but without pins, and into a new folder."""
+    home.mkdir()
+    pyproject = home / "pyproject.toml"
+    pyproject.write_text(re.sub(r"==[\w.]+", "", (MANIFESTS / "pyproject.toml").read_text()))
+    _create_environment(home / "python", python, "pip")
+    _download(home / "python/bin/pip", "install", f"--group={pyproject}:{group}")
+    packages = json.loads((MANIFESTS / "package.json").read_text())["groups"][group]
+    _download("npm", "install", "--prefix", home, "--ignore-scripts", *packages)
+    return home
+
+
 def install_requirements(file: Path, venv: Path) -> Path:
     """A virtual environment for tools outside the groups, such as SAM and the emulator of AWS."""
     _install_once(
