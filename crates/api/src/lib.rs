@@ -42,6 +42,7 @@ mod health;
 mod history;
 mod jobs;
 mod members;
+mod page_size;
 mod publish;
 mod pull;
 mod push;
@@ -390,7 +391,7 @@ async fn answer(bus: Arc<Bus>, route: &'static Route, request: Request<HttpBody>
         route: Some(route.template),
         ..Outcome::default()
     };
-    let call = Call {
+    let mut call = Call {
         action: route.action,
         path,
         query: head.uri.query().unwrap_or_default().to_owned(),
@@ -399,7 +400,13 @@ async fn answer(bus: Arc<Bus>, route: &'static Route, request: Request<HttpBody>
         context,
         receives: head.extensions.remove(),
     };
-    let answered = (route.handler)(&bus, &call, &mut outcome).await;
+    let mut answered = (route.handler)(&bus, &call, &mut outcome).await;
+    // A receive is a GET too, but has no action. It hides its messages, so it must run only once.
+    let is_repeatable = route.method == Method::GET && route.action.is_some();
+    while is_repeatable && let Some(query) = page_size::shorter_query(&call.query, &answered) {
+        call.query = query;
+        answered = (route.handler)(&bus, &call, &mut outcome).await;
+    }
     respond(answered.map_err(Refused::from), outcome)
 }
 

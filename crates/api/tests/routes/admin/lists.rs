@@ -4,6 +4,9 @@ use serde_json::{Value, json};
 
 use crate::world::{World, ask, note, snapshot};
 
+/// The most bytes that a function may answer. A large body travels as base64.
+const LAMBDA_ANSWER: usize = 6 * 1024 * 1024;
+
 fn ids(page: &Value, list: &str, id: &str) -> Vec<String> {
     let entries = page[list].as_array().expect("a list");
     entries
@@ -71,9 +74,9 @@ fn read_page_by_page() {
 fn paged(world: &World, path: &str, name: &str, cursor: &str) -> (usize, usize) {
     let (mut pages, mut entries, mut from) = (0, 0, String::new());
     loop {
-        let answer = world.operate("GET", &format!("{path}?limit=1000{from}"), None);
+        let answer = world.operate("GET", &format!("{path}?limit=1000&max=100{from}"), None);
         assert!(
-            answer.is_ok().body.len() < 9 * 1024 * 1024,
+            answer.is_ok().body.len().div_ceil(3) * 4 < LAMBDA_ANSWER,
             "{name}: too large a page"
         );
         pages += 1;
@@ -117,4 +120,41 @@ fn pages_of_large_entries_end_early() {
     assert!(pages >= 2, "{pages} pages");
     let (_, entries) = paged(&world, "/v1/admin/audit", "entries", "before");
     assert!(entries >= 90, "{entries}");
+}
+
+#[test]
+#[ignore = "long: just test-long"]
+fn pages_of_large_consumers_and_of_their_audit_fit_lambda() {
+    let world = World::new();
+    let consumers = format!("/v1/admin/tenants/{}/consumers", world.tenant());
+    let (_, before) = paged(&world, "/v1/admin/audit", "entries", "before");
+    let skill =
+        json!({"skill_id": "legal", "instance_label": "courts", "values": {"words": "x".repeat(32_000)}});
+    for n in 0..160 {
+        let members = json!({"name": format!("desk {n}"), "registrations": [skill]});
+        assert_eq!(world.operate("POST", &consumers, Some(members)).status, 201);
+        if n == 99 {
+            assert_eq!(paged(&world, &consumers, "consumers", "after"), (1, 100));
+        }
+    }
+    assert_eq!(paged(&world, &consumers, "consumers", "after"), (2, 160));
+    let (_, entries) = paged(&world, "/v1/admin/audit", "entries", "before");
+    assert_eq!(entries, before + 160);
+}
+
+#[test]
+#[ignore = "long: just test-long"]
+fn pages_of_messages_with_long_topics_fit_lambda() {
+    let world = World::new();
+    let room = world.room();
+    for n in 1..=50 {
+        let mut message = note(n);
+        message["topic"] = json!(format!("som.{}", "x".repeat(100_000)));
+        world.accept(&room, &message);
+        world.reject_all(&room, "no template");
+    }
+    let (_, letters) = paged(&world, &room.operated("dead-letters"), "messages", "after");
+    assert_eq!(letters, 50);
+    let (_, entries) = paged(&world, &room.of_tenant("activity"), "activity", "before");
+    assert_eq!(entries, 50);
 }

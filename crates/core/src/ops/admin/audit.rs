@@ -16,7 +16,7 @@ use crate::ops::search::Words;
 use crate::ports::audit::{AuditCursor, AuditEntry};
 
 /// What the details of a page weigh together, at most, and some more: it ends behind the entries that were read then.
-const PAGE_BYTES: usize = 4 * 1024 * 1024;
+const PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// How many entries are read at a time: the heaviest has some 400 kB.
 const CHUNK: usize = 25;
 
