@@ -7,6 +7,7 @@ import contextlib
 import inspect
 import itertools
 import re
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
@@ -20,6 +21,11 @@ _NO_TRANSACTION = (0, 4)
 _IS_ASYNC = (
     "the connection or the handler is async: use enqueue_async or AsyncInbox, or AsyncStoryOutbox"
 )
+_CANNOT_COMMIT = (
+    "{} cannot commit or roll back a connection of SQLite that has autocommit=True: remove that"
+    " option"
+)
+_STILL_OPEN = "the transaction is still open after its end, so its work is not committed: {}"
 
 
 class DatabaseAdapter(ABC):
@@ -135,16 +141,32 @@ class _Adapted(Database):
     async def is_open(self) -> bool:
         return bool(await self._done(self.connection.in_transaction()))
 
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        async with super().transaction():
+            yield
+        if await self.is_open():
+            raise TransactionError(_STILL_OPEN.format("let the adapter's `transaction` commit"))
+
 
 class _Sqlite(Database):
     """sqlite3 and aiosqlite."""
 
     is_sqlite = True
 
-    @property
-    def _autocommit(self) -> object:
-        """From Python 3.12. With False a transaction is always open."""
-        return getattr(self.connection, "autocommit", None)
+    async def autocommit(self) -> bool | None:
+        """The mode of Python 3.12, or None if `isolation_level` decides.
+
+        With False a transaction is always open. With True, `commit` and `rollback` do nothing.
+        """
+        connection = self.connection
+        mode = getattr(connection, "autocommit", None)
+        if mode is None and sys.version_info >= (3, 12):
+            # aiosqlite does not pass it on, and only its thread may read it.
+            with contextlib.suppress(AttributeError):
+                read = connection._execute(getattr, connection._conn, "autocommit")
+                mode = _await_in_greenlet(read) if self.runtime.is_blocking else await read
+        return mode if isinstance(mode, bool) else None
 
     async def query(self, sql: str, *values: object) -> Any:
         cursor = await self._done(self.connection.cursor())
@@ -155,11 +177,12 @@ class _Sqlite(Database):
         return bool(self.connection.in_transaction)
 
     async def has_work(self) -> bool:
-        return self._autocommit is not False and await self.is_open()
+        return await self.is_open() and await self.autocommit() is not False
 
     async def is_transactional(self) -> bool:
-        commits = self.connection.isolation_level is None or self._autocommit is True
-        return await self.is_open() or not commits
+        if await self.is_open():
+            return True
+        return self.connection.isolation_level is not None and await self.autocommit() is None
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -176,9 +199,13 @@ class _Sqlite(Database):
         await self._end("rollback")
 
     async def _end(self, verb: str) -> None:
-        if self._autocommit is not True:
-            await self._done(getattr(self.connection, verb)())
-        elif await self.is_open():
+        mode = await self.autocommit()
+        if mode is False and not await self.is_open():
+            # SQLite has rolled back by itself. Without a transaction, the method would fail.
+            await self.query("BEGIN")
+        await self._done(getattr(self.connection, verb)())
+        # The state decides, because a wrapper can hide that the mode is True.
+        if mode is not False and await self.is_open():
             await self.query(verb)
 
 
@@ -270,18 +297,34 @@ class _SqlAlchemy(Database):
 
     async def is_transactional(self) -> bool:
         """With the isolation level AUTOCOMMIT, SQLAlchemy's transactions do nothing."""
+        if self.is_sqlite:
+            return await (await self._sqlite_driver()).is_transactional()
+        return not (await self._sync_connection()).connection.dbapi_connection.autocommit
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        async with self._entered(self.connection.begin()):
+            driver = await self._sqlite_driver() if self.is_sqlite else None
+            relies_on_listener = driver is not None and await driver.autocommit()
+            yield
+        if driver and relies_on_listener and await _is_left_open(driver):
+            raise TransactionError(_STILL_OPEN.format(_CANNOT_COMMIT.format("SQLAlchemy")))
+
+    async def _sync_connection(self) -> Any:
         connection = self.connection
         if self._is_session:
             connection = await self._done(connection.connection())
-        pooled = getattr(connection, "sync_connection", connection).connection
-        if not self.is_sqlite:
-            return not pooled.dbapi_connection.autocommit
-        # A listener of the program may send BEGIN before the first statement.
-        await self.query("SELECT 1")
-        return await _Sqlite(self.runtime, pooled.driver_connection).is_transactional()
+        return getattr(connection, "sync_connection", connection)
 
-    def transaction(self) -> AbstractAsyncContextManager[None]:
-        return self._entered(self.connection.begin())
+    async def _sqlite_driver(self) -> _Sqlite:
+        """Raises TransactionError if it has a transaction that SQLAlchemy cannot end."""
+        connection = await self._sync_connection()
+        # Listeners of the program may send BEGIN before the first statement, and COMMIT.
+        await self.query("SELECT 1")
+        driver = _Sqlite(self.runtime, connection.connection.driver_connection)
+        if await driver.is_open() and await driver.autocommit() and not connection.dispatch.commit:
+            raise TransactionError(_CANNOT_COMMIT.format("SQLAlchemy"))
+        return driver
 
     async def rollback(self) -> None:
         await self._done(self.connection.rollback())
@@ -294,6 +337,8 @@ class _Django(Database):
         # `django.db.connection` stands for another connection in each thread.
         super().__init__(runtime, connections[connection.alias])
         self.is_sqlite = _is_sqlite(connection.vendor)
+        if self.is_sqlite and connection.settings_dict["OPTIONS"].get("autocommit") is True:
+            raise TransactionError(_CANNOT_COMMIT.format("Django"))
 
     async def query(self, sql: str, *values: object) -> Any:
         return await self._fetch(self.connection.cursor(), sql.replace("?", "%s"), values)
@@ -396,6 +441,23 @@ def _recognise(runtime: Runtime, connection: Any) -> Database | None:
         connection = connection()
     driver = next((it for name, it in _DRIVERS.items() if hasattr(connection, name)), None)
     return driver(runtime, connection) if driver else None
+
+
+def _await_in_greenlet(result: Any) -> Any:
+    """A blocking call can use aiosqlite only inside SQLAlchemy's `run_sync`."""
+    if concurrency := sys.modules.get("sqlalchemy.util.concurrency"):
+        with contextlib.suppress(sys.modules["sqlalchemy.exc"].MissingGreenlet):
+            return concurrency.await_only(result)
+    result.close()
+    raise TypeError(_IS_ASYNC)
+
+
+async def _is_left_open(driver: _Sqlite) -> bool:
+    try:
+        return await driver.is_open()
+    except Exception:
+        # A session has returned the connection, and its pool has closed it.
+        return False
 
 
 def _pool_method(source: object) -> str:

@@ -43,8 +43,10 @@ async def joined_or_committed(
 ) -> AsyncIterator[Database]:
     """Leaves no transaction open: the program's next one would be only a savepoint in it."""
     async with connected(runtime, source) as database, exclusive(database):
-        # sqlite3 can be in a transaction at all times. Then only the setup may commit it.
-        if await database.has_work() or (not is_setup and await database.is_open()):
+        # sqlite3 can be in a transaction at all times. Then only the setup may commit it, unless
+        # this call has opened the connection, and will close it.
+        may_commit = is_setup or database.connection is not source
+        if await database.has_work() or (not may_commit and await database.is_open()):
             yield database
         else:
             async with database.transaction():
