@@ -2,7 +2,7 @@
 
 import { msLeft } from "./deadline.js";
 import { ConfigError, RefusedError } from "./errors.js";
-import { fetchFor } from "./network.js";
+import { caFileOf, fetchFor } from "./network.js";
 import { failure, Retries, Temporary } from "./retry.js";
 import type { ClientOptions, Kind, Logger } from "./settings.js";
 import { type Members, membersOf, reasonOf } from "./text.js";
@@ -93,9 +93,11 @@ export class Endpoint {
     const [url, reason] = [this.url, reasonOf(cause) || code];
     // At the first contact this is a missing setting. Later it may be a faulty renewal.
     if (UNTRUSTED.test(code) && !this.isConfirmed) {
-      return new ConfigError(
-        `the certificate of ${url} is not trusted: name its authority in STORYBUS_CA_FILE (${reason})`,
-      );
+      const file = caFileOf(this.#options);
+      const advice = file
+        ? `check its names and dates, and that ${file} has its authority`
+        : "name its authority in STORYBUS_CA_FILE";
+      return new ConfigError(`the certificate of ${url} is not trusted: ${advice} (${reason})`);
     }
     return new Temporary(`${url} cannot be reached: ${reason}`);
   }

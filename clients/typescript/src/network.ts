@@ -14,7 +14,7 @@ export function fetchFor(url: string, options: ClientOptions): typeof fetch {
   const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
   const proxy = isTls ? env.https_proxy || env.HTTPS_PROXY : env.http_proxy || env.HTTP_PROXY;
   const isProxied = Boolean(proxy) && !isLoopback;
-  const caFile = isTls ? (options.caFile ?? variable("CA_FILE")) : undefined;
+  const caFile = isTls ? caFileOf(options) : undefined;
   if (!caFile && !isProxied) return (input, init) => fetch(input, init);
 
   const tls = caFile ? { ca: authorities(caFile) } : {};
@@ -51,4 +51,8 @@ function authorities(file: string): string[] {
     throw new ConfigError(`cannot read certificates from ${file}: it has none in PEM`);
   }
   return [...rootCertificates, pem];
+}
+
+export function caFileOf(options: ClientOptions): ClientOptions["caFile"] {
+  return options.caFile ?? variable("CA_FILE");
 }

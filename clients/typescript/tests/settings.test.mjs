@@ -90,6 +90,9 @@ test("a private authority is trusted only when it is named, also in a bundle", a
     while (!existsSync("storybus-data/credentials.json")) await wait(0.01);
     const error = await failure(validate());
     assert(error instanceof ConfigError && /STORYBUS_CA_FILE/.test(error), error);
+    execSync(`${openssl} ${names} -keyout other.key -out other.pem`, { stdio: "pipe" });
+    env.STORYBUS_CA_FILE = "other.pem";
+    await assert.rejects(validate(), /that other.pem has its authority/);
     env.STORYBUS_CA_FILE = "cert.pem";
     await validate();
 

@@ -2,6 +2,7 @@
 
 import ipaddress
 import math
+import os
 import ssl
 import sys
 from dataclasses import dataclass
@@ -87,9 +88,11 @@ class Endpoint:
         except (httpx.RequestError, OSError) as error:
             # At the first contact this is a missing setting. Later it may be a faulty renewal.
             if "CERTIFICATE_VERIFY_FAILED" in str(error) and not self._is_confirmed:
+                advice = "name its authority in STORYBUS_CA_FILE"
+                if ca_file := _ca_file(self._options):
+                    advice = f"check its names and dates, and that {ca_file} has its authority"
                 raise ConfigError(
-                    f"the certificate of {url} is not trusted: name its authority in"
-                    f" STORYBUS_CA_FILE ({error})"
+                    f"the certificate of {url} is not trusted: {advice} ({error})"
                 ) from None
             reason = str(error).rstrip(".") or "the connection was cut"
             raise Temporary(f"{url} cannot be reached: {reason}") from None
@@ -113,11 +116,16 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
+def _ca_file(options: _settings.RequestOptions) -> str | os.PathLike[str] | None:
+    return options.get("ca_file") or _settings.variable("CA_FILE")
+
+
 def _tls(options: _settings.RequestOptions) -> ssl.SSLContext:
     context = httpx.create_ssl_context()
     context.load_default_certs()
-    ca_file = options.get("ca_file") or _settings.variable("CA_FILE")
-    if ca_file:
+    if ca_file := _ca_file(options):
+        # From Python 3.13, this flag demands extensions that a plain `openssl req -x509` omits.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
             context.load_verify_locations(ca_file)
         except OSError as error:
