@@ -433,7 +433,7 @@ def function_of_mapping(path: str, body: bytes, region: str, account: str) -> st
 def resource(service: str, method: str, path: str, headers: dict[str, str], body: bytes, query: dict[str, list[str]], *place: str) -> str:
     if service == "lambda" and "/event-source-mappings" in path:
         _mapped_function.set(function_of_mapping(path, body, *place))
-    tagged = service in TAGGED and parameter(body, query, TAGGED[service])
+    tagged = service in TAGGED and "/operation/" not in path and parameter(body, query, TAGGED[service])
     # Nor does it read the subscription of a call that changes one.
     subscription = service == "sns" and parameter(body, query, "SubscriptionArn")
     return tagged or subscription or resource_any(service, method, path, headers, body, query, *place)

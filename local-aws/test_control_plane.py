@@ -5,12 +5,16 @@
 
 import asyncio
 import json
+import os
+import queue
+import threading
+import types
 import unittest
 from unittest import mock
 
 import cbor2
 import control_plane
-from control_plane import queues, rates
+from control_plane import function_logs, queues, rates
 from control_plane.patching import Json, service
 
 PROTOCOLS = {"cloudwatch": ["json", "cbor", "query"], "sns": ["query"], "sqs": ["json", "query"]}
@@ -115,6 +119,30 @@ class Limits(unittest.TestCase):
             values = {"a": "1", "b": other}.items()
             attributes = {k: {"DataType": "String", "StringValue": v} for k, v in values}
             self.assertIs(service("sns")._matches_filter_policy(subscription, attributes), passes)
+
+
+class FunctionLogs(unittest.TestCase):
+    def test_a_call_has_the_lines_that_are_still_in_its_pipe(self) -> None:
+        reading, writing = os.pipe()
+        lines: queue.Queue[str] = queue.Queue()
+        with open(reading, "rb") as pipe, open(writing, "wb", buffering=0) as function:
+            output = function_logs.Output(pipe, lines)
+            worker = types.SimpleNamespace(storybus_output=output, _drain_stderr=lines.qsize)
+            function.write(b"refused\n" * 601 + b"unfini")
+            self.assertEqual(function_logs.lines_of_call(worker), 601)
+
+    def test_a_subscriber_that_fails_is_retried_twice(self) -> None:
+        logs, functions = service("cloudwatch_logs"), service("lambda_svc")
+        arn = "arn:aws:lambda:us-east-1:000000000000:function:activity"
+        logs._log_groups["g"] = {"subscriptionFilters": {"f": {"destinationArn": arn}}}
+        functions._functions["activity"] = {"config": {"FunctionArn": arn}}
+        calls = threading.Semaphore(0)
+        failing = mock.Mock(side_effect=lambda *_: calls.release() or {"error": True})
+        self.enterContext(mock.patch.object(functions, "_execute_function", failing))
+        self.enterContext(mock.patch.object(functions, "_LAMBDA_ASYNC_RETRY_BASE_SECONDS", 0))
+        logs._fanout_to_subscription_filters("g", "s", [{"message": "refused"}])
+        for _ in range(3):
+            self.assertTrue(calls.acquire(timeout=30))
 
 
 if __name__ == "__main__":

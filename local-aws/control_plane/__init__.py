@@ -7,9 +7,11 @@ CloudFormation. Eventual consistency is not emulated: lists and filters change a
 from . import (
     architecture,
     backups,
+    cbor_permissions,
     clock,
     delivery,
     dynoxide,
+    function_logs,
     gateway,
     holds,
     metrics,
@@ -34,6 +36,8 @@ def install() -> None:
     dynoxide.install()
     delivery.install()
     validation.install()
+    cbor_permissions.install()
+    function_logs.install()
     metrics.install()
     gateway.install()
     new_account.install()

@@ -1,7 +1,8 @@
-"""Holds back a call of DynamoDB, so that a drill can interrupt a command at a known step.
+"""Holds back a call of DynamoDB or SNS, so that a drill can interrupt a command at a known step.
 
 A PUT of Lambda's `/2016-08-19/account-settings/hold`, which AWS does not have, names an action and
-a table. An empty object ends the hold. A call that was held has no effect.
+a table, or the `MessageId` of a publish. An empty object ends the hold. A call that was held has no
+effect.
 """
 
 import asyncio
@@ -35,6 +36,17 @@ async def call_dynamodb(
     return await inner(method, path, headers, body, query)
 
 
+async def call_sns(
+    inner: Function, method: str, path: str, headers: Json, body: bytes, query: Json
+) -> Any:
+    if "MessageId" in hold and hold["MessageId"].encode() in body:
+        while hold:
+            await asyncio.sleep(0.1)
+        return 500, {}, b""
+    return await inner(method, path, headers, body, query)
+
+
 def install() -> None:
     wrap(service("lambda_svc"), "handle_request", call_lambda)
     wrap(dynamodb, "handle_request", call_dynamodb)
+    wrap(service("sns"), "handle_request", call_sns)

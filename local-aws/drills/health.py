@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from .bus import Client, Workspace, unique_name
-from .checks import check, wait_for
+from .checks import Failure, check, wait_for
 from .push import Endpoint
 from .stack import Json, Stack, local
 
@@ -183,7 +183,10 @@ def refused_kill(stack: Stack) -> None:
         old = [f"old-{part}-{number}" for number in range(100)]
         refused |= publish(importer, old, story_type="ARCHIVED", desk="sport")
     check(refused == {400}, f"the wrong snapshots were answered {refused}")
-    wait_for("the count of all refusals", lambda: counted() == 601)
+    try:
+        wait_for("a count of 601 refusals", lambda: counted() == 601)
+    except Failure as failure:
+        raise Failure(f"{failure}, and it is {counted()}") from None
     named = [row["story_id"] for row in status(stack, workspace)["stories"]]
     check(named == [story], f"status names {named}")
     wait_for("one more kill in the alarm's metric", lambda: alarmed() == others + 1)
