@@ -17,6 +17,9 @@ interface DrizzleDatabase<T> {
   transaction(work: (transaction: T) => Promise<void>): Promise<unknown>;
 }
 
+// Saves with one adapter take turns before their first query. pg deprecates concurrent queries.
+const drizzleAdapters = new WeakMap<object, DatabaseAdapter>();
+
 export function fromKnex(knex: KnexDatabase): DatabaseAdapter<KnexDatabase> {
   const { dialect } = knex.client;
   return {
@@ -38,7 +41,9 @@ export function fromDrizzle<T>(
   if (!("selectDistinctOn" in database)) {
     throw new TypeError("fromDrizzle is for PostgreSQL. With better-sqlite3, give db.$client");
   }
-  return {
+  const known = drizzleAdapters.get(database);
+  if (known) return known as DatabaseAdapter<T>;
+  const adapter: DatabaseAdapter<T> = {
     dialect: "postgresql",
     inTransaction: "rollback" in database,
     query: async (text, values) => {
@@ -49,6 +54,8 @@ export function fromDrizzle<T>(
     transaction: (work) =>
       database.transaction((inner) => work(fromDrizzle(inner as DrizzleDatabase<T>, sql), inner)),
   };
+  drizzleAdapters.set(database, adapter);
+  return adapter;
 }
 
 /** pg has them in a member. */

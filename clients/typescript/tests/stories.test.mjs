@@ -147,6 +147,7 @@ for (const isSqlite of [true, false]) {
     const { db, query } = await open(t, isSqlite);
     const stories = new StoryOutbox(system);
     await stories.createTable(db);
+    let previous = Promise.resolve();
     const run = async (sql, values) => {
       if (isSqlite) {
         const statement = db.prepare(sql);
@@ -154,7 +155,9 @@ for (const isSqlite of [true, false]) {
       }
       let n = 0;
       const numbered = sql.replaceAll("?", () => `$${++n}`);
-      return (await db.query(numbered, values)).rows;
+      // pg leaves it to a framework to queue the queries of one connection.
+      previous = previous.then(() => db.query(numbered, values));
+      return (await previous).rows;
     };
     const adapter = () => ({
       dialect,
