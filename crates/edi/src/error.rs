@@ -35,7 +35,7 @@ pub enum Error {
     #[error(
         "the EDI tables are missing, or this user may not write them: run `storybus outbox migrate --edi` as the \
          database's owner; `storybus outbox schema --edi` prints the SQL and the GRANTs. If this outbox has \
-         used those of another one, first read docs/sender.md#separate-two-outboxes"
+         used those of another one, first read CHANGELOG.md#separate-two-outboxes"
     )]
     NoTables,
     /// As from the outbox's own `enqueue`. After a conflict, repeat the whole transaction.

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use storybus_sender::outbox::extension::Session;
 use storybus_sender::outbox::{Conn, Entry};
 
 use crate::decision::Disposition;
@@ -10,6 +9,7 @@ use crate::error::Error;
 use crate::names;
 use crate::partner::Partner;
 use crate::store::Store;
+use crate::store::own_tables::open_own_tables;
 use crate::store::requests::Request;
 
 /// Why the next attempt has a new `Message-ID` or `eb:MessageId`.
@@ -96,7 +96,7 @@ impl Store {
         entries: &[Entry],
         partner: Option<&Partner>,
     ) -> Result<Vec<Option<ResendId>>, Error> {
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let mut ids = Vec::with_capacity(entries.len());
         for entry in entries {
             let conn = &mut session.conn();

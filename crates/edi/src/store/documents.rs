@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use storybus_sender::outbox::extension::{Arg, Row, Session};
+use storybus_sender::outbox::extension::{Arg, Row};
 use storybus_sender::outbox::{ArrivalEvidence, ArrivalStatus, Conn, Entry};
 
 use super::Store;
@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::interchange::document::{DocumentIndex, DocumentStatus};
 use crate::interchange::{Acknowledgment, Interchange, Reference, Status};
 use crate::protocol::MDN;
+use crate::store::own_tables::open_own_tables;
 
 /// The results of an operator's statements. Their content has the positions of the documents.
 pub(super) const RELEASED: &str = "released";
@@ -219,7 +220,7 @@ impl Store {
     /// What the partner has of a message and of each document in it.
     pub async fn arrival(&self, entry: &Entry) -> Result<ArrivalReport, Error> {
         let (id, findings) = (entry.id, entry.findings());
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let sent = Interchange::parse(&payload(&mut session.conn(), id).await?).ok();
         let report = report(&mut session.conn(), id, findings, sent.as_ref()).await;
         session.close().await;

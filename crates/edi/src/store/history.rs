@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use storybus_protocol::time::Millis;
-use storybus_sender::outbox::extension::{Arg, Session};
+use storybus_sender::outbox::extension::Arg;
 
 use super::Store;
 use super::requests::{HEAD, OPERATOR, REQUEST, Request, SIGNED};
 use crate::error::Error;
 use crate::protocol::{MDN, SIGNAL};
+use crate::store::own_tables::open_own_tables;
 
 /// How long a missing acknowledgment is reported. Some never come, and an alarm must end.
 const ACK_REPORTED: Duration = Duration::from_hours(7 * 24);
@@ -86,7 +87,7 @@ impl Store {
              WHERE message_id = $1 AND kind NOT IN ('signed', 'release')
              ORDER BY recorded_at, revision, kind <> 'request', kind"
         );
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let latest = Request::latest(&mut session.conn(), id).await?;
         let needs_new_id = match &latest {
             Some(it) => it.progress.is_spent || it.has_error_receipt(&mut session.conn()).await?,
@@ -147,7 +148,7 @@ impl Store {
             Arg::Text(kind),
             Arg::Text(fingerprint),
         ];
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let row = session.conn().row(select, &args).await?;
         session.close().await;
         row.map(|row| Ok((row.bytes(0)?, row.text(1)?))).transpose()
@@ -166,7 +167,7 @@ impl Store {
                  FROM edi_requests CROSS JOIN sender_log WHERE id = message_id AND ack_due_at > $2
              ) AS waiting GROUP BY target, kind ORDER BY target, kind DESC"
         );
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let rows = session
             .conn()
             .rows(select, &[Arg::Int(now.0), Arg::Int(now.minus(ACK_REPORTED).0)])

@@ -15,6 +15,7 @@ pub(crate) mod doubts;
 pub(crate) mod history;
 pub(crate) mod numbers;
 pub(crate) mod originals;
+pub(crate) mod own_tables;
 pub(crate) mod references;
 pub(crate) mod rejections;
 pub(crate) mod release;
@@ -26,6 +27,7 @@ use storybus_sender::Outbox;
 use storybus_sender::outbox::extension::Session;
 
 use crate::error::Error;
+use own_tables::open_own_tables;
 use writer::Writer;
 
 /// The SQL that creates the sender's EDI tables, on SQLite and on PostgreSQL.
@@ -85,15 +87,10 @@ impl Store {
 
     /// Checks that the tables of a relay exist, can be read, and belong to this outbox.
     pub async fn probe(&self) -> Result<(), Error> {
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let nothing = sql!("SELECT 1 FROM edi_requests, edi_evidence, edi_references WHERE 1 = 0");
         let probed = session.conn().rows(nothing, &[]).await.map(drop);
-        let is_foreign = session.is_of_another_outbox("edi_requests").await;
         session.close().await;
-        probed?;
-        match is_foreign? {
-            true => Err(Error::NoTables),
-            false => Ok(()),
-        }
+        Ok(probed?)
     }
 }

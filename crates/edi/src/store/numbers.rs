@@ -11,6 +11,7 @@ use super::references::{keep_if_ok, savepoint, spellings};
 use crate::error::Error;
 use crate::interchange::Interchange;
 use crate::rule;
+use crate::store::own_tables::require_own_tables;
 
 /// `ISA13` has nine digits.
 const LAST: i64 = 999_999_999;
@@ -26,6 +27,7 @@ pub async fn next_number<'c>(
     at_least: u32,
 ) -> Result<u32, Error> {
     let conn = &mut transaction.into().in_transaction();
+    require_own_tables(conn).await?;
     let is_used = sql!(
         "SELECT 1 FROM {rows} CROSS JOIN edi_references WHERE reference = value ->> 'reference'
             AND name IN ('UNB.0020', 'ISA13', 'GS06') AND target = $2 LIMIT 1"

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use storybus_sender::outbox::extension::{Arg, Session};
+use storybus_sender::outbox::extension::Arg;
 use storybus_sender::outbox::{Conn, Entry, State};
 use storybus_sender::{Key, Target};
 
@@ -11,6 +11,7 @@ use super::Store;
 use crate::crypto::offload;
 use crate::error::Error;
 use crate::interchange::{Interchange, Reference};
+use crate::store::own_tables::open_own_tables;
 
 /// The references by which a correction with a number of its own names its original.
 const ORIGINAL_REFERENCES: [&str; 5] = ["RFF.ACW", "RFF.IV", "RFF.OI", "REF.IV", "REF.OI"];
@@ -165,7 +166,7 @@ impl Store {
         target: &str,
         id: i64,
     ) -> Result<Option<String>, Error> {
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let found = corrected.find_unfinished(&mut session.conn(), target, id).await;
         session.close().await;
         found

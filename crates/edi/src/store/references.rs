@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use storybus_sender::outbox::extension::{Arg, Session};
+use storybus_sender::outbox::extension::Arg;
 use storybus_sender::outbox::{Conn, Enqueued};
 use storybus_sender::{Message, Target};
 
@@ -15,6 +15,7 @@ use crate::interchange::document::without_zeros;
 use crate::interchange::element::is_document_number;
 use crate::interchange::{CORRECTION, Interchange, Reference, is_change};
 use crate::rule;
+use crate::store::own_tables::{open_own_tables, require_own_tables};
 
 /// How many of the latest corrections of a document are read again to recognise a rebuilt one.
 const CORRECTIONS_COMPARED: usize = 8;
@@ -226,12 +227,21 @@ pub async fn enqueue<'c>(
     checks: &Checks,
     message: &Message,
 ) -> Result<Enqueued, Error> {
+    let mut conn = transaction.into().in_transaction();
+    require_own_tables(&mut conn).await?;
+    reserve_and_enqueue(conn, checks, message).await
+}
+
+async fn reserve_and_enqueue(
+    mut conn: Conn<'_>,
+    checks: &Checks,
+    message: &Message,
+) -> Result<Enqueued, Error> {
     message
         .check()
         .map_err(|invalid| Error::Enqueue(invalid.into()))?;
     let (target, key) = (&message.target, message.key.as_str());
     let (interchange, _) = checks.verify(target, Some(key), &message.body)?;
-    let mut conn = transaction.into().in_transaction();
     savepoint(&mut conn).await?;
     let mut result = storybus_sender::enqueue(conn.reborrow(), message)
         .await
@@ -317,12 +327,12 @@ impl Store {
         messages: &[Message],
     ) -> Result<Vec<Enqueued>, (usize, Error)> {
         let failed = |error| (0, Error::from(error));
-        let mut session = Session::open(&self.outbox).await.map_err(failed)?;
+        let mut session = open_own_tables(&self.outbox).await.map_err(|error| (0, error))?;
         session.begin().await.map_err(failed)?;
         let mut enqueued = Vec::with_capacity(messages.len());
         for (index, message) in messages.iter().enumerate() {
             enqueued.push(
-                enqueue(session.transaction(), checks, message)
+                reserve_and_enqueue(session.transaction(), checks, message)
                     .await
                     .map_err(|error| (index, error))?,
             );

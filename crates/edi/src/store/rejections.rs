@@ -2,11 +2,12 @@
 
 use storybus_protocol::time::Millis;
 use storybus_sender::outbox::Conn;
-use storybus_sender::outbox::extension::{Arg, Session};
+use storybus_sender::outbox::extension::Arg;
 use storybus_sender::{Key, Target};
 
 use super::Store;
 use crate::error::Error;
+use crate::store::own_tables::open_own_tables;
 
 /// A message that a CONTRL, APERAK, 824, 997, 999 or TA1 has rejected, whole or in part.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl Store {
                     AND r.recorded_at >= e.recorded_at)
              GROUP BY id, target, key"
         );
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let rows = session.conn().rows(select, &[]).await;
         session.close().await;
         let mut all = Vec::new();

@@ -15,11 +15,12 @@
 use storybus_protocol::time::Millis;
 use storybus_sender::Target;
 use storybus_sender::outbox::Conn;
-use storybus_sender::outbox::extension::{Arg, Session};
+use storybus_sender::outbox::extension::Arg;
 
 use super::Store;
 use crate::error::Error;
 use crate::interchange::Interchange;
+use crate::store::own_tables::open_own_tables;
 
 const UNMATCHED: &str = "unmatched rejection";
 /// The column has an index, whose entries PostgreSQL limits to 2,704 bytes.
@@ -88,7 +89,7 @@ impl Store {
             "SELECT target, series, message_key, message_id FROM edi_references
             WHERE reference = $1 AND message_id < 0 AND released = 0 ORDER BY message_id DESC, message_key"
         );
-        let mut session = Session::open(&self.outbox).await?;
+        let mut session = open_own_tables(&self.outbox).await?;
         let rows = session.conn().rows(select, &[Arg::Text(UNMATCHED)]).await;
         session.close().await;
         let mut all = Vec::new();

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::error::Error;
+use crate::store::own_tables::open_own_tables;
 
 /// The most turns of a transaction. Relays and, on SQLite, applications wait while it lasts.
 const MAX_TURNS: usize = 32;
@@ -87,7 +88,7 @@ async fn serve(database: Outbox, mut waiters: mpsc::UnboundedReceiver<Waiter>) {
 async fn begin(database: &Outbox, kept: Option<Session>) -> Result<(Session, i64), Error> {
     let mut session = match kept {
         Some(session) => session,
-        None => Session::open(database).await?,
+        None => open_own_tables(database).await?,
     };
     let now = session.begin().await?;
     Ok((session, now))

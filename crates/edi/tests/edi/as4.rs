@@ -12,7 +12,7 @@ use storybus_sender::outbox::State;
 use crate::fixture::Fixture;
 use crate::support::{Database, INVOICE, Request, acme, damaged, on_both};
 
-const AS4: (&str, &str) = (
+pub(crate) const AS4: (&str, &str) = (
     "as4",
     "service = 'urn:billing'\naction = '<invoice>'\nproperties.finalRecipient = 'A & B'",
 );

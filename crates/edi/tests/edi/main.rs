@@ -11,5 +11,6 @@ mod interchange;
 mod references;
 mod repetitions;
 mod rules;
+mod second_outbox;
 mod simulation;
 mod support;

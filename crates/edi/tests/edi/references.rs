@@ -127,21 +127,3 @@ on_both!(
         }
     }
 );
-
-#[tokio::test]
-async fn a_second_outbox_does_not_take_the_tables_of_the_first_for_its_own() {
-    let first = crate::support::Database::new(Some(storybus_testpg::database().await)).await;
-    let mut owner = sqlx::PgConnection::connect(&first.url).await.unwrap();
-    sqlx::query("CREATE SCHEMA radio")
-        .execute(&mut owner)
-        .await
-        .unwrap();
-    let on_path = |path| format!("{}&options=-c%20search_path%3D{path}", first.url);
-    // Until `radio` has an outbox, that path leads to the first one.
-    let shared = storybus_sender::Outbox::open(&on_path("radio,public")).unwrap();
-    assert_eq!(storybus_edi::Store::new(shared).migrate().await, Ok(false));
-    let second = storybus_sender::Outbox::open(&on_path("radio")).unwrap();
-    second.migrate().await.unwrap();
-    let second = crate::support::Database::new(Some(on_path("radio,public"))).await;
-    assert_eq!(second.store.probe().await, Ok(()));
-}

@@ -61,14 +61,15 @@ impl Addition {
             "DO $addition$
 DECLARE
     callers_path TEXT := current_setting('search_path');
+    outbox_schema regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'sender_log'::regclass);
     new_tables TEXT;
     granted record;
 BEGIN
--- Another outbox on the search_path has tables of the same names.
-PERFORM set_config('search_path', relnamespace::regnamespace::text, true)
-    FROM pg_class WHERE oid = 'sender_log'::regclass;
+-- Another outbox on the search_path has tables of the same names, so this one's schema comes first.
+-- The rest of the path stays, because the database's event triggers may need it.
+PERFORM set_config('search_path', outbox_schema::text || ', ' || callers_path, true);
 new_tables := (SELECT string_agg(name, ', ') FROM unnest({tables}) AS name
-    WHERE to_regclass(name) IS NULL);
+    WHERE NOT EXISTS (SELECT 1 FROM pg_class WHERE relnamespace = outbox_schema AND relname = name));
 IF new_tables IS NOT NULL THEN
 
 {tables_sql}
@@ -120,12 +121,22 @@ pub(super) async fn missing(conn: &mut Conn<'_>) -> Result<Vec<String>, sqlx::Er
     rows.iter().map(|row| row.text(0)).collect()
 }
 
-pub(super) async fn is_of_another_outbox(conn: &mut Conn<'_>, name: &str) -> Result<bool, sqlx::Error> {
-    let select = Sql::each(
+/// A table can lie apart from its outbox. Only its foreign key tells whose it is then.
+static FOREIGN_PART: LazyLock<Sql> = LazyLock::new(|| {
+    Sql::each(
         "SELECT $1 WHERE 0",
-        &format!("SELECT name FROM CAST($1 AS TEXT) AS name WHERE {IS_OF_ANOTHER_OUTBOX}"),
-    );
-    Ok(conn.row(&select, &[Arg::Text(name)]).await?.is_some())
+        &format!(
+            "SELECT name FROM CAST($1 AS TEXT) AS name WHERE {IS_OF_ANOTHER_OUTBOX}
+                OR EXISTS (SELECT 1 FROM pg_constraint JOIN pg_class AS log ON log.oid = confrelid
+                    WHERE conrelid = to_regclass(name) AND log.relname = 'sender_log'
+                        AND log.oid <> to_regclass('sender_log'))"
+        ),
+    )
+});
+
+/// Whether PostgreSQL's `search_path` leads from this name to a table or an index of another outbox.
+pub async fn is_of_another_outbox(conn: &mut Conn<'_>, name: &str) -> Result<bool, sqlx::Error> {
+    Ok(conn.row(&FOREIGN_PART, &[Arg::Text(name)]).await?.is_some())
 }
 
 /// Runs each addition that has one of these names.

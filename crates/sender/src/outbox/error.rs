@@ -184,7 +184,7 @@ pub enum EnqueueError {
     /// The key was already used with other content. Derive each key from its message, and never reuse it.
     #[error(
         "the key {key} of {target} was already used for different content (stored: SHA-256 {kept}, new: {given}); \
-         use a new key for new content"
+         to retry, use the original bytes. Use a new key only for a new message, or it arrives twice"
     )]
     KeyReused {
         /// Whom it is for.

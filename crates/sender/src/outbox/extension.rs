@@ -1,5 +1,6 @@
 //! For transports that keep tables of their own next to the outbox, as `storybus-edi` does.
 
+pub use super::additions::is_of_another_outbox;
 use super::conn::Conn;
 pub use super::conn::{Arg, Row, Sql};
 use super::lock::{self, Lock};
@@ -52,7 +53,7 @@ impl Session {
 
     /// Whether PostgreSQL's `search_path` leads from this name to a table or an index of another outbox.
     pub async fn is_of_another_outbox(&mut self, name: &str) -> Result<bool, OutboxError> {
-        Ok(super::additions::is_of_another_outbox(&mut self.own.conn(), name).await?)
+        Ok(is_of_another_outbox(&mut self.own.conn(), name).await?)
     }
 
     /// Disconnects.

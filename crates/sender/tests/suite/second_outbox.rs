@@ -59,3 +59,22 @@ async fn an_upgrade_adds_its_tables_next_to_the_outbox_and_keeps_the_callers_pat
     assert_eq!(owner.texts(&tables_in("public")).await, all);
     assert_eq!(owner.texts("SHOW search_path").await, ["tool, public"]);
 }
+
+#[tokio::test]
+async fn an_event_trigger_finds_its_table_on_the_callers_path() {
+    let db = Db::postgres().await;
+    let mut owner = db.caller().await;
+    let all = owner.texts(&tables_in("public")).await;
+    let setup = "CREATE SCHEMA audit; CREATE TABLE audit.changes (tag TEXT); SET search_path = public, audit;
+        CREATE FUNCTION log_change() RETURNS event_trigger LANGUAGE plpgsql
+            AS $$ BEGIN INSERT INTO changes VALUES (tg_tag); END $$;
+        CREATE EVENT TRIGGER log_change ON ddl_command_end EXECUTE FUNCTION log_change()";
+    owner.run(setup).await;
+    owner.run(&format!("DROP TABLE {PARTS}")).await;
+    owner.run(&upgrade_schema(Database::Postgres)).await;
+    owner.run(&format!("DROP TABLE {PARTS}")).await;
+    let outbox =
+        Outbox::open(&format!("{}&options=-c%20search_path%3Dpublic,audit", db.url)).expect("an address");
+    assert_eq!(outbox.migrate().await, Ok(Migrated::Updated));
+    assert_eq!(owner.texts(&tables_in("public")).await, all);
+}
