@@ -1,4 +1,4 @@
-"""The program on a machine that loses its power, fills its disk or has the wrong date.
+"""The program on a machine that loses its power, fills its disk, has the wrong date or lacks IPv6.
 
     PROGRAM=target/quick/storybus python3 tests/machine/test_machine.py
 
@@ -193,6 +193,23 @@ class MachineTest(unittest.TestCase):
             wrong = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=40)
             self.assertIn("desk.note", activity)
             self.assertNotIn(str(wrong.date()), activity)
+
+    def test_a_bus_on_all_addresses_is_reached_whichever_loopback_works(self):
+        for switch in ("conf/lo/disable_ipv6", "bindv6only"):
+            script = f"""
+                ip link set lo up
+                echo 1 >/proc/sys/net/ipv6/{switch}
+                cd "$(mktemp -dp .)"
+                if "$0" ping --local; then exit 1; fi
+                "$0" serve >log 2>&1 &
+                trap 'kill $!; wait' EXIT
+                "$0" ping --local --patience 60s
+                "$0" ping --credentials-file storybus-data/credentials.json --patience 10s
+            """
+            command = ["unshare", "--net", "sh", "-ec", script, self.program.path]
+            env = self.program.env | {"STORYBUS_ADDR": "[::]:8787"}
+            with self.subTest(switch):
+                subprocess.run(command, cwd=self.folder, env=env, check=True, timeout=120)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 //! `storybus ping`: a health check that needs no credentials.
 
 use std::env;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use http::Method;
 use serde_json::{Value, json};
 use storybus_client::http::{Authorities, Http, NoReplyKind, Options, Tls};
 use storybus_client::ports::{Clock as _, SystemClock};
+use storybus_host::loopback::reachable_address;
 use tokio::time::{Instant, timeout};
 
 use crate::exit::{self, Failure};
@@ -83,13 +83,9 @@ enum ServerTrust {
 /// The base URL of the bus that `serve` starts with this process's variables.
 fn local_bus() -> Result<(String, ServerTrust), Failure> {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-    let mut address = parse_addr(variable("STORYBUS_ADDR").as_deref().unwrap_or(USUAL_ADDRESS))
+    let address = parse_addr(variable("STORYBUS_ADDR").as_deref().unwrap_or(USUAL_ADDRESS))
         .map_err(|why| Failure::unusable(format!("STORYBUS_ADDR: {why}")))?;
-    match address.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
-        _ => {}
-    }
+    let address = reachable_address(address);
     let Some(file) = variable("STORYBUS_TLS_CERT") else {
         return Ok((
             format!("http://{address}/v1/"),

@@ -9,6 +9,7 @@
 pub mod credentials;
 pub mod listener;
 pub mod logging;
+pub mod loopback;
 pub mod private_file;
 pub mod process;
 pub mod signals;

@@ -39,6 +39,7 @@ pub use crate::{layers, limits, metrics, ports};
 use storybus_definitions::Definitions;
 use storybus_host::credentials::{Clients, Credentials, Handover};
 use storybus_host::listener::{Certificate, Counts, Limits, Listener, Socket};
+use storybus_host::loopback::reachable_address;
 use storybus_host::{private_file, process};
 
 /// How a bus runs.
@@ -451,7 +452,7 @@ async fn open(bus: &Options, clock: Arc<SystemClock>, sync: Option<SyncHook>) ->
 
 /// The base URL for a client on this machine.
 fn own_url(address: SocketAddr, certificate: Option<&Certificate>) -> String {
-    let address = reachable(address);
+    let address = reachable_address(address);
     let Some(certificate) = certificate else {
         return format!("http://{address}/v1/");
     };
@@ -465,16 +466,4 @@ fn own_url(address: SocketAddr, certificate: Option<&Certificate>) -> String {
         );
     }
     format!("https://{address}/v1/")
-}
-
-/// An address that a client on this machine can use: one that means *any* is reached at the loopback.
-fn reachable(address: SocketAddr) -> SocketAddr {
-    let mut reachable = address;
-    if address.ip().is_unspecified() {
-        reachable.set_ip(match address {
-            SocketAddr::V4(_) => std::net::Ipv4Addr::LOCALHOST.into(),
-            SocketAddr::V6(_) => std::net::Ipv6Addr::LOCALHOST.into(),
-        });
-    }
-    reachable
 }
