@@ -107,7 +107,8 @@ What to do: nothing. If it was a mistake: its key is never sent again, so enqueu
         "A file of the spool has the message_id of a message in the outbox, and other content. It was not enqueued.
 
 Whose fault: the program's that wrote the file.
-What to do: give the changed message a message_id of its own. The same content under the same message_id is taken at any time.",
+What to do: if the program has built the same message again, with a new timestamp for example, delete the file: the outbox has
+the message. Use a new message_id only for a new message, or consumers get it twice.",
     ),
     (
         "outbox.forgotten",

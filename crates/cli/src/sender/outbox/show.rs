@@ -8,7 +8,7 @@ use clap::Args;
 use storybus_protocol::rule;
 use storybus_sender::message::{Key, PayloadHash, Target};
 use storybus_sender::outbox::{
-    AWAITING_ORIGINAL, ArrivalStatus, Entry, OperatorError, Outbox, OutboxError, State,
+    AWAITING_ORIGINAL, ArrivalStatus, Entry, EvidenceRecord, OperatorError, Outbox, OutboxError, State,
 };
 use storybus_sender::ports::SystemClock;
 
@@ -19,6 +19,7 @@ use super::{TargetArgs, answers};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell};
+use crate::sender::partners::REAL_PARTNER_GUIDE;
 use crate::sender::settings::{self, not_done};
 use crate::sender::{edi, rules};
 
@@ -146,6 +147,13 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
     );
     fields.extend(records.iter().map(answers::field));
     fields.extend(exchange.iter().flat_map(Exchange::fields));
+    if exchange.is_none() && has_repeated_conflicts(&entry, &records) {
+        let text = format!(
+            "a 409 means \"already done\" at some partners, and \"still running\" or \"crashed\" at others. \
+             Ask this one: {REAL_PARTNER_GUIDE}"
+        );
+        fields.push(("hint", Cell::new(text)));
+    }
     output::fields(&fields)?;
     let mut steps = Vec::new();
     let (word, flags) = (quoted(&entry.key), format!("{}{carried}", flag(&entry.target)));
@@ -194,6 +202,17 @@ pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: b
     }
     output::next(&steps)?;
     Ok(exit::DONE)
+}
+
+/// Whether a partner keeps answering an unfinished message with 409. One such answer is usual after a time-out.
+fn has_repeated_conflicts(entry: &Entry, records: &[EvidenceRecord]) -> bool {
+    let answers = records.iter().filter_map(|record| record.response.as_ref());
+    let is_repeated = match records.is_empty() {
+        // This outbox keeps no answers.
+        true => entry.last.status == Some(409) && entry.attempts > 2,
+        false => answers.filter(|answer| answer.status == 409).count() > 1,
+    };
+    is_repeated && entry.target != settings::BUS && !entry.state.is_final()
 }
 
 /// The targets that have messages.

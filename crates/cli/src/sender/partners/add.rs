@@ -222,7 +222,7 @@ fn section(args: &AddArgs, ours: &str, theirs: &Path) -> String {
         r#"[partners.{name}]
 url = {url}
 timeout = "5m"
-# A relay that is killed leaves so many messages in doubt.
+# Requests at once. If a relay is killed, up to this many messages are in doubt.
 concurrency = 8
 # Documents go out under their own names. Remove this if the partner overwrites equal names.
 keep_file_names = true

@@ -12,7 +12,7 @@ use storybus_edi::{ConnectionConfig, Partner, PartnerConfig};
 use storybus_host::signals::Reload;
 use storybus_sender::message::Target;
 use storybus_sender::ports::SystemClock;
-use storybus_sender::transport::{RestConfig, RestTransport};
+use storybus_sender::transport::{RestConfig, RestTransport, Transport as _};
 use tokio::sync::mpsc;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -23,6 +23,8 @@ use crate::text_file;
 
 /// The file when a command needs one and none is named.
 pub(crate) const DEFAULT_FILE: &str = "partners.toml";
+/// What to ask a REST partner about its keys.
+pub(crate) const REAL_PARTNER_GUIDE: &str = "docs/rest-partners.md#connect-a-real-partner";
 /// The largest file of partners: thousands of them.
 pub(super) const LONGEST: usize = 16 * 1024 * 1024;
 
@@ -40,6 +42,8 @@ pub(crate) struct Partners {
     pub(crate) edi: Vec<Arc<Partner>>,
     /// Those whose settings, keys, certificates or secrets cannot be used, and why. The others go on.
     pub(crate) unusable: Vec<(Target, String)>,
+    /// The REST partners that deduplicate, and whose entry does not say for how long.
+    without_memory: Vec<Target>,
 }
 
 /// Fails if the file as a whole is invalid.
@@ -146,12 +150,19 @@ impl Partners {
         let rest = self.rest.iter().filter(|(_, it)| it.risks_copies());
         let edi = self.edi.iter().filter(|it| it.risks_copies());
         let targets = rest.map(|(target, _)| target).chain(edi.map(|it| it.target()));
-        targets.map(|target| {
+        let trusting = targets.map(|target| {
             format!(
                 "{target}: trust_retry_after can deliver a message twice, because a proxy may answer its own \
                  timeout with 503 and Retry-After; remove the setting"
             )
-        })
+        });
+        let forgetting = self.without_memory.iter().map(|target| {
+            format!(
+                "{target}: memory is not set, so retries go on for 24 hours. A partner that forgets its keys \
+                 sooner acts twice; ask it, and set memory: {REAL_PARTNER_GUIDE}"
+            )
+        });
+        trusting.chain(forgetting)
     }
 
     /// Logs each unusable partner, and gives it its earlier settings if it has any.
@@ -228,6 +239,7 @@ impl Partners {
                 );
             }
             let shared = Spanned::new(table.span(), DeValue::Table(shared));
+            let has_memory = table.get_ref().get("memory").is_some();
             let config = RestConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
             let connection = ConnectionConfig::deserialize(shared.into_deserializer()).map_err(invalid)?;
             let transport = || -> Result<_> {
@@ -235,7 +247,12 @@ impl Partners {
                 Ok(RestTransport::with_connection(config, connection, clock)?)
             };
             match transport() {
-                Ok(transport) => self.rest.push((target, Arc::new(transport))),
+                Ok(transport) => {
+                    if !has_memory && !transport.memory().is_zero() {
+                        self.without_memory.push(target.clone());
+                    }
+                    self.rest.push((target, Arc::new(transport)));
+                }
                 Err(error) => self.set_aside(target, error),
             }
         }

@@ -7,7 +7,7 @@ mod file;
 
 use clap::{Args, Subcommand};
 
-pub(super) use self::file::{DEFAULT_FILE, Partners, read, watch};
+pub(super) use self::file::{DEFAULT_FILE, Partners, REAL_PARTNER_GUIDE, read, watch};
 use crate::exit::Failure;
 use crate::runtime::block_on;
 

@@ -180,7 +180,7 @@ fn check(files: &[PathBuf], maker: &Maker, printer: &Printer) -> Result<Vec<Chec
             return Err(unusable(
                 &name,
                 format_args!(
-                    "it has the {id} of {} and other content (SHA-256 {hash}, there {}): a changed message needs an id of its own",
+                    "it has the {id} of {} and other content (SHA-256 {hash}, there {}): if both are the same message, leave one out. Use a new id only for a new message",
                     other.path.display(),
                     other.hash
                 ),

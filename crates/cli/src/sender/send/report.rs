@@ -288,12 +288,15 @@ impl Report {
         if self.total > 1 || bad > 0 || !self.one_by_one {
             self.printer.lines(&counts.join(", "));
         }
-        if self.delivered_before > 0 && self.target == BUS && !self.json {
-            self.printer.note(&format!(
-                "{} delivered before, and not sent again. After a restore of the bus: storybus outbox resend --delivered-since TIME{}",
-                output::count(self.delivered_before as u64, "message was", "messages were"),
-                self.carried
-            ));
+        // The line of an EDI message says so itself.
+        if self.delivered_before > 0 && !self.json && !(self.is_edi && self.one_by_one) {
+            let messages = output::count(self.delivered_before as u64, "message was", "messages were");
+            let mut note = format!("{messages} delivered before, and not sent again");
+            if self.target == BUS {
+                note += ". After a restore of the bus: storybus outbox resend --delivered-since TIME";
+                note += &self.carried;
+            }
+            self.printer.note(&note);
         }
         if bad > MOST && !self.json {
             self.printer.lines(&format!(

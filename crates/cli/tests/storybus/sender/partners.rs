@@ -2,10 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
+use rustix::process::Signal;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 
-use super::{QUICK, Running, bare, outbox};
+use super::relay::insert;
+use super::{QUICK, Running, bare, outbox, states};
 use crate::bus::{Home, wait_for};
 use crate::chaos::http;
 use crate::chaos::proxy::BACKGROUND;
@@ -73,7 +75,9 @@ fn a_partner_gets_the_key_in_the_header_until_it_says_yes() {
         assert!(head.contains("authorization: bearer of-acme\r\n"), "{head}");
         assert_eq!(body, b"any bytes, hunter2");
     }
-    assert_eq!(send("send-1042-to-acme").0, 0, "known, and not sent again");
+    let repeated = send("send-1042-to-acme");
+    assert_eq!((repeated.0, &repeated.1), (0, &out));
+    assert!(repeated.2.contains("not sent again") && !err.contains("not sent again"));
     let entry = outbox(&home, &["show", "send-1042-to-acme", "--target", "acme"]);
     assert_eq!(
         (entry["state"].as_str(), entry["order_group"].as_str()),
@@ -130,4 +134,87 @@ fn a_relay_serves_partners_without_a_bus() {
     assert_eq!(relay.stop(), 0);
     assert_eq!(asked.lock().unwrap().len(), 2);
     assert!(!home.read("log").contains("hunter2"), "no payload in the log");
+}
+
+#[test]
+fn a_partner_that_deduplicates_is_asked_for_its_memory() {
+    let home = Home::new();
+    assert_eq!(told(&bare(&home, &["outbox", "migrate"]).output().unwrap()).0, 0);
+    let relay = [
+        "relay",
+        "--no-listen",
+        "--no-bus",
+        "--until-empty",
+        "--partners=partners.toml",
+    ];
+    for (setting, warns) in [("", true), ("memory = '24h'", false), ("dedupes = false", false)] {
+        let file = format!("[partners.acme]\nurl = 'http://127.0.0.1:1/'\n{setting}");
+        std::fs::write(home.path("partners.toml"), file).unwrap();
+        for words in [&["partners", "check"][..], &relay] {
+            let (code, out, err) = told(&bare(&home, words).output().unwrap());
+            let said = out + &err;
+            assert_eq!(
+                (code, said.contains("acme: memory is not set")),
+                (0, warns),
+                "{said}"
+            );
+        }
+    }
+}
+
+#[test]
+fn show_points_to_the_guide_while_a_partner_keeps_answering_409() {
+    for (statuses, points) in [
+        (&[409, 409, 409], true),
+        (&[503, 503, 409], false),
+        (&[409, 409, 201], false),
+    ] {
+        let (url, asked) = partner(statuses);
+        let home = home(&url);
+        let mut send = bare(
+            &home,
+            &["send", "order", "--target=acme", "--key=k", "--max-attempts=3"],
+        );
+        send.args(QUICK).env("ACME_TOKEN", "t").output().unwrap();
+        assert_eq!(asked.lock().unwrap().len(), 3);
+        let shown = told(
+            &bare(&home, &["outbox", "show", "k", "--target=acme"])
+                .output()
+                .unwrap(),
+        )
+        .1;
+        assert_eq!(shown.contains("#connect-a-real-partner"), points, "{shown}");
+    }
+}
+
+#[test]
+fn messages_that_the_log_calls_waiting_reach_their_partner_once_after_the_correction() {
+    let broken = "[partners.acme]\nurl = 'URL'\nheaders.Authorization.env = 'UNSET'";
+    for (entry, logged) in [(broken, "its messages wait"), ("", "does not serve")] {
+        let (url, asked) = partner(&[201, 201, 201]);
+        let home = Home::new();
+        let configure = |entry: &str| {
+            let file = format!("[partners.other]\nurl = 'URL'\n{entry}").replace("URL", &url);
+            std::fs::write(home.path("partners.toml"), file).unwrap();
+        };
+        configure(entry);
+        assert_eq!(told(&bare(&home, &["outbox", "migrate"]).output().unwrap()).0, 0);
+        for target in ["acme", "other"] {
+            insert(&home, target, "k", &target.into());
+        }
+        let words = ["relay", "--no-listen", "--no-bus", "--partners=partners.toml"];
+        let mut relay = Running::start(&home, bare(&home, &words));
+        wait_for(logged, || {
+            (home.read("log").contains(logged) && states(&home) == ["pending", "delivered"]).then_some(())
+        });
+        assert_eq!(asked.lock().unwrap().len(), 1);
+        configure("[partners.acme]\nurl = 'URL'");
+        relay.signal(Signal::HUP);
+        wait_for("the delivery", || {
+            (states(&home) == ["delivered"; 2]).then_some(())
+        });
+        assert_eq!(relay.stop(), 0);
+        let bodies = Vec::from_iter(asked.lock().unwrap().drain(..).map(|(_, body)| body));
+        assert_eq!(bodies, [&b"\"other\""[..], b"\"acme\""]);
+    }
 }

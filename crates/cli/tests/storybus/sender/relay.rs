@@ -327,7 +327,7 @@ fn it_does_not_start_with_what_it_cannot_use() {
 }
 
 /// Enqueues as a program in any language does.
-fn insert(home: &Home, target: &str, key: &str, envelope: &Value) {
+pub(super) fn insert(home: &Home, target: &str, key: &str, envelope: &Value) {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
