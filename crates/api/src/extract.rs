@@ -123,6 +123,12 @@ impl Call {
     pub(crate) fn path<const N: usize>(&self) -> [&str; N] {
         std::array::from_fn(|n| self.path.get(n).map_or("", String::as_str))
     }
+
+    /// The names of the query's parameters.
+    pub(crate) fn query_names(&self) -> impl Iterator<Item = String> {
+        let pairs = self.query.split('&');
+        pairs.filter_map(|pair| decode(pair.split('=').next()?, true))
+    }
 }
 
 /// The producer of the token, in the workspace of the path if there is one.

@@ -5,7 +5,7 @@
 
 mod typed;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use serde::de::DeserializeOwned;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
@@ -80,6 +80,26 @@ impl<'d> Members<'d> {
             self.faults.push(fault("", "cannot be read"));
             T::default()
         })
+    }
+
+    /// The same for a request that selects what to delete or to deliver again. One of its members in the
+    /// query is a fault, because without that member the request would select more.
+    pub(crate) fn selection<T: DeserializeOwned + Default>(
+        &mut self,
+        query: impl Iterator<Item = String>,
+    ) -> T {
+        let request = self.request();
+        let mut misplaced = BTreeSet::new();
+        for parameter in query {
+            // Clients also write a list as `message_ids[]=`, or as `message_id=` for each entry.
+            let name = parameter.split('[').next().unwrap_or_default();
+            let is_meant = |member: &&str| *member == name || member.strip_suffix('s') == Some(name);
+            misplaced.extend(self.known.iter().copied().filter(is_meant));
+        }
+        for member in misplaced {
+            self.fault(member, "belongs in the JSON body, not in the query");
+        }
+        request
     }
 
     /// A member that must be there.

@@ -44,7 +44,7 @@ pub fn not_found() -> Refusal {
     Refusal::policy(
         RefusalKind::NotFound,
         rule::ROUTE_NOT_FOUND,
-        "there is no such path; /v1/openapi.json lists the routes",
+        "there is no such path; to publish, POST to /v1/jwt/messages. /v1/openapi.json lists all routes",
     )
 }
 
@@ -94,7 +94,7 @@ impl Refused {
             refusal: Refusal::policy(
                 RefusalKind::MethodNotAllowed,
                 rule::METHOD_NOT_ALLOWED,
-                format!("this path knows another method: {allow}"),
+                format!("this path allows only {allow}"),
             ),
             allow: Some(allow),
         }

@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde_json::{Value, json as value};
 use storybus_core::Bus;
 use storybus_core::domain::archived::Archived;
+use storybus_core::domain::envelope::read_payload;
 use storybus_core::domain::refusal::RefusalKind;
 use storybus_core::ops::history::{ActivityQuery, HeldSnapshot, OpenEvent, SnapshotStatus};
 use storybus_core::ops::rights::Action;
@@ -16,9 +17,7 @@ const MAX_REFUSALS: usize = 5;
 const MAX_CHARACTERS: usize = 300;
 
 fn payload(message: Option<&Archived>) -> Value {
-    let envelope = message.and_then(|message| serde_json::from_slice::<Value>(&message.body).ok());
-    let payload = envelope.and_then(|mut it| it.get_mut("payload").map(Value::take));
-    payload.unwrap_or_default()
+    message.map_or(Value::Null, |message| read_payload(&message.body))
 }
 
 fn text(value: &Value) -> Option<String> {
@@ -135,7 +134,8 @@ pub(crate) async fn get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer
     let answer = value!({
         "headline": last["headline"].as_str(),
         "refused_snapshot": status.refused,
-        "interrupted_snapshot": status.interrupted.map(|head| head.message_id),
+        "interrupted_snapshot": status.interrupted.as_ref().map(|head| head.message_id),
+        "interrupted_producer_id": status.interrupted.and_then(|head| head.producer),
         "refusals": Vec::from_iter(refusals.into_iter().map(activity)),
         "open": open,
         "decisions": Vec::from_iter(status.decisions.iter().map(decision)),

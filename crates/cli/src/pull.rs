@@ -52,7 +52,7 @@ pub struct PullArgs {
     /// How long to retry when the bus is unreachable, in seconds or as 90s, 10m or 1h30m [default: 60; with --follow: no limit]
     #[arg(long, value_name = "SPAN", value_parser = patience)]
     patience: Option<Duration>,
-    /// Do not acknowledge the messages: they are delivered again
+    /// Do not acknowledge the messages: they are delivered again. Each time uses one of a message's attempts
     #[arg(long)]
     no_ack: bool,
     /// Acknowledge the printed messages (the default)
@@ -88,6 +88,7 @@ fn parse_max(text: &str) -> Result<u64, &'static str> {
 /// Runs it.
 pub fn pull(args: PullArgs) -> Result<u8, Failure> {
     let (config, authorities) = args.bus.config(Who::Consumer)?;
+    let consumer_id = config.client_id.clone();
     let consumer = Consumer::with_authorities(config, &authorities)
         .map_err(|error| Failure::new(exit::UNUSABLE, error))?;
     if args.follow {
@@ -95,7 +96,7 @@ pub fn pull(args: PullArgs) -> Result<u8, Failure> {
     }
     block_on(async {
         let stop = Stop::listen().context("cannot listen for signals")?;
-        let puller = Puller::new(args, consumer, stop.clone());
+        let puller = Puller::new(args, consumer, consumer_id, stop.clone());
         // In a task of its own: a reader that takes nothing can hold it up, and must not hold up a signal.
         let task = tokio::spawn(puller.run());
         let too_late = async {
@@ -114,6 +115,7 @@ const LAST_POLL: Duration = Duration::from_secs(1);
 
 struct Puller {
     args: PullArgs,
+    consumer_id: String,
     receiver: Consumer,
     /// The same client for acknowledgements.
     settler: Consumer,
@@ -127,7 +129,7 @@ struct Puller {
 }
 
 impl Puller {
-    fn new(args: PullArgs, consumer: Consumer, stop: Stop) -> Self {
+    fn new(args: PullArgs, consumer: Consumer, consumer_id: String, stop: Stop) -> Self {
         let wait = if args.follow { LONG_POLL } else { LAST_POLL };
         let patience = match args.patience {
             Some(patience) => patience,
@@ -139,6 +141,7 @@ impl Puller {
         let again = |retry: &Retrying<'_>| output::again(retry.reason, retry.pause);
         Self {
             args,
+            consumer_id,
             settler: consumer.clone().patience(PATIENCE).on_retry(again),
             receiver: consumer.wait(wait).patience(patience).on_retry(move |retry| {
                 noted.store(true, Ordering::Relaxed);
@@ -190,10 +193,13 @@ impl Puller {
             }
             if messages.is_empty() && !self.args.follow {
                 self.quiet = self.received == 0;
-                output::note(if self.quiet {
-                    "nothing to receive: the queue is empty, the consumer is paused, or earlier messages of the same stories are in flight; `storybus queue` shows which"
+                output::note(&if self.quiet {
+                    format!(
+                        "nothing to receive: the queue is empty, the consumer is paused, or earlier messages of the same stories are in flight; `storybus queue {}` shows which",
+                        self.consumer_id
+                    )
                 } else {
-                    "nothing more to receive for now"
+                    "nothing more to receive for now".to_owned()
                 });
                 return Ok(exit::DONE);
             }

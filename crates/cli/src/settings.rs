@@ -312,6 +312,9 @@ impl Sources {
             Who::Operator => f.clients.operator.clone(),
         });
         let Some(url) = url.or_else(|| file.as_ref().map(|f| f.base_url.clone())) else {
+            if given_id.is_some() {
+                bail!("which bus? With a client id, also give --url or STORYBUS_URL");
+            }
             bail!(
                 "which bus? This directory has no storybus-data/credentials.json. Give --url, STORYBUS_URL, \
                  --credentials-file or STORYBUS_CREDENTIALS"

@@ -201,7 +201,7 @@ fn mismatch() -> Violation {
 
 fn unknown_type(reserved: bool) -> Violation {
     let message = if reserved {
-        "SOM 1.0 has no such type, and its namespaces are its own; use a type of the standard, or a namespace of yours"
+        "SOM 1.0 has no such type, and this prefix is reserved for SOM; use a type of the standard, or a prefix of your own"
     } else {
         "this workspace takes only types that have a schema"
     };

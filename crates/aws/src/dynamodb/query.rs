@@ -131,6 +131,11 @@ impl Aws {
 
     /// Many items of the bus's table by keys that differ in `pk`, in the order of the keys; what is not there is left out.
     pub(crate) async fn items(&self, keys: Vec<Item>) -> Result<Vec<Item>, StoreError> {
+        Ok(self.item_for_each(keys).await?.into_iter().flatten().collect())
+    }
+
+    /// The same, with `None` for a key that has no item.
+    pub(crate) async fn item_for_each(&self, keys: Vec<Item>) -> Result<Vec<Option<Item>>, StoreError> {
         let mut found: HashMap<String, Item> = HashMap::new();
         for chunk in keys.chunks(MOST_KEYS) {
             let mut wanted = chunk.to_vec();
@@ -146,10 +151,7 @@ impl Aws {
                 crowded(round).await?;
             }
         }
-        Ok(keys
-            .iter()
-            .filter_map(|key| found.remove(key.text("pk")?))
-            .collect())
+        Ok(keys.iter().map(|key| found.remove(key.text("pk")?)).collect())
     }
 
     async fn batch(&self, keys: Vec<Item>) -> Result<(Vec<Item>, Vec<Item>), StoreError> {

@@ -101,12 +101,9 @@ impl Stories for DynamoStories {
 
     async fn heads(&self, stories: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
         let wanted = Vec::from_iter(stories.iter().map(keys::story));
-        // The items keep the order of their keys.
-        let mut found = self.aws.items(wanted.clone()).await?.into_iter().peekable();
-        let items = wanted
-            .iter()
-            .map(|key| found.next_if(|item| item.text("pk") == key.text("pk")));
+        let items = self.aws.item_for_each(wanted).await?;
         items
+            .into_iter()
             .map(|item| item.map(|item| item.need_parsed("head")).transpose())
             .collect()
     }

@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use serde_json::value::RawValue;
 use storybus_client::{Document, Named as _};
+use storybus_core::domain::envelope::read_story_type;
 use storybus_protocol::admin::{self, Consumer, KEPT_LETTERS_NOTE, Producer, RedriveMembers, RedrivePreview};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
@@ -76,7 +77,7 @@ pub struct DeleteArgs {
     /// All current dead letters
     #[arg(long)]
     all: bool,
-    /// Only snapshots whose story has published a newer one to this consumer
+    /// Only snapshots whose story has published a newer one to this consumer; a kill or a spike stays unless that is one too
     #[arg(long)]
     outdated: bool,
     #[command(flatten)]
@@ -151,7 +152,7 @@ fn explain_kept(api: &Api, consumer: &str, left: &RedrivePreview) -> Result<(), 
     output::note(&format!(
         "kept {letters}. {KEPT_LETTERS_NOTE}\n\
          To give up the first: storybus dead-letters delete {consumer} --message {first}{carried}\n\
-         To deliver it, if its story is still live: storybus redrive {consumer} --message {first} --wait{carried}"
+         To deliver it, if its story is still live or it is the kill: storybus redrive {consumer} --message {first} --wait{carried}"
     ));
     output::next(&[(
         format!("storybus message show {first}{carried}"),
@@ -187,7 +188,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     let (mut first, mut again, mut next, mut has_outdated) = (None, 0, None, false);
     let mut has_current = false;
     let mut table = Table::new(&[
-        "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "REASON",
+        "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "STORY", "REASON",
     ]);
     // The envelopes of all pages may not fit into memory.
     while let Some(page) = api.call(pager.next_page())? {
@@ -198,14 +199,12 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
             first.get_or_insert(letter.message_id);
             table.row(vec![
                 Cell::value(&letter.message_id),
-                match letter.outdated {
-                    true => Cell::new(format!("{} (outdated)", letter.message_type)).toned(Tone::Warn),
-                    false => Cell::value(&letter.message_type),
-                },
+                type_cell(letter),
                 Cell::time(letter.dead_lettered_at),
                 Cell::value(&letter.receive_count),
                 Cell::value(&letter.text_at("/cause")),
                 came_by(letter),
+                Cell::value(&letter.text_at("/envelope/payload/story_id")),
                 Cell::value(&letter.reason),
             ]);
         }
@@ -237,6 +236,19 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         steps.push(suggest_deletion(api, id, &[]));
     }
     output::next(&steps)
+}
+
+/// The message's type. For a snapshot it adds whether that takes its story down, and whether it is outdated.
+fn type_cell(letter: &DeadLetter) -> Cell {
+    let snapshot = (letter.message_type == "story.context").then(|| letter.envelope.get().as_bytes());
+    let (takedown, tone) = match snapshot.and_then(read_story_type).as_deref() {
+        Some("KILLED") => (" (kill)", Tone::Bad),
+        Some("SPIKED") => (" (spike)", Tone::Bad),
+        _ if letter.outdated => ("", Tone::Warn),
+        _ => ("", Tone::Plain),
+    };
+    let outdated = if letter.outdated { " (outdated)" } else { "" };
+    Cell::new(format!("{}{outdated}{takedown}", letter.message_type)).toned(tone)
 }
 
 fn was_redriven(letter: &DeadLetter) -> bool {

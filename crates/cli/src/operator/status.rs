@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 use storybus_client::{Document, Named as _};
 use storybus_core::ops::history::StoryTrouble;
-use storybus_protocol::admin::{Consumer, Queue, Tenant};
+use storybus_protocol::admin::{Consumer, Queue, RefusedSnapshot, Tenant};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::rule;
 use storybus_protocol::time::Millis;
@@ -16,6 +16,7 @@ use super::queue::{self, Hint};
 use super::queue_access::QueueAccess;
 use super::resources::state;
 use super::restores::OpenRestores;
+use super::stories::show_command;
 use crate::exit::Failure;
 use crate::output::{self, Cell, Table, Tone, quoted};
 
@@ -30,21 +31,22 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus replay CONSUMER --latest --story ID     then end with the newest snapshots, as that replay suggests
 
 Below the consumers it names each producer that is silent, or was refused since its last accepted message, each live story whose
-kill was refused, a TLS certificate that expires soon, the age of the last backup, and what is left to do after a restore.
+kill was refused, each story with an interrupted publish and a refused snapshot, a TLS certificate that expires soon, the age of
+the last backup, and what is left to do after a restore.
 
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
 oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
 silent, refusals?: {count, first_at, last_at, rule}, hints}], \"stories\": [{tenant, tenant_name, story_id, refused_snapshot,
 hints}], \"hints\": [], \"restores\": [], \"last_backup_at\"}. A consumer's code is disabled, paused, no_secret, not_reading,
 not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's is refused or
-silent, a story's is kill_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
+silent, a story's is kill_refused or interrupted_and_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
 
 Example:
   storybus status -w \"Harbour News\"";
 
-/// The most stories that are named for a workspace: all that a bus keeps, so that one producer's newer
-/// refusals hide no other's.
-const MAX_REFUSED_KILLS: usize = 500;
+/// The most stories that are named for a workspace and a mark: all refused kills that a bus keeps, so that
+/// one producer's newer refusals hide no other's.
+const MAX_STORIES: usize = 500;
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
@@ -78,7 +80,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     let mut documents = Vec::new();
     let mut seen = 0_u64;
     let mut producers = TroubledProducers::new();
-    let mut stories = RefusedKills::new();
+    let mut stories = TroubledStories::new();
     for workspace in &workspaces {
         let id = workspace.id();
         let carried = if workspaces.len() > 1 {
@@ -209,13 +211,13 @@ impl TroubledProducers {
     }
 }
 
-/// The live stories whose kill was refused, for people and for programs.
-struct RefusedKills {
+/// The stories that need attention, for people and for programs.
+struct TroubledStories {
     table: Table,
     documents: Vec<Value>,
 }
 
-impl RefusedKills {
+impl TroubledStories {
     fn new() -> Self {
         Self {
             table: Table::new(&["WORKSPACE", "STORY", "REFUSED", "HINT"]),
@@ -229,32 +231,33 @@ impl RefusedKills {
         workspace: &Document<Tenant>,
         carried: &str,
     ) -> Result<(), Failure> {
-        // An older bus ignores the mark and lists every story, so the list must end.
-        let stories = api
-            .operator
-            .stories(workspace.id())
-            .mark(StoryTrouble::KillRefused.name());
-        let found = api.optional(
-            stories.limit(MAX_REFUSED_KILLS).all(),
-            &[rule::TENANT_NOT_FOUND, rule::ROUTE_NOT_FOUND],
-        )?;
-        for story in found.into_iter().flatten() {
-            let (Some(id), Some(refused)) = (&story.story_id, &story.refused_snapshot) else {
-                continue;
-            };
-            let what = refused.ending_in_words().unwrap_or("end");
-            let hints = [Hint {
-                code: "kill_refused",
-                why: format!(
-                    "its {what} was refused by {}, and it is still live",
-                    quoted(&refused.rule)
-                ),
-                command: Some(format!("storybus stories show {}{carried}", quoted(id))),
-                purpose: "show who sent it",
-            }];
+        let mut troubled: Vec<(String, RefusedSnapshot, Vec<Hint>)> = Vec::new();
+        for mark in [StoryTrouble::KillRefused, StoryTrouble::InterruptedAndRefused] {
+            // An older bus refuses the mark. Or it ignores the mark and lists every story, so the list must end.
+            let stories = api.operator.stories(workspace.id()).mark(mark.name());
+            let found = api.optional(
+                stories.limit(MAX_STORIES).all(),
+                &[
+                    rule::TENANT_NOT_FOUND,
+                    rule::ROUTE_NOT_FOUND,
+                    rule::REQUEST_INVALID,
+                ],
+            )?;
+            for story in found.into_iter().flatten() {
+                let (Some(id), Some(refused)) = (&story.story_id, &story.refused_snapshot) else {
+                    continue;
+                };
+                let hint = story_hint(mark, refused, show_command(id, carried));
+                match troubled.iter_mut().find(|(known, ..)| known == id) {
+                    Some((.., hints)) => hints.push(hint),
+                    None => troubled.push((id.clone(), refused.clone(), vec![hint])),
+                }
+            }
+        }
+        for (id, refused, hints) in troubled {
             self.table.row(vec![
                 Cell::value(&workspace.name),
-                Cell::value(id),
+                Cell::value(&id),
                 Cell::time(refused.at),
                 hint_cell(&hints),
             ]);
@@ -267,6 +270,20 @@ impl RefusedKills {
             }));
         }
         Ok(())
+    }
+}
+
+fn story_hint(mark: StoryTrouble, refused: &RefusedSnapshot, command: String) -> Hint {
+    let what = refused.ending_in_words().unwrap_or("newest snapshot");
+    let state = match mark {
+        StoryTrouble::KillRefused => "it is still live",
+        _ => "its last publish was interrupted",
+    };
+    Hint {
+        code: mark.name(),
+        why: format!("its {what} was refused by {}, and {state}", quoted(&refused.rule)),
+        command: Some(command),
+        purpose: "show who sent it",
     }
 }
 

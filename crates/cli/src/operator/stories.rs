@@ -15,12 +15,15 @@ use crate::output::{self, Cell, Fields, Table, Tone, Yes};
 pub enum StoriesVerb {
     /// List the stories of the workspace, newest first
     #[command(
-        after_help = "Examples:\n  storybus stories list --limit 20\n  storybus stories list --mark kill_refused"
+        after_help = "Examples:\n  storybus stories list --limit 20\n  storybus stories list --search \"ferry strike\"\n  storybus stories list --mark interrupted --all"
     )]
     List {
         /// Only stories with this mark; refused includes kill_refused
         #[arg(long, value_parser = StoryTrouble::FILTERS.map(StoryTrouble::name))]
         mark: Option<String>,
+        /// Only stories with all these words in their ID, headline, slug or phase; a viewer cannot search headlines and slugs
+        #[arg(long, value_name = "WORDS")]
+        search: Option<String>,
         #[command(flatten)]
         paging: Paging,
     },
@@ -91,7 +94,9 @@ pub enum StoriesVerb {
 pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     match &noun.verb {
-        StoriesVerb::List { mark, paging } => list(&api, mark.as_deref(), paging, json),
+        StoriesVerb::List { mark, search, paging } => {
+            list(&api, mark.as_deref(), search.as_deref(), paging, json)
+        }
         StoriesVerb::Show { story_id, paging } => show(&api, story_id, paging, json),
         StoriesVerb::Snapshot { story_id } => story_actions::snapshot(&api, story_id),
         StoriesVerb::Reset { story_id, yes } => story_actions::reset(&api, story_id, yes.yes, json),
@@ -108,10 +113,19 @@ pub(super) fn run(noun: &Noun<StoriesVerb>) -> Result<(), Failure> {
     }
 }
 
-fn list(api: &Api, mark: Option<&str>, paging: &Paging, json: bool) -> Result<(), Failure> {
+fn list(
+    api: &Api,
+    mark: Option<&str>,
+    search: Option<&str>,
+    paging: &Paging,
+    json: bool,
+) -> Result<(), Failure> {
     let mut pager = api.operator.stories(api.workspace_id()?);
     if let Some(mark) = mark {
         pager = pager.mark(mark);
+    }
+    if let Some(search) = search {
+        pager = pager.search(search);
     }
     let all = api.list(pager, paging)?;
     if mark.is_some()
@@ -137,6 +151,7 @@ fn list(api: &Api, mark: Option<&str>, paging: &Paging, json: bool) -> Result<()
         "HEAD",
     ];
     head.extend(mark.map(|_| "MARKS"));
+    head.push("HEADLINE");
     let mut table = Table::new(&head);
     for story in &all.entries {
         let mut row = vec![
@@ -149,11 +164,41 @@ fn list(api: &Api, mark: Option<&str>, paging: &Paging, json: bool) -> Result<()
             Cell::value(&story.head),
         ];
         row.extend(mark.map(|_| Cell::list(&story.marks, "")));
+        row.push(Cell::value(&story.headline));
         table.row(row);
     }
-    table.print(mark.map_or("no stories yet", |_| "no story has this mark"))?;
+    table.print(match (mark, search) {
+        (_, Some(_)) => "no story matches",
+        (Some(_), None) => "no story has this mark",
+        (None, None) => "no stories yet",
+    })?;
     note_more(all.next.as_deref());
+    let Some(mark) = mark else {
+        return Ok(());
+    };
+    let (marked, unchecked): (Vec<_>, Vec<_>) = (all.entries.iter())
+        .partition(|story| story.refused_snapshot.is_some() || story.marks.iter().any(|it| it == mark));
+    if !unchecked.is_empty() {
+        output::note(&format!(
+            "{} not checked in time, and may not have this mark. Run the command again, or narrow it with --search",
+            output::count(unchecked.len() as u64, "listed story was", "listed stories were")
+        ));
+    }
+    if let Some(id) = marked.first().and_then(|story| story.story_id.as_deref()) {
+        output::note(&format!(
+            "for the details of the first: {}",
+            show_command(id, &api.carried)
+        ));
+    }
     Ok(())
+}
+
+pub(super) fn show_command(story_id: &str, carried: &str) -> String {
+    let id = output::quoted(&output::json::plain(story_id));
+    match story_id.starts_with('-') {
+        true => format!("storybus stories show{carried} -- {id}"),
+        false => format!("storybus stories show {id}{carried}"),
+    }
 }
 
 fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! The part of `storybus stories show` that says what holds for the story now.
 
+use storybus_core::ops::interruption::WITHOUT_RETRY_NOTE;
 use storybus_protocol::admin::{EditorialDecision, OpenItem, StoryHolder, StoryStatus};
 
 use super::names::Names;
@@ -9,16 +10,26 @@ use crate::output::{self, Cell, Fields, Table, Tone};
 pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
     let mut fields = vec![("headline", Cell::value(&status.headline))];
     if let Some(message) = status.interrupted_snapshot {
-        let text = format!(
-            "the publish of its last snapshot was interrupted, so consumers may lack it. The producer must send {message} again, or a snapshot with a higher number"
-        );
+        let text = "the publish of its last snapshot was interrupted, so consumers may lack it";
         fields.push(("warning", Cell::new(text).toned(Tone::Bad)));
+        let retry = match &status.interrupted_producer_id {
+            Some(id) => {
+                let producer = producers.only(id.as_str()).unwrap_or(id.as_str());
+                format!(
+                    "the producer {producer} must send {message} again, within 7 days of its last attempt"
+                )
+            }
+            // An older bus never names the producer.
+            None => format!("its producer must send {message} again, unless that is more than 7 days old"),
+        };
+        fields.push(("to do", Cell::new(retry)));
+        fields.push(("otherwise", Cell::new(WITHOUT_RETRY_NOTE)));
     }
     if let Some(refused) = &status.refused_snapshot {
         let id = refused.producer_id.as_str();
         let (what, effect) = match refused.ending_in_words() {
             Some(ending) => (ending, "The story is still live"),
-            None => ("newest snapshot", "Consumers lack it"),
+            None => ("newest snapshot", "Consumers may lack it"),
         };
         let text = format!(
             "its {what}, from {} at {}: {}. {effect}",

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use storybus_client::{Error, Producer, Published, Reason, Rejection, batch};
+use storybus_core::domain::envelope::is_takedown;
 use storybus_protocol::batch::MAX_LINES;
 use storybus_protocol::rule;
 
@@ -246,12 +247,25 @@ fn refused(name: &str, rejection: &Rejection, client_id: &str, message: &str) ->
             text.push_str(&format!("  in the file: {error}\n"));
         }
     }
-    text.push_str(&format!("  -> {}\n", advice(status, violations, client_id)));
+    if !violations.iter().any(has_own_advice) {
+        text.push_str(&format!(
+            "  -> {}\n",
+            advice(status, violations, client_id, message)
+        ));
+    }
     text
 }
 
+/// Whether the bus has said what to do, from facts that only it has.
+fn has_own_advice(violation: &Reason) -> bool {
+    let is_head_unreadable = ["was interrupted", "has expired"]
+        .iter()
+        .any(|it| violation.message.contains(it));
+    violation.rule == rule::MESSAGE_ID_REUSED || (violation.source == "sequence" && is_head_unreadable)
+}
+
 /// What to do about a refusal.
-fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
+fn advice(status: u16, violations: &[Reason], client_id: &str, message: &str) -> String {
     let is = |rule: &str| violations.iter().any(|v| v.rule == rule);
     let kind = match client_id.as_bytes().first() {
         Some(b'c') => "consumer",
@@ -271,7 +285,12 @@ fn advice(status: u16, violations: &[Reason], client_id: &str) -> String {
         }
         403 => "an operator has to grant this; until then the message is refused",
         409 if is(rule::STORY_ERASED) => "stop publishing this story, or ask an admin to reset it",
-        409 if is(rule::MESSAGE_ID_REUSED) => "a changed message needs a new message_id",
+        409 if is(rule::STORY_TYPE_LEFT_TERMINAL) => {
+            "if the story was ended by mistake, ask an operator to reset it"
+        }
+        409 if is(rule::MESSAGE_SUPERSEDED) && is_takedown(message.as_bytes()) => {
+            "consumers may lack this takedown: unless the story's last snapshot is a kill or a spike, send the takedown as a new snapshot"
+        }
         409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: the bus has a newer snapshot of the story",
         409 if violations.iter().any(|v| v.source == "sequence") => {
             "the story has changed: create the next snapshot from its current state, with a number above the one that the bus has recorded"

@@ -1,12 +1,14 @@
 //! The overview: the consumers and producers of all workspaces, those that need attention first.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use askama::Template;
 use futures::future::try_join_all;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
+use storybus_core::ops::health::RefusedStoryScope;
 use storybus_core::ops::history::StoryTrouble;
 use storybus_protocol::health::Problem;
 use storybus_protocol::id::WorkspaceId;
@@ -22,6 +24,8 @@ use crate::visit::{PAGE, Visit};
 
 /// The most consumers of a page. Most of them are folded.
 const CONSUMERS: usize = 200;
+/// How many interrupted stories of a workspace are named.
+const NAMED_STORIES: usize = 3;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -32,7 +36,9 @@ struct Overview<'a> {
     stopped: Vec<Diagnosis>,
     fine: Vec<Diagnosis>,
     producers: Producers,
-    refused_kills: Vec<RefusedKills<'a>>,
+    refused_kills: Vec<RefusedStories<'a>>,
+    /// The stories that are refused while their last publish is interrupted.
+    interrupted: Vec<RefusedStories<'a>>,
     /// When the certificate of the bus expires, if that is soon.
     certificate_end: Option<Millis>,
     /// The time of the last backup, if the next is overdue.
@@ -44,36 +50,49 @@ struct Overview<'a> {
     next: Option<String>,
 }
 
-/// The live stories of a workspace whose kill was refused.
-struct RefusedKills<'a> {
-    workspace: &'a str,
-    count: usize,
-    list: Link,
+/// Some stories of a workspace that a refusal marks.
+struct RefusedStories<'a> {
+    workspace: &'a WorkspaceId,
+    ids: Vec<String>,
 }
 
-async fn refused_kills<'a>(
-    v: &'a Visit,
+impl RefusedStories<'_> {
+    fn list(&self, mark: StoryTrouble) -> Link {
+        Link::to("stories")
+            .with("w", self.workspace)
+            .with("mark", mark.name())
+    }
+
+    fn story(&self, id: &str) -> Link {
+        Link::to("story").with("w", self.workspace).id(id)
+    }
+}
+
+async fn refused_stories<'a>(
+    v: &Visit,
     workspaces: &[&'a WorkspaceId],
-) -> Result<Vec<RefusedKills<'a>>, Refusal> {
-    let counts = try_join_all(workspaces.iter().map(|id| v.principal.refused_kill_count(id))).await?;
-    let found = workspaces.iter().zip(counts).filter(|(_, count)| *count > 0);
-    let found = found.map(|(id, count)| RefusedKills {
-        workspace: v.workspace_name(id.as_str()),
-        count,
-        list: Link::to("stories")
-            .with("w", id)
-            .with("mark", StoryTrouble::KillRefused.name()),
-    });
-    Ok(found.collect())
+    scope: RefusedStoryScope,
+) -> Result<Vec<RefusedStories<'a>>, Refusal> {
+    let ids = try_join_all(
+        workspaces
+            .iter()
+            .map(|id| v.principal.refused_story_ids(id, scope)),
+    )
+    .await?;
+    let found = workspaces.iter().zip(ids).filter(|(_, ids)| !ids.is_empty());
+    Ok(found
+        .map(|(workspace, ids)| RefusedStories { workspace, ids })
+        .collect())
 }
 
 impl Overview<'_> {
     /// How many things need attention.
     fn attention(&self) -> usize {
-        let stories: usize = self.refused_kills.iter().map(|it| it.count).sum();
+        let marked = self.refused_kills.iter().chain(&self.interrupted);
+        let stories = marked.flat_map(|it| it.ids.iter().map(|id| (it.workspace, id)));
         self.troubled.len()
             + self.producers.troubled()
-            + stories
+            + BTreeSet::from_iter(stories).len()
             + usize::from(self.certificate_end.is_some())
             + usize::from(self.overdue_backup.is_some())
             + usize::from(!self.restores.is_empty())
@@ -156,7 +175,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         stopped,
         fine,
         producers: Producers::of(v, &shown).await?,
-        refused_kills: refused_kills(v, &shown).await?,
+        refused_kills: refused_stories(v, &shown, RefusedStoryScope::Endings).await?,
+        interrupted: refused_stories(v, &shown, RefusedStoryScope::Interrupted).await?,
         jobs: JobTable::of(v, jobs).await,
         next,
     };

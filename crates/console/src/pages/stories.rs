@@ -203,12 +203,13 @@ fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {
         StoryTrouble::Refused => ("Snapshot refused", "bad"),
         StoryTrouble::KillRefused => ("Kill refused", "bad"),
         StoryTrouble::Interrupted => ("Publish interrupted", "bad"),
+        StoryTrouble::InterruptedAndRefused => ("Interrupted and refused", "bad"),
         StoryTrouble::OpenGate => ("Open gate", "warn"),
         StoryTrouble::Hold => ("Hold", "bad"),
         StoryTrouble::Suppressed => ("Suppressed", "bad"),
         StoryTrouble::Withheld => ("Withheld", "bad"),
         StoryTrouble::DeadLetter => ("Dead letter", "bad"),
         StoryTrouble::ConsumerBehind => ("Consumer behind", "warn"),
-        StoryTrouble::NotChecked => ("Not checked", "plain"),
+        StoryTrouble::NotChecked => ("Not loaded yet", "plain"),
     }
 }

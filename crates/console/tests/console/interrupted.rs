@@ -169,3 +169,133 @@ fn an_interrupted_snapshot_does_not_outdate_the_last_published_one() {
     let redriven = world.settle_all(&room, &room.consumer, None);
     assert_eq!(Vec::from_iter(redriven.iter().map(id)), [newest]);
 }
+
+fn stories_with(mark: &str, world: &World, room: &Room) -> Vec<Value> {
+    let mut ids = Vec::new();
+    let mut after = String::new();
+    loop {
+        let path = format!("tenants/{}/stories?mark={mark}&limit=2{after}", room.id);
+        let page = world.manage("GET", &path, json!({}));
+        ids.extend(
+            page["stories"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["story_id"].clone()),
+        );
+        match page["next"].as_str() {
+            Some(next) => after = format!("&after={next}"),
+            None => return ids,
+        }
+    }
+}
+
+#[test]
+fn the_overview_names_a_story_while_it_is_both_interrupted_and_refused() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    let is_named = |world: &World| {
+        let overview = world.get(&world.sign_in(&world.admin), "overview");
+        let is_named = overview.text().contains("they must build on: desk");
+        assert_eq!(
+            stories_with("interrupted_and_refused", world, &room).len(),
+            usize::from(is_named)
+        );
+        world.wait(1);
+        is_named
+    };
+    let first = world.snapshot(&room, "first");
+    world.publish(&room, first.clone());
+    world.wait(1);
+    refusal_of_rebuilt(&world, &room, &first);
+    assert!(!is_named(&world));
+
+    let lost = world.snapshot(&room, "lost");
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &lost);
+    assert!(!is_named(&world), "it is still in flight");
+    world.wait(30);
+    assert!(is_named(&world));
+    world
+        .get(&world.sign_in(&world.admin), "story?id=desk")
+        .says("The producer desk must send");
+    world.manage(
+        "POST",
+        &format!("tenants/{}/stories/desk/dismiss-refusals", room.id),
+        json!({}),
+    );
+    assert!(!is_named(&world));
+
+    refusal_of_rebuilt(&world, &room, &lost);
+    world.wait(7 * DAY + 7200);
+    assert!(is_named(&world), "the record has expired");
+    assert!(refusal_of_rebuilt(&world, &room, &lost).contains("too old for a retry"));
+    world.wait(1);
+    world.publish(&room, world.snapshot(&room, "next"));
+    assert!(!is_named(&world));
+}
+
+#[test]
+fn the_list_has_exactly_the_interrupted_stories_among_many() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    let interrupted = [229, 130, 129, 128, 127, 0];
+    for number in 0..230 {
+        let [first, second] = ["first", "second"].map(|headline| {
+            let mut snapshot = world.snapshot(&room, headline);
+            snapshot["payload"]["story_id"] = json!(number.to_string());
+            snapshot
+        });
+        world.publish(&room, first);
+        if interrupted.contains(&number) {
+            publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &second);
+        }
+    }
+    for seconds in [30, 8 * DAY] {
+        world.wait(seconds);
+        assert_eq!(
+            stories_with("interrupted", &world, &room),
+            interrupted.map(|it| it.to_string())
+        );
+    }
+}
+
+#[test]
+fn the_advice_of_each_rule_gets_the_next_snapshot_accepted() {
+    let asset = |id, kind| json!({"asset_id": id, "asset_type": kind, "status": "READY"});
+    for (member, value, needs_reset) in [
+        ("headline", json!("lost"), false),
+        ("updated_at", json!("2026-09-11T11:00:00Z"), false),
+        ("assets", json!([asset("a", "STILL"), asset("b", "STILL")]), true),
+        ("tags", json!([]), true),
+        ("story_type", json!("KILLED"), true),
+    ] {
+        let mut world = World::new();
+        let room = world.room("desk");
+        let [first, mut lost, mut next] = ["first", "lost", "next"].map(|headline| {
+            let mut snapshot = world.snapshot(&room, headline);
+            snapshot["payload"]["assets"] = json!([asset("a", "STILL")]);
+            snapshot
+        });
+        world.publish(&room, first);
+        lost["payload"][member] = value;
+        publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &lost);
+        world.wait(30);
+        next["payload"]["sequence_number"] = json!(2);
+        let advice = refusal_of_rebuilt(&world, &room, &next);
+        assert_eq!(advice.contains("stories reset"), needs_reset, "{advice}");
+        assert_eq!(advice.contains("sequence_number above"), !needs_reset, "{advice}");
+        if needs_reset {
+            world.manage(
+                "POST",
+                &format!("tenants/{}/stories/desk/reset", room.id),
+                json!({}),
+            );
+        } else {
+            next["payload"]["sequence_number"] = json!(3);
+        }
+        if advice.contains("a later updated_at") {
+            next["payload"]["updated_at"] = json!("2026-09-11T12:00:00Z");
+        }
+        assert_eq!(world.publish(&room, next)["accepted"], true, "{advice}");
+    }
+}

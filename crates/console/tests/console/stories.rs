@@ -88,3 +88,49 @@ fn an_operator_deletes_only_the_outdated_dead_letters() {
     let text = letters.says(&newer).text();
     assert!(!text.contains(&older) && !text.contains("Delete outdated"));
 }
+
+#[test]
+fn a_replay_s_preview_leads_to_the_last_snapshots_of_only_the_outdated_stories() {
+    let world = World::new();
+    let room = world.room("desk");
+    let cookie = world.sign_in(&world.admin);
+    let time = || {
+        world.wait(60);
+        world.api.bus().ports().clock.now().to_rfc3339()
+    };
+    let from = time();
+    let mut bystander = world.snapshot(&room, "bystander");
+    bystander["payload"]["story_id"] = "weather".into();
+    world.publish(&room, bystander);
+    world.publish(&room, world.snapshot(&room, "older"));
+    let between = time();
+    world.wait(1);
+    let newer = world.snapshot(&room, "newer");
+    world.publish(&room, newer.clone());
+    world.settle_all(&room, &room.consumer, None);
+    let preview = |to| {
+        world.get(
+            &cookie,
+            &format!("{}&preview=yes&from={from}&to={to}", room.page("replay")),
+        )
+    };
+    assert!(
+        !preview(time())
+            .says("3 messages")
+            .text()
+            .contains("last snapshots")
+    );
+
+    let repair = preview(between).link("1 story");
+    world.submit(
+        &cookie,
+        &world.get(&cookie, &format!("{repair}&preview=yes")),
+        &[],
+    );
+    world.finish_jobs();
+    let replayed = world.settle_all(&room, &room.consumer, None);
+    assert_eq!(
+        Vec::from_iter(replayed.iter().map(|it| &it["message_id"])),
+        [&newer["message_id"]]
+    );
+}

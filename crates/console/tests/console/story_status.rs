@@ -430,3 +430,57 @@ fn a_takedown_names_the_consumers_of_its_events() {
         world.wait(60);
     }
 }
+
+#[test]
+fn json_that_only_our_own_reader_takes_hides_nothing() {
+    let deepest = format!("{}{}", "[".repeat(126), "]".repeat(126));
+    for json in [
+        "1e999",
+        &"7".repeat(400),
+        r#"{"$serde_json::private::RawValue":1}"#,
+        &deepest,
+    ] {
+        let world = World::new();
+        let room = world.room("desk");
+        let bearer = format!(
+            "Bearer {}",
+            world.token(&room.producer)["access_token"].as_str().unwrap()
+        );
+        let decision = json!({
+            "message_type": "system.audit", "audit_id": ID, "action": "WITHHELD",
+            "target": {"kind": "ASSET", "id": "cam"}, "actor": {"actor_id": "legal", "actor_type": "user"},
+            "reason": "a court order", "recorded_at": "2026-09-11T10:00:00Z",
+        });
+        for payload in [
+            None,
+            Some(decision),
+            Some(warning("desk", "a minor is named", "hold")),
+        ] {
+            let mut message = world.snapshot(&room, "The trial");
+            if let Some(payload) = payload {
+                message["message_type"] = payload["message_type"].clone();
+                message["payload"] = payload;
+            }
+            message["extensions"] = json!({"com.example.value": "HERE"});
+            let body = message.to_string().replace("\"HERE\"", json);
+            world
+                .send("POST", "/v1/jwt/messages", &[("authorization", &bearer)], &body)
+                .says("\"accepted\":true");
+        }
+        let page = world.get(&world.sign_in(&world.admin), "story?id=desk");
+        page.says("Withheld by legal").says("a minor is named");
+        let status = world.manage(
+            "GET",
+            &format!("tenants/{}/story-status?story_id=desk", room.id),
+            json!({}),
+        );
+        assert_eq!(
+            [
+                &status["headline"],
+                &status["decisions"][0]["action"],
+                &status["open"][0]["state"]
+            ],
+            ["The trial", "WITHHELD", "hold"]
+        );
+    }
+}

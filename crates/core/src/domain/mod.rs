@@ -6,6 +6,7 @@ pub(crate) mod aws_session;
 pub mod connection;
 pub mod dead_letter;
 pub mod delivery;
+pub mod envelope;
 pub mod filter;
 pub mod grants;
 pub mod job;

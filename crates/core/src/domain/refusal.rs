@@ -135,7 +135,7 @@ impl Refusal {
         Self::policy(
             RefusalKind::Internal,
             rule::BUS_INTERNAL_ERROR,
-            "the bus failed; the fault is its own and is in its log: send the same request again, and tell the operator if it stays",
+            "the bus has failed, and has logged why; send the same request again, and tell the operator if it keeps failing",
         )
     }
 

@@ -1,7 +1,8 @@
 //! Dead letters that are older than their story's present snapshot.
 //!
 //! A redrive can skip each letter that may be outdated, because a skipped letter stays. A deletion needs
-//! more: the bus must have published the newer snapshot, and to this consumer.
+//! more: the bus must have published the newer snapshot, and to this consumer. Only another kill or spike
+//! replaces a kill or a spike, because archiving takes no story down.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,20 +11,36 @@ use futures::future::try_join_all;
 use storybus_protocol::id::WorkspaceId;
 
 use super::refused_by_store;
-use super::story::unless_damaged;
 use crate::bus::Bus;
-use crate::domain::archived::Head;
+use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Connection, Role};
 use crate::domain::dead_letter::DeadLetter;
 use crate::domain::delivery::QueueKey;
+use crate::domain::envelope::is_takedown;
 use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
 use crate::domain::message::About;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::ports::StoreError;
+use crate::ports::snapshots::unless_damaged;
 
 /// How many snapshots are read at a time, each with its body.
 const SNAPSHOTS_AT_ONCE: usize = 20;
+
+/// A story's last stored snapshot, without its body.
+struct LastSnapshot {
+    head: Head,
+    is_takedown: bool,
+}
+
+impl From<Archived> for LastSnapshot {
+    fn from(snapshot: Archived) -> Self {
+        Self {
+            is_takedown: is_takedown(&snapshot.body),
+            head: snapshot.head,
+        }
+    }
+}
 
 /// The digest of a snapshot's story.
 fn story_of(letter: &DeadLetter) -> Option<[u8; 16]> {
@@ -83,11 +100,15 @@ impl Bus {
         snapshots.retain(|(story, letter)| heads.get(story).is_some_and(|head| *head != letter.message_id));
         let published = self.last_snapshots(&queue.workspace, stories(&snapshots)).await?;
         snapshots.retain(|(story, letter)| {
-            published.get(story).is_some_and(|last| {
+            published.get(story).is_some_and(|snapshot| {
+                let last = &snapshot.head;
                 // On AWS the stored snapshot lags, so it may be older than the letter.
                 let is_newer =
                     heads.get(story) == Some(&last.message_id) || last.published_at > letter.enqueued_at;
-                is_newer && last.message_id != letter.message_id && self.was_routed_to(&consumer, last)
+                is_newer
+                    && last.message_id != letter.message_id
+                    && self.was_routed_to(&consumer, last)
+                    && (snapshot.is_takedown || !is_takedown(&letter.body))
             })
         });
         Ok(snapshots.into_iter().map(|(_, letter)| letter).collect())
@@ -108,7 +129,7 @@ impl Bus {
         &self,
         workspace: &WorkspaceId,
         stories: BTreeSet<[u8; 16]>,
-    ) -> Result<HashMap<[u8; 16], Head>, StoreError> {
+    ) -> Result<HashMap<[u8; 16], LastSnapshot>, StoreError> {
         let keys = Vec::from_iter(stories.into_iter().map(|digest| StoryKey {
             workspace: workspace.clone(),
             digest,
@@ -121,7 +142,7 @@ impl Bus {
             )
             .await?;
             let found = keys.iter().zip(found);
-            heads.extend(found.filter_map(|(key, snapshot)| Some((key.digest, snapshot?.head))));
+            heads.extend(found.filter_map(|(key, snapshot)| Some((key.digest, snapshot?.into()))));
         }
         Ok(heads)
     }

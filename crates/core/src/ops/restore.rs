@@ -8,6 +8,7 @@ use storybus_protocol::restore::{
 use storybus_protocol::rule;
 
 use super::admin::MAX_PAGE;
+use super::health::RefusedStoryScope;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::Workspace;
@@ -120,7 +121,7 @@ impl Bus {
         if let Some(restore) = workspace.open_restore() {
             let mut open = OpenRestore::new(restore.restored_at, restore.backed_up_at);
             open.producers = self.unfinished_resends(tenant, &restore).await?;
-            let refused = self.refused_stories(&workspace.id, false).await;
+            let refused = self.refused_stories(&workspace.id, RefusedStoryScope::All).await;
             let refused = refused.map_err(|error| refused_by_store("restore_status", &error))?;
             let marked = refused.len();
             // The bus keeps no id of a story of which it has accepted nothing.

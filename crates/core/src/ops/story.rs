@@ -52,16 +52,6 @@ pub(crate) fn erased() -> Refusal {
     )
 }
 
-/// Takes a damaged message for a missing one, so that it does not stop the work on other stories.
-pub(crate) fn unless_damaged(
-    read: Result<Option<Archived>, StoreError>,
-) -> Result<Option<Archived>, StoreError> {
-    match read {
-        Err(StoreError::Internal { .. }) => Ok(None),
-        read => read,
-    }
-}
-
 pub(crate) fn story_key(workspace: &Workspace, story_id: &str) -> StoryKey {
     StoryKey {
         workspace: workspace.id.clone(),

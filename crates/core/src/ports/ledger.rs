@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::try_join_all;
 use storybus_protocol::id::MessageId;
 use storybus_som::story::StoryState;
 
@@ -194,6 +195,12 @@ pub trait Ledger: Send + Sync {
         now: Millis,
     ) -> Result<Option<Story>, StoreError> {
         Ok(self.read(key, Some(story), now).await?.story)
+    }
+
+    /// The record of each message, as [`read`](Self::read) would give it. The keys differ from each other.
+    async fn records(&self, keys: &[RecordKey], now: Millis) -> Result<Vec<Option<Record>>, StoreError> {
+        let found = try_join_all(keys.iter().map(|key| self.read(key, None, now))).await?;
+        Ok(found.into_iter().map(|reading| reading.record).collect())
     }
 
     /// Writes the record if the message is unknown. The same write changes the story, if it still

@@ -1,12 +1,26 @@
 //! The present state: the last published snapshot of each story.
 
 use async_trait::async_trait;
-use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::StoreError;
 use crate::domain::archived::{Archived, Position};
 use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
+
+/// Takes a damaged message for a missing one, so that it does not stop the work on other stories. A call
+/// that AWS has denied looks the same, so the error is logged.
+pub(crate) fn unless_damaged(
+    read: Result<Option<Archived>, StoreError>,
+) -> Result<Option<Archived>, StoreError> {
+    match read {
+        Err(error @ StoreError::Internal { .. }) => {
+            tracing::warn!(%error, "cannot read a snapshot, so it counts as missing");
+            Ok(None)
+        }
+        read => read,
+    }
+}
 
 /// What a walk through a workspace's snapshots reads next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +81,16 @@ impl SnapshotPart {
 pub trait Snapshots: Send + Sync {
     /// Gets a story's snapshot, in a time that does not depend on the number of stories.
     async fn get(&self, story: &StoryKey) -> Result<Option<Archived>, StoreError>;
+
+    /// The message of each story's snapshot. A damaged one may be missing. The keys differ from each other.
+    async fn message_ids(&self, stories: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
+        let mut ids = Vec::with_capacity(stories.len());
+        for story in stories {
+            let snapshot = unless_damaged(self.get(story).await)?;
+            ids.push(snapshot.map(|snapshot| snapshot.head.message_id));
+        }
+        Ok(ids)
+    }
 
     /// Reads the next snapshots. A story keeps its place in the order when it changes, so a walk meets
     /// it once.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{RecordKey, Story, StoryKey};
+use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
@@ -91,6 +91,10 @@ impl Ledger for TimedLedger {
     ) -> Result<Option<Story>, StoreError> {
         self.measured("LedgerRead", self.inner.read_story(key, story, now))
             .await
+    }
+
+    async fn records(&self, keys: &[RecordKey], now: Millis) -> Result<Vec<Option<Record>>, StoreError> {
+        self.inner.records(keys, now).await
     }
 
     async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {

@@ -235,7 +235,8 @@ members! {
         /// dead letters.
         skip_outdated: bool,
         /// Of a deletion or a preview: only snapshots whose story has published a newer one to this
-        /// consumer. It spares a letter if the consumer's filter leaves out the newer snapshot.
+        /// consumer. It spares a letter if the consumer's filter leaves out the newer snapshot. It also
+        /// spares a kill or a spike, unless the newer snapshot is one too.
         only_outdated: bool,
     }
 }
@@ -299,7 +300,9 @@ pub struct ReplayPreview {
 
 /// Why a deletion of outdated dead letters keeps some, and what to do with them.
 pub const KEPT_LETTERS_NOTE: &str = "An outdated letter stays if the consumer may lack the newer snapshot: its filter leaves that \
-    out, or the bus has not confirmed its publication. Look at the story, and then delete or redrive that single message.";
+    out, or the bus has not confirmed its publication. Look at the story, and then delete or redrive that single message. \
+    A kill or a spike stays unless the newer snapshot is one too, because archiving takes no story down. An inbox skips the \
+    older kill, so have the producer kill the story again. Or take the story down by hand, and delete that one letter.";
 
 /// What a redrive would find.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -50,7 +50,8 @@ pub struct Story {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reset: bool,
     /// In a list that is filtered by a mark: all its marks. `not_checked` means that the time was too
-    /// short to find out, so it may lack the wanted one. Elsewhere only `interrupted`, for a kill or a
+    /// short to find them all. A story that lacks the wanted mark may have it then.
+    /// Elsewhere only `interrupted`, for a kill or a
     /// spike that is not known to be published.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub marks: Vec<String>,
@@ -175,6 +176,7 @@ pub struct Change {
 
 /// What the API, the command line and the console say about a reset.
 pub const RESET_NOTE: &str = "The bus takes the story's next snapshot as a first one, and gives it a higher story_epoch. \
+    That snapshot may drop assets, or undo a kill. \
     The libraries' inboxes follow that, unless they are of release 0.4 or older. Other consumers that keep the highest \
     sequence_number need a reset of their own, or they ignore snapshots with lower numbers.";
 

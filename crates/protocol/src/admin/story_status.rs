@@ -23,6 +23,10 @@ pub struct StoryStatus {
     /// to be published.
     #[serde(default)]
     pub interrupted_snapshot: Option<MessageId>,
+    /// The producer that must send that message again. Absent after 7 days, when a retry no longer works.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<ProducerId>"))]
+    pub interrupted_producer_id: Option<ConnectionId>,
     /// Its last five refused messages, the newest first.
     pub refusals: Vec<Activity>,
     /// Up to 50 warnings and links, holds first, then the open gates and flags of its last snapshot.

@@ -49,9 +49,7 @@ pub(super) fn surplus(members: &Members<'_>, name: &str) -> String {
     }
     let name = quoted(name);
     if members.patterns.is_empty() {
-        return format!(
-            "the member {name} is not known here; remove it, or carry what is your own in the message's `extensions`"
-        );
+        return format!("the member {name} is not known here; remove it, or move it into `extensions`");
     }
     let mut out = format!("the member {name} is not allowed here; a name must match ");
     join(&mut out, members.patterns.iter().map(|(pattern, _)| pattern.text));

@@ -200,7 +200,7 @@ fn gap(last: Number<'_>) -> Violation {
 }
 
 fn backwards() -> Violation {
-    let message = "earlier than that of the story's last snapshot; a newer one cannot be older";
+    let message = "earlier than the updated_at of the story's last snapshot; drop this snapshot if it is outdated, or else correct the time";
     violation(
         rule::UPDATED_AT_BACKWARDS,
         "/payload/updated_at",
@@ -222,8 +222,7 @@ fn members_missing(last: &[String], next: &[String]) -> Option<Violation> {
     if missing.is_empty() {
         return None;
     }
-    let mut message =
-        String::from("a snapshot carries all of the story, and of the last one's members are missing: ");
+    let mut message = String::from("a snapshot must repeat every member of the previous one. Missing: ");
     for (index, name) in missing.iter().take(NAMED).enumerate() {
         if index > 0 {
             message.push_str(", ");
@@ -237,15 +236,19 @@ fn members_missing(last: &[String], next: &[String]) -> Option<Violation> {
 }
 
 fn assets_dropped(count: usize) -> Violation {
-    let message = format!(
-        "assets of the last snapshot that are absent: {count}; invalidate them instead of dropping them"
-    );
+    let message = match count {
+        1 => "1 asset of the previous snapshot is missing; keep it, with the status `INVALIDATED`".to_owned(),
+        _ => format!(
+            "{count} assets of the previous snapshot are missing; keep them, with the status `INVALIDATED`"
+        ),
+    };
     violation(rule::SNAPSHOT_ASSETS_DROPPED, "/payload/assets", message)
 }
 
 fn type_changed(count: usize) -> Violation {
-    let message =
-        format!("assets of another type than in the last snapshot: {count}; give a new asset a new id");
+    let message = format!(
+        "assets of another type than in the last snapshot: {count}; keep each with its type, and add the new asset under a new id"
+    );
     violation(rule::ASSET_TYPE_CHANGED, "/payload/assets", message)
 }
 
@@ -258,7 +261,7 @@ fn left_terminal(end: End) -> Violation {
 }
 
 fn correlation_id_changed() -> Violation {
-    let message = "not the story's first correlation id: consumers get the two without an order between them";
+    let message = "not the story's first correlation id: messages with different correlation ids can arrive in any order";
     violation(
         rule::CORRELATION_ID_CHANGED,
         "/correlation_id",

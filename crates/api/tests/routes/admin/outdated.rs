@@ -106,3 +106,62 @@ fn a_preview_names_the_stories_that_a_replay_leaves_outdated() {
         }
     }
 }
+
+#[test]
+fn only_another_takedown_replaces_a_takedown() {
+    for (rejected, newer, deleted) in [
+        ("KILLED", "ARCHIVED", 0),
+        ("SPIKED", "ARCHIVED", 0),
+        ("KILLED", "SPIKED", 1),
+        ("SPIKED", "KILLED", 1),
+        ("PLANNED", "ARCHIVED", 1),
+        ("ARCHIVED", "ARCHIVED", 1),
+    ] {
+        let world = World::new();
+        let room = world.room();
+        let publish = |number, story_type| {
+            let mut message = snapshot_of(1, number);
+            message["payload"]["story_type"] = json!(story_type);
+            world.accept(&room, &message);
+        };
+        publish(1, rejected);
+        world.reject_all(&room, "no");
+        publish(2, newer);
+        assert_eq!(
+            delete_outdated(&world, &room, json!({})),
+            deleted,
+            "{rejected}, {newer}"
+        );
+    }
+}
+
+#[test]
+fn a_selection_in_the_query_is_refused_and_changes_nothing() {
+    let world = World::new();
+    let room = world.room();
+    world.accept(&room, &snapshot_of(1, 1));
+    world.reject_all(&room, "no");
+    let latest = Some(json!({"latest": true}));
+    for (call, body, member) in [
+        ("dead-letter-deletions?only_outdated=true", None, "/only_outdated"),
+        ("dead-letter-deletions?reason", Some(json!({})), "/reason"),
+        (
+            "dead-letter-deletions?message_id=1&message_id=2",
+            None,
+            "/message_ids",
+        ),
+        ("redrives?message_ids%5B%5D=1", None, "/message_ids"),
+        ("redrives?skip_outdated=true", None, "/skip_outdated"),
+        ("redrive-previews?until=now", None, "/until"),
+        ("replays?story_ids=a", latest.clone(), "/story_ids"),
+        ("replay-previews?skip_ended=true", latest, "/skip_ended"),
+    ] {
+        world
+            .operate("POST", &room.operated(call), body)
+            .is_invalid_at(&[member]);
+    }
+    let own = ask("POST", room.pull("redrives?skip_outdated=true")).of(&room.consumer);
+    world.send(own).is_invalid_at(&["/skip_outdated"]);
+    let innocent = room.operated("dead-letter-deletions?trace=reason");
+    assert_eq!(world.operate("POST", &innocent, None).is_ok().json["deleted"], 1);
+}

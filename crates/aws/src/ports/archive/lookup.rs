@@ -137,31 +137,37 @@ impl DynamoArchive {
         workspace: &WorkspaceId,
         places: &[Place],
     ) -> Result<Vec<Head>, StoreError> {
-        let mut found = HashMap::new();
-        for places in places.chunks(BATCH) {
-            let keys = places.iter().map(|place| Self::key(workspace, place));
-            let mut wanted: Vec<Item> = keys.collect();
-            while !wanted.is_empty() {
-                let (items, rest) = self.batch(&wanted).await?;
-                for head in items.iter().filter_map(|item| item_head(item).ok()) {
-                    found.insert(head.position.clone(), head);
-                }
-                wanted = rest;
-            }
-        }
+        let keys = Vec::from_iter(places.iter().map(|place| Self::key(workspace, place)));
+        let items = self.projected(&keys, &head_projection()).await?;
+        let heads = items.into_iter().filter_map(|item| item_head(&item).ok());
+        let mut found: HashMap<_, _> = heads.map(|head| (head.position.clone(), head)).collect();
         Ok(places
             .iter()
             .filter_map(|place| found.remove(&place.position()))
             .collect())
     }
 
-    /// Some of these items, without their bodies, and the keys of the others.
-    async fn batch(&self, wanted: &[Item]) -> Result<(Vec<Item>, Vec<Item>), StoreError> {
+    /// Some attributes of these items, in any order.
+    pub(super) async fn projected(&self, keys: &[Item], projection: &str) -> Result<Vec<Item>, StoreError> {
+        let mut found = Vec::new();
+        for keys in keys.chunks(BATCH) {
+            let mut wanted = keys.to_vec();
+            while !wanted.is_empty() {
+                let (items, rest) = self.batch(&wanted, projection).await?;
+                found.extend(items);
+                wanted = rest;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Some of these items, and the keys of the others.
+    async fn batch(&self, wanted: &[Item], projection: &str) -> Result<(Vec<Item>, Vec<Item>), StoreError> {
         let table = &self.aws.config.archive_table;
         let call = || async {
             let keys = KeysAndAttributes::builder()
                 .set_keys(Some(wanted.to_vec()))
-                .projection_expression(head_projection())
+                .projection_expression(projection)
                 .consistent_read(true)
                 .build();
             let keys = keys.map_err(|error| Failed::new(Outcome::NotSent, error.to_string()))?;

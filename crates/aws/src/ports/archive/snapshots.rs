@@ -1,5 +1,6 @@
 //! The last snapshot of each story. The archiver stores it, so a publish makes no call for it.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,10 +9,10 @@ use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::{Snapshots, StoreError, Stories as _};
-use storybus_protocol::id::WorkspaceId;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::DynamoArchive;
-use super::snapshot_item::{self, SHARDS, slot, slot_of};
+use super::snapshot_item::{self, PLACE, SHARDS, slot, slot_of};
 use crate::dynamodb::item::Attributes as _;
 use crate::dynamodb::keys;
 use crate::dynamodb::query::Range;
@@ -43,6 +44,21 @@ impl Snapshots for DynamoArchive {
             head.head.attributes.is_snapshot() && head.head.about.story == Some(story.digest)
         };
         Ok(found.filter(is_its).map(snapshot_item::positioned))
+    }
+
+    async fn message_ids(&self, stories: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError> {
+        let keys = Vec::from_iter(stories.iter().map(snapshot_item::key));
+        let items = self.projected(&keys, &format!("pk, sk, {PLACE}")).await?;
+        let by_key: HashMap<_, _> = items
+            .iter()
+            .map(|it| ((it.text("pk"), it.text("sk")), it))
+            .collect();
+        let found = keys
+            .iter()
+            .map(|key| by_key.get(&(key.text("pk"), key.text("sk"))));
+        Ok(found
+            .map(|item| Some(snapshot_item::place(item?).ok()?.message_id))
+            .collect())
     }
 
     async fn read(&self, workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError> {

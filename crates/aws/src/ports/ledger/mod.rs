@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use aws_sdk_dynamodb::operation::transact_get_items::TransactGetItemsError;
 use aws_sdk_dynamodb::types::{Get, TransactGetItem};
-use storybus_core::domain::record::{RecordKey, RecordState, Story, StoryKey};
+use storybus_core::domain::record::{Record, RecordKey, RecordState, Story, StoryKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
@@ -171,6 +171,15 @@ impl Ledger for DynamoLedger {
             .as_ref()
             .map(story::read)
             .transpose()
+    }
+
+    async fn records(&self, messages: &[RecordKey], now: Millis) -> Result<Vec<Option<Record>>, StoreError> {
+        let wanted = Vec::from_iter(messages.iter().map(keys::record));
+        let items = self.aws.item_for_each(wanted).await?;
+        items
+            .iter()
+            .map(|item| record::live(item.as_ref(), now))
+            .collect()
     }
 
     async fn record(&self, new: &NewRecord) -> Result<Recorded, StoreError> {

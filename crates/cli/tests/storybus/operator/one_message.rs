@@ -214,3 +214,28 @@ fn apply_says_that_a_new_endpoint_has_a_new_signing_secret() {
         "{said}"
     );
 }
+
+#[test]
+fn the_lists_lead_from_a_headline_to_its_rejected_kill() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    let mut kill = snapshot("story-7", 1);
+    kill["payload"]["story_type"] = json!("KILLED");
+    kill["payload"]["headline"] = json!("Mayor \u{1b}[2J on trial");
+    for message in [kill, snapshot("story-8", 1)] {
+        assert_eq!(producer.publish(&message).status, 202);
+    }
+    done(&home, &["pull", "--reject", "no"]);
+    let found = done(&home, &["stories", "list", "--search", "TRIAL mayor"]);
+    assert!(found.contains("story-7") && found.contains("on trial"), "{found}");
+    assert!(!found.contains("story-8") && !found.contains('\u{1b}'), "{found}");
+    let letters = done(&home, &["dead-letters", "list", "demo consumer"]);
+    let is_kill = |story| {
+        letters
+            .lines()
+            .find(|line| line.contains(story))
+            .unwrap()
+            .contains("(kill)")
+    };
+    assert_eq!(["story-7", "story-8"].map(is_kill), [true, false], "{letters}");
+}

@@ -1,7 +1,7 @@
 //! The last decision about each asset, link and telling, as `system.audit` reports it.
 
-use serde_json::Value;
 use storybus_core::domain::archived::Archived;
+use storybus_core::domain::envelope::read_envelope;
 use storybus_core::domain::time::{Millis, ceil_millis};
 
 use super::events::Cast;
@@ -27,7 +27,7 @@ pub(super) struct AuditDecision {
 
 impl AuditDecision {
     pub(super) fn from_message(message: &Archived, cast: &Cast<'_>) -> Option<Self> {
-        let envelope: Value = serde_json::from_slice(&message.body).ok()?;
+        let envelope = read_envelope(&message.body);
         let at = |pointer| text_at(&envelope["payload"], pointer);
         let (action, kind) = (at("/action")?, at("/target/kind")?);
         let target = at("/target/id").unwrap_or_default();

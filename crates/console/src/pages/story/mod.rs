@@ -14,12 +14,13 @@ use bytes::Bytes;
 use serde_json::Value;
 use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::Head;
+use storybus_core::domain::envelope::read_payload;
 use storybus_core::domain::kill_notice::{SYSTEM, is_kill_notice};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory, StoryStatus};
+use storybus_core::ops::interruption::{InterruptedHead, WITHOUT_RETRY_NOTE};
 use storybus_protocol::admin::RefusedSnapshot;
-use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use self::changes::Changes;
@@ -74,7 +75,7 @@ struct Story<'a> {
     present: Option<Present>,
     refused_snapshot: Option<&'a RefusedSnapshot>,
     /// The last snapshot, if its publish was interrupted. Only the first page has it.
-    interrupted: Option<MessageId>,
+    interrupted: Option<InterruptedHead>,
     /// Of the newest messages. Only the first page has it.
     reach: Option<Reach<'a>>,
     holders: SnapshotHolders<'a>,
@@ -118,10 +119,7 @@ fn sender(head: &Head) -> &str {
 
 /// `null` if there is no body.
 fn payload(body: Option<&Bytes>) -> Value {
-    let envelope = body.and_then(|body| serde_json::from_slice::<Value>(body).ok());
-    envelope
-        .and_then(|mut it| it.get_mut("payload").map(Value::take))
-        .unwrap_or_default()
+    body.map_or(Value::Null, |body| read_payload(body))
 }
 
 impl<'a> Entry<'a> {
@@ -240,7 +238,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         .and_then(|story| story.named.story.state.owner());
     let producers = owner
         .into_iter()
-        .chain(status.refused.iter().map(|it| &it.producer_id));
+        .chain(status.refused.iter().map(|it| &it.producer_id))
+        .chain(status.interrupted.iter().filter_map(|it| it.producer.as_ref()));
     let names = Names::of(v, producers.map(|id| id.as_str()).collect()).await;
     let heads = history.events.entries.iter().map(|event| &event.head);
     page(
@@ -251,7 +250,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             last: last.as_ref().map(|last| &last.head),
             present,
             refused_snapshot: status.refused.as_ref(),
-            interrupted: status.interrupted.map(|head| head.message_id),
+            interrupted: status.interrupted,
             reach,
             holders: SnapshotHolders::new(v, status.consumers, history.is_erased),
             names,

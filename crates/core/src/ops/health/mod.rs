@@ -24,7 +24,7 @@ use crate::domain::refusal::Refusal;
 pub(super) use dismissal::EndedRefusals;
 pub(crate) use evidence::Call;
 pub use evidence::DEPTH_HISTORY;
-pub use refused_snapshots::{RefusedKill, RefusedStory};
+pub use refused_snapshots::{RefusedKill, RefusedStory, RefusedStoryScope};
 pub use rhythm::Rhythm;
 pub use sampler::{ALARM_AGE, ConsumerDeadLetters, HealthAlerts};
 pub use traffic::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic, TrafficStep};

@@ -3,18 +3,18 @@
 //! A story's head is its last *recorded* snapshot. If that publish was interrupted, consumers may never
 //! get it, so it makes up for nothing.
 
-use storybus_json::Document;
 use storybus_protocol::admin::RefusedSnapshot;
 use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 
 use crate::bus::Bus;
 use crate::domain::activity::{ARCHIVED, is_urgent};
-use crate::domain::archived::{Archived, Head, Order};
+use crate::domain::archived::{Head, Order};
+use crate::domain::envelope::read_story_type;
 use crate::domain::record::{Record, RecordKey, RecordState, Story, StoryKey};
 use crate::domain::time::Millis;
-use crate::ops::story::unless_damaged;
 use crate::ports::StoreError;
 use crate::ports::archive::HeadQuery;
+use crate::ports::snapshots::unless_damaged;
 
 /// How many of a story's newest messages are searched for a producer's snapshot, and how many at a time.
 const SEARCHED: usize = 1000;
@@ -51,12 +51,6 @@ pub(super) struct LastPublished {
     pub(super) story_type: Option<String>,
 }
 
-fn story_type(snapshot: &Archived) -> Option<String> {
-    let document = Document::parse(&snapshot.body).ok()?;
-    let payload = document.root().get("payload")?;
-    payload.get("story_type")?.as_str().map(str::to_owned)
-}
-
 impl Bus {
     pub(super) async fn last_published(
         &self,
@@ -88,7 +82,7 @@ impl Bus {
                     .await?;
                 LastPublished {
                     acceptance: Some(acceptance(record, &snapshot.head)),
-                    story_type: story_type(&snapshot),
+                    story_type: read_story_type(&snapshot.body),
                 }
             }
             // Everything has expired, and nothing suggests an interruption.
@@ -105,7 +99,7 @@ impl Bus {
         heads.retain(|head| head.attributes.is_snapshot());
         for head in heads {
             let snapshot = unless_damaged(archive.get(&key.workspace, &head.position).await)?;
-            match snapshot.as_ref().and_then(story_type).as_deref() {
+            match snapshot.and_then(|it| read_story_type(&it.body)).as_deref() {
                 Some(ARCHIVED) => {}
                 other => return Ok(is_urgent(other)),
             }

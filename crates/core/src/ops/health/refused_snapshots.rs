@@ -42,6 +42,17 @@ pub struct RefusedKill {
     pub refused: RefusedSnapshot,
 }
 
+/// Which of the stories with a refusal are wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusedStoryScope {
+    /// All of them.
+    All,
+    /// Those whose kill or other ending was refused.
+    Endings,
+    /// Those whose last publish was interrupted.
+    Interrupted,
+}
+
 /// A story's refusals, after those that no longer matter are left out.
 struct RemainingRefusals {
     digest: [u8; 16],
@@ -56,7 +67,9 @@ impl Bus {
     ///
     /// A store cannot be read.
     pub async fn refused_kills(&self, workspace: &WorkspaceId) -> Result<Vec<RefusedKill>, StoreError> {
-        let marked = self.refused_stories(workspace, true).await?;
+        let marked = self
+            .refused_stories(workspace, RefusedStoryScope::Endings)
+            .await?;
         let live = marked.into_iter().filter(|it| it.story.is_some());
         Ok(Vec::from_iter(live.map(|it| RefusedKill {
             workspace: workspace.clone(),
@@ -64,15 +77,18 @@ impl Bus {
         })))
     }
 
-    /// All stories of a workspace that a refusal marks, the newest refusal first. With `only_endings`,
-    /// those whose kill or other ending was refused.
+    /// The stories of a workspace that a refusal marks, the newest refusal first.
     pub(crate) async fn refused_stories(
         &self,
         workspace: &WorkspaceId,
-        only_endings: bool,
+        scope: RefusedStoryScope,
     ) -> Result<Vec<RefusedStory>, StoreError> {
         let (open, sampled_until) = self.open_refusals(workspace).await?;
-        let digests = open.digests(only_endings);
+        let only_endings = scope == RefusedStoryScope::Endings;
+        let mut digests = open.digests(only_endings);
+        if scope == RefusedStoryScope::Interrupted {
+            digests = self.interrupted_stories(workspace, digests).await?;
+        }
         let checked = self.check_stories(workspace, &open, digests, sampled_until, InFlightHead::Trust);
         let marked = checked.await?.into_iter().filter_map(|checked| {
             Some(RefusedStory {

@@ -1,7 +1,8 @@
 //! The stories of a workspace that have one mark.
 //!
 //! The bus keeps a list of the refused snapshots. For any other mark it looks at story after story, so a
-//! page may be short and still have a `next`.
+//! page may be short and still have a `next`. An interruption shows in the ledger, so that search reads no
+//! story's messages until it has found one, and never runs out of time for a story.
 
 use std::time::Duration;
 
@@ -18,14 +19,19 @@ use crate::domain::record::story_digest;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ops::admin::{Page, not_a_place};
+use crate::ops::health::RefusedStoryScope;
+use crate::ops::interruption::HEADS_AT_ONCE;
 use crate::ops::refused_by_store;
 use crate::ops::scan::Scan;
 use crate::ops::search::Words;
+use crate::ops::story::story_key;
+use crate::ports::stories::NamedStory;
 
 /// How many stories are checked at a time.
 const AT_ONCE: usize = 25;
 /// The limits of one page.
 const CHECKED: usize = 1000;
+const HEADS_CHECKED: usize = 100_000;
 const TIME: Duration = Duration::from_secs(1);
 
 /// A story with all its marks.
@@ -42,11 +48,12 @@ pub struct MarkedStory {
 }
 
 impl MarkedStory {
-    fn unchecked(story: TitledStory, refused: Option<RefusedSnapshot>) -> Self {
+    /// A story with what is known before its messages are read.
+    fn new(story: TitledStory, refused: Option<RefusedSnapshot>, is_interrupted: bool) -> Self {
         Self {
             story,
             snapshot: None,
-            marks: Vec::new(),
+            marks: Vec::from_iter(is_interrupted.then_some(StoryTrouble::Interrupted)),
             refused,
         }
     }
@@ -88,22 +95,87 @@ impl Bus {
             mark,
             filter,
         };
-        if matches!(mark, StoryTrouble::Refused | StoryTrouble::KillRefused) {
-            return self.list_refused(&search, after, limit).await;
+        let scope = match mark {
+            StoryTrouble::Refused => RefusedStoryScope::All,
+            StoryTrouble::KillRefused => RefusedStoryScope::Endings,
+            StoryTrouble::InterruptedAndRefused => RefusedStoryScope::Interrupted,
+            StoryTrouble::Interrupted => return self.list_interrupted(&search, after, limit).await,
+            _ => return self.list_by_messages(&search, after, limit).await,
+        };
+        self.list_refused(&search, scope, after, limit).await
+    }
+
+    async fn list_interrupted(
+        &self,
+        search: &MarkSearch<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let workspace = &search.workspace.id;
+        let key = |named: &NamedStory| Some(story_key(&search.workspace, named.story_id.as_deref()?));
+        let words = Words::of(search.filter.search);
+        let mut scan = Scan::within(&*self.ports.clock, HEADS_CHECKED, TIME);
+        let mut entries = Vec::new();
+        let mut next = after.map(str::to_owned);
+        loop {
+            let page = self
+                .story_list(workspace.as_str(), next.as_deref(), HEADS_AT_ONCE)
+                .await?;
+            let heads = page
+                .entries
+                .iter()
+                .filter_map(|it| Some((key(it)?, it.story.head)));
+            let interrupted = self.interrupted_among(heads.collect()).await;
+            let interrupted = interrupted.map_err(|e| refused_by_store("marked_stories", &e))?;
+            // The first release stored no ids. For its stories, only the messages can tell.
+            let mut found = page.entries;
+            found.retain(|named| key(named).is_none_or(|key| interrupted.contains(&key.digest)));
+            next = page.next;
+            let room = AT_ONCE.min(limit - entries.len());
+            if found.len() > room {
+                found.truncate(room);
+                next = found.last().map(|named| named.position.0.clone());
+            }
+            let mut stories = Vec::new();
+            for named in &found {
+                let story = self
+                    .titled_if_matching(workspace, search.detail, named, &words)
+                    .await?;
+                stories.extend(story.map(|story| MarkedStory::new(story, None, named.story_id.is_some())));
+            }
+            entries.extend(self.keep_marked(search, stories).await?);
+            if next.is_none() || entries.len() >= limit || !scan.continues_after(HEADS_AT_ONCE) {
+                return Ok(Page { entries, next });
+            }
         }
+    }
+
+    async fn list_by_messages(
+        &self,
+        search: &MarkSearch<'_>,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<MarkedStory>, Refusal> {
+        let tenant = search.workspace.id.as_str();
         let mut scan = Scan::within(&*self.ports.clock, CHECKED, TIME);
         let mut entries = Vec::new();
         let mut next = after.map(str::to_owned);
         loop {
             let count = AT_ONCE.min(limit - entries.len());
             let page = self
-                .story_search(tenant, detail, filter.search, next.as_deref(), count)
+                .story_search(
+                    tenant,
+                    search.detail,
+                    search.filter.search,
+                    next.as_deref(),
+                    count,
+                )
                 .await?;
             let stories = page
                 .entries
                 .into_iter()
-                .map(|story| MarkedStory::unchecked(story, None));
-            entries.extend(self.keep_marked(&search, stories.collect()).await?);
+                .map(|story| MarkedStory::new(story, None, false));
+            entries.extend(self.keep_marked(search, stories.collect()).await?);
             next = page.next;
             if next.is_none() || entries.len() >= limit || !scan.continues_after(count) {
                 return Ok(Page { entries, next });
@@ -114,14 +186,13 @@ impl Bus {
     async fn list_refused(
         &self,
         search: &MarkSearch<'_>,
+        scope: RefusedStoryScope,
         after: Option<&str>,
         limit: usize,
     ) -> Result<Page<MarkedStory>, Refusal> {
         let after = after.map(place).transpose()?;
         let workspace = &search.workspace.id;
-        let all = self
-            .refused_stories(workspace, search.mark == StoryTrouble::KillRefused)
-            .await;
+        let all = self.refused_stories(workspace, scope).await;
         let mut all = all.map_err(|e| refused_by_store("marked_stories", &e))?;
         all.retain(|it| {
             let place = (it.refused.at, u128::from_be_bytes(it.digest));
@@ -142,7 +213,12 @@ impl Bus {
                     .titled_if_matching(workspace, search.detail, named, &words)
                     .await?
                 {
-                    stories.push(MarkedStory::unchecked(story, Some(refused.refused.clone())));
+                    let is_interrupted = scope == RefusedStoryScope::Interrupted;
+                    stories.push(MarkedStory::new(
+                        story,
+                        Some(refused.refused.clone()),
+                        is_interrupted,
+                    ));
                 }
             }
             entries.extend(self.keep_marked(search, stories).await?);
@@ -173,7 +249,8 @@ impl Bus {
         let digests: Vec<_> = stories.iter().map(digest).collect();
         let troubles = self.story_troubles(search.workspace.id.as_str(), search.detail, &digests);
         for (story, marks) in stories.iter_mut().zip(troubles.await?) {
-            story.marks = marks;
+            story.marks.retain(|known| !marks.contains(known));
+            story.marks.extend(marks);
         }
         // An open gate shows only in the snapshot.
         let by_gate = search.mark == StoryTrouble::OpenGate;

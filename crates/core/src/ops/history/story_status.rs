@@ -92,6 +92,8 @@ pub enum StoryTrouble {
     KillRefused,
     /// The publish of its last snapshot was interrupted.
     Interrupted,
+    /// Only a filter: the story has that mark, and one of a refusal.
+    InterruptedAndRefused,
     /// It has a skill's hold or a blocked link that no decision has cleared. Not for viewers.
     Hold,
     /// The last decision about an asset, a link or a telling suppresses it. Not for viewers.
@@ -111,10 +113,11 @@ pub enum StoryTrouble {
 
 impl StoryTrouble {
     /// Those that a list can be filtered by.
-    pub const FILTERS: [Self; 9] = [
+    pub const FILTERS: [Self; 10] = [
         Self::KillRefused,
         Self::Refused,
         Self::Interrupted,
+        Self::InterruptedAndRefused,
         Self::Hold,
         Self::Suppressed,
         Self::Withheld,
@@ -130,6 +133,7 @@ impl StoryTrouble {
             Self::Refused => "refused",
             Self::KillRefused => "kill_refused",
             Self::Interrupted => "interrupted",
+            Self::InterruptedAndRefused => "interrupted_and_refused",
             Self::Hold => "hold",
             Self::Suppressed => "suppressed",
             Self::Withheld => "withheld",

@@ -160,7 +160,7 @@ pub(super) fn carried(Text { body, document }: &Text<'_>, producer_id: &str) -> 
         return Err(Refusal::policy(
             RefusalKind::Invalid,
             rule::MESSAGE_DUPLICATE_MEMBER,
-            "a member name is repeated within one object, so readers would not agree on its value",
+            "a member name is repeated within one object, so readers would not agree on its value; send it only once",
         )
         .at(pointer));
     }

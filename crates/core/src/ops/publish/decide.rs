@@ -207,7 +207,7 @@ pub(super) fn reused() -> Refusal {
     Refusal::policy(
                 RefusalKind::Conflict,
                 rule::MESSAGE_ID_REUSED,
-                "this message_id is known with other content; a changed message needs an id of its own, a retry the same content",
+                "this message_id was already used with different content; a new timestamp counts as different. To retry, send the original bytes. Use a new id only for a new message, or consumers get it twice",
             )
             .at("/message_id")
 }
@@ -238,7 +238,7 @@ pub(super) fn contention() -> Refusal {
         vec![Violation::new(
             Source::Policy,
             rule::COMMIT_CONTENTION,
-            "another snapshot of this story is being published; nothing was recorded for this one: send the same bytes again after a moment",
+            "another snapshot of this story is being published; nothing was recorded for this one. Retry with the same bytes, for at least 30 seconds",
         )],
     )
 }

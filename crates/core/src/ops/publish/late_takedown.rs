@@ -26,9 +26,12 @@ impl Bus {
             && story.state.story_type() == Some(ARCHIVED)
             && story.state.follows(snapshot.payload)
             && !snapshot.workspace.expects_resends(self.ports.clock.now())
-            && matches!(
-                self.was_taken_down_before_archiving(&snapshot.story).await,
-                Ok(true)
-            )
+            && self
+                .was_taken_down_before_archiving(&snapshot.story)
+                .await
+                .unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot find out whether an archived story was killed first");
+                    false
+                })
     }
 }

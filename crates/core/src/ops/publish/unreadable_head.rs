@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storybus_protocol::Source;
+use storybus_protocol::{Source, Violation, rule};
 
 use super::check::Message;
 use crate::bus::Bus;
@@ -16,8 +16,31 @@ const EXPIRED: &str = ". The story's last snapshot has expired, so it cannot be 
     copy of it, or have an operator run `storybus stories reset`, and publish the whole story again";
 
 const INTERRUPTED: &str = ". The publish of the story's last snapshot was interrupted, so consumers may lack \
-    it, and a read returns the one before. Send that message again within 7 days, or use a sequence_number \
-    above it";
+    it, and a read returns the one before";
+
+/// What gets a snapshot past this rule, although its producer cannot read the interrupted one.
+fn own_remedy(violation: &Violation) -> Option<&'static str> {
+    match &*violation.rule {
+        rule::SEQUENCE_NUMBER_NOT_INCREASING => Some("a sequence_number above it"),
+        rule::UPDATED_AT_BACKWARDS => Some("a later updated_at"),
+        _ => None,
+    }
+}
+
+/// The step that ends all of these violations. A retry works only while the bus has the record.
+fn advice_after_interruption(violations: &[Violation], can_retry: bool) -> String {
+    let remedies: Option<Vec<_>> = violations.iter().map(own_remedy).collect();
+    let step = match remedies {
+        Some(remedies) => format!("use {}", remedies.join(" and ")),
+        None => "ask an operator to run `storybus stories reset`, and send yours again".to_owned(),
+    };
+    match can_retry {
+        true => format!(
+            "{INTERRUPTED}. Its producer should send that message again within 7 days. Otherwise {step}"
+        ),
+        false => format!("{INTERRUPTED}. It is too old for a retry, so {step}"),
+    }
+}
 
 impl Bus {
     /// Adds to a refusal by the story's order that the last snapshot was interrupted or has expired.
@@ -29,10 +52,9 @@ impl Bus {
     ) -> Refusal {
         let by_order = refusal
             .violations
-            .iter_mut()
-            .find(|it| it.source == Source::Sequence);
-        let (Some(violation), Some(snapshot), Some(story)) = (by_order, &message.snapshot, &reading.story)
-        else {
+            .iter()
+            .position(|it| it.source == Source::Sequence);
+        let (Some(first), Some(snapshot), Some(story)) = (by_order, &message.snapshot, &reading.story) else {
             return refusal;
         };
         let now = self.ports.clock.now();
@@ -44,19 +66,23 @@ impl Bus {
         }
         // If this read fails, the record alone can still show an interruption.
         let read = self.ports.snapshots.get(&snapshot.story).await;
+        if let Err(error) = &read {
+            tracing::warn!(%error, "cannot read a story's last snapshot to explain a refusal");
+        }
         let stored = read
             .as_ref()
             .ok()
             .and_then(Option::as_ref)
             .map(|stored| &stored.head);
         if self.is_interrupted(story.head, record, stored) {
-            violation.message.push_str(INTERRUPTED);
+            let advice = advice_after_interruption(&refusal.violations, record.is_some());
+            refusal.violations[first].message.push_str(&advice);
             // Consumers may have nothing newer than the refused snapshot, so the refusal marks the story.
             refusal.is_outdated = false;
         } else if read.is_ok()
             && !stored.is_some_and(|stored| self.keeps_snapshot(&snapshot.workspace, stored))
         {
-            violation.message.push_str(EXPIRED);
+            refusal.violations[first].message.push_str(EXPIRED);
         }
         refusal
     }

@@ -9,6 +9,7 @@ use crate::domain::job::Job;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
+use crate::ops::health::RefusedStoryScope;
 use crate::ops::history::{
     ActivityPage, ActivityQuery, ChangedStory, Difference, MarkedStory, MessageTrace, Neighbours, RuleCounts,
     StoryDetail, StoryFilter, StoryHistory, StoryStatus, StoryTimeline, StoryTrouble, TitledStory,
@@ -238,12 +239,17 @@ impl Principal {
             .await
     }
 
-    /// Counts the live stories whose kill, or other ending, was refused.
-    pub async fn refused_kill_count(&self, workspace: &WorkspaceId) -> Result<usize, Refusal> {
+    /// The ids of the known stories that a refusal marks, the newest refusal first.
+    pub async fn refused_story_ids(
+        &self,
+        workspace: &WorkspaceId,
+        scope: RefusedStoryScope,
+    ) -> Result<Vec<String>, Refusal> {
         self.authorize(Action::ViewWorkspace, workspace.as_str(), "")?;
-        let all = self.bus.refused_stories(workspace, true).await;
-        let all = all.map_err(|e| refused_by_store("refused_kill_count", &e))?;
-        Ok(all.iter().filter(|it| it.story.is_some()).count())
+        let all = self.bus.refused_stories(workspace, scope).await;
+        let all = all.map_err(|e| refused_by_store("refused_story_ids", &e))?;
+        let known = all.into_iter().filter_map(|it| it.story);
+        Ok(known.map(|named| named.story_id.unwrap_or_default()).collect())
     }
 
     /// Searches stories, the one changed last first.

@@ -11,7 +11,7 @@ use storybus_core::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use storybus_core::domain::delivery::{Delivery, QueueCounts, QueueKey, Settled};
 use storybus_core::domain::job::{Job, Turn};
 use storybus_core::domain::message::Publication;
-use storybus_core::domain::record::{RecordKey, Story, StoryKey, Token};
+use storybus_core::domain::record::{Record, RecordKey, Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::QueueTrace;
 use storybus_core::ports::archive::{HeadQuery, PartLimits};
@@ -138,6 +138,7 @@ macro_rules! faulty {
 faulty!(Ledger {
     Read: read(key: &RecordKey, story: Option<&StoryKey>, now: Millis) -> Result<Reading, StoreError>;
     Read: read_story(key: &RecordKey, story: &StoryKey, now: Millis) -> Result<Option<Story>, StoreError>;
+    Read: records(keys: &[RecordKey], now: Millis) -> Result<Vec<Option<Record>>, StoreError>;
     Record: record(new: &NewRecord) -> Result<Recorded, StoreError>;
     Claim: claim(claim: &NewClaim) -> Result<Written, StoreError>;
     Supersede: supersede(supersession: &Supersession) -> Result<Written, StoreError>;
@@ -261,6 +262,7 @@ faulty!(Stories {
 
 faulty!(Snapshots {
     SnapshotRead: get(story: &StoryKey) -> Result<Option<Archived>, StoreError>;
+    SnapshotRead: message_ids(stories: &[StoryKey]) -> Result<Vec<Option<MessageId>>, StoreError>;
     SnapshotRead: read(workspace: &WorkspaceId, query: &SnapshotQuery) -> Result<SnapshotPart, StoreError>;
     SnapshotRead: newest_first(workspace: &WorkspaceId, after: Option<&Position>, limit: usize)
         -> Result<Vec<Archived>, StoreError>;

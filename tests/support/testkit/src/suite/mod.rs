@@ -92,16 +92,6 @@ pub async fn check(factory: &dyn Factory, behaviour: &Behaviour) {
     (behaviour.run)(&mut world).await;
 }
 
-/// Runs every behaviour of every port, and says what ran.
-///
-/// # Panics
-///
-/// As [`exercise`].
-#[deprecated(note = "use `conformance_tests!`, which makes a test of each behaviour")]
-pub async fn exercise_all(factory: &dyn Factory) -> Report {
-    exercise(factory, |_| true).await
-}
-
 /// Runs the behaviours whose name is chosen, and says what ran.
 ///
 /// # Panics

@@ -23,6 +23,7 @@ super::behaviours_both_ways![
     other_messages_and_workspaces_do_not_count,
     a_walk_meets_each_story_once_within_its_limits,
     a_walk_can_choose_stories,
+    their_ids_come_in_the_order_of_the_keys,
     they_are_listed_by_their_last_change,
     a_job_delivers_one_once,
     the_epoch_travels_with_every_delivery,
@@ -49,6 +50,19 @@ pub(super) async fn last(world: &World, workspace: &WorkspaceId, story_id: &str)
         .get(&key(workspace, story_id))
         .await
         .unwrap()
+}
+
+async fn their_ids_come_in_the_order_of_the_keys(world: &mut World) {
+    let workspace = world.workspace("w1").await;
+    publish(world, &workspace, "a", 1).await;
+    let of_b = publish(world, &workspace, "b", 2).await;
+    let of_a = publish(world, &workspace, "a", 3).await;
+    world.file().await;
+    let keys = ["b", "unknown", "a"].map(|story_id| key(&workspace, story_id));
+    assert_eq!(
+        world.ports().snapshots.message_ids(&keys).await.unwrap(),
+        [Some(of_b.message_id), None, Some(of_a.message_id)]
+    );
 }
 
 async fn the_epoch_travels_with_every_delivery(world: &mut World) {

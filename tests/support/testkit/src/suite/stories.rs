@@ -117,7 +117,7 @@ async fn a_story_is_read_with_its_name(world: &mut World) {
     }
 }
 
-/// Also the head that has just been recorded, and nothing for an unknown story.
+/// Also the head that has just been recorded, and nothing for an unknown story. Likewise their records.
 async fn heads_come_in_the_order_of_their_keys(world: &mut World) {
     let workspace = world.workspace("w1").await;
     snapshot(world, &workspace, "a", 1, None).await;
@@ -129,6 +129,15 @@ async fn heads_come_in_the_order_of_their_keys(world: &mut World) {
     assert_eq!(
         world.stories().heads(&keys).await.unwrap(),
         [Some(of_b.key.message_id), None, Some(of_a.key.message_id)]
+    );
+    let mut unknown = of_a.key.clone();
+    unknown.workspace = world.workspace("w2").await;
+    let keys = [of_b.key, unknown, of_a.key];
+    let records = world.ports().ledger.records(&keys, world.now()).await.unwrap();
+    let attempts = Vec::from_iter(records.into_iter().map(|record| Some(record?.attempt)));
+    assert_eq!(
+        attempts,
+        [Some(of_b.record.attempt), None, Some(of_a.record.attempt)]
     );
 }
 
