@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+import threading
 import time
 import uuid
 
@@ -85,6 +86,7 @@ class Deployment:
 
 class OneMachine(Deployment):
     is_shared = False
+    in_flight_seconds = 6
 
     def __enter__(self):
         self.port = free_port()
@@ -110,6 +112,19 @@ class OneMachine(Deployment):
     def kill(self):
         self.stop()
         self.start()
+
+    def allow_interruptions(self):
+        self.stop()
+        window = f"--in-flight-seconds={self.in_flight_seconds}"
+        self.start(f"--addr={self.address}", "--allow-faults", window)
+
+    @contextlib.contextmanager
+    def interrupting(self, _):
+        headers = {"authorization": f"Bearer {self.token}"}
+        fault = {"fault": "interrupt_publish"}
+        HTTP.post(f"{self.url}testing/faults", json=fault, headers=headers).raise_for_status()
+        with contextlib.suppress(httpx.TransportError):
+            yield
 
     def back_up(self):
         shutil.rmtree(self.where / "backup", ignore_errors=True)
@@ -157,6 +172,9 @@ class LocalStack(Deployment):
     """All seeds share the stack, so they meet for its backup and for its restore."""
 
     is_shared = True
+    in_flight_seconds = 30
+    # The emulator holds one call at a time.
+    holding = threading.Lock()
 
     def __init__(self, program, where, credentials_file, together, shared):
         super().__init__(program, where)
@@ -184,6 +202,19 @@ class LocalStack(Deployment):
 
     def kill(self):
         """A function ends by itself. `just proof` kills them."""
+
+    def allow_interruptions(self):
+        """The emulator always does."""
+
+    @contextlib.contextmanager
+    def interrupting(self, message_id):
+        hold = f"{self.sqs_endpoint}/2016-08-19/account-settings/hold"
+        with self.holding:
+            HTTP.put(hold, json={"MessageId": message_id}).raise_for_status()
+            try:
+                yield
+            finally:
+                HTTP.put(hold, json={}).raise_for_status()
 
     def back_up(self):
         def create():

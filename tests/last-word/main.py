@@ -4,6 +4,9 @@ Each seed runs three producers, two of them with outboxes, the bus, and consumer
 pull, push and SQS. One more consumer pulls batches, and has no inbox. The seed mixes edits and
 kills with what people do to a bus. Every fifth seed has no faults, and has to end green. The seed
 fixes the steps, but not how the processes interleave.
+
+Each seed has a second part, in a workspace of its own: takedowns, while publishes are interrupted
+and producers give up.
 """
 
 import argparse
@@ -17,21 +20,24 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import verdict
 from checks.programs import Failed
 from deployments import LocalStack, OneMachine
 from newsroom import Newsroom
-from verdict import judge
+from takedowns import Takedowns
 
 # One without faults, one with restores that lose snapshots, and one that also erases stories.
 SHORT_FORM = [0, 1, 8]
+PARTS = {"newsroom": (Newsroom, verdict.judge), "takedowns": (Takedowns, Takedowns.judge)}
 
 
-def try_seed(seed, deploy):
+def try_seed(seed, deploy, part):
     """Returns what the seed has done, or None after a failure."""
+    make, judge = PARTS[part]
     where = Path(tempfile.mkdtemp(prefix=f"last-word-{seed}-"))
     with contextlib.ExitStack() as running:
         bus = running.enter_context(deploy(where))
-        newsroom = Newsroom(seed, bus, running)
+        newsroom = make(seed, bus, running)
         try:
             newsroom.work()
             judge(newsroom)
@@ -39,11 +45,11 @@ def try_seed(seed, deploy):
             why = str(error) if isinstance(error, Failed) else traceback.format_exc()
             story = getattr(error, "story_id", None)
             steps = [it for about, it in newsroom.history if not story or about in (None, story)]
-            title = f"seed {seed} FAILED, its files are in {where}"
+            title = f"{part}, seed {seed} FAILED, its files are in {where}"
             print(title, *steps, why, sep="\n  ", flush=True)
             return None
     shutil.rmtree(where)
-    print(f"seed {seed} passed", flush=True)
+    print(f"{part}, seed {seed} passed", flush=True)
     return newsroom.counts
 
 
@@ -58,6 +64,7 @@ def main():
         metavar="CREDENTIALS",
         help="use the stack of local-aws/up, which printed this file, and restore it once",
     )
+    parser.add_argument("--part", choices=PARTS, help="default: both")
     options = parser.parse_args()
     program = options.program.resolve()
     if options.first and not options.seeds:
@@ -71,14 +78,20 @@ def main():
             return LocalStack(program, where, options.local_aws, together, backups)
         return OneMachine(program, where)
 
-    # A seed mostly waits.
+    parts = [options.part] if options.part else list(PARTS)
+    runs = [(seed, part) for part in parts for seed in seeds]
+    # A seed mostly waits. On the stack, no second part begins before the restore has ended.
     with ThreadPoolExecutor(len(seeds) if options.local_aws else 6) as threads:
-        results = list(threads.map(lambda seed: try_seed(seed, deploy), seeds))
+        results = list(threads.map(lambda run: try_seed(run[0], deploy, run[1]), runs))
     counts = sum(filter(None, results), collections.Counter())
     print(", ".join(f"{count} {name}" for name, count in sorted(counts.items())))
-    if failed := [seed for seed, result in zip(seeds, results, strict=True) if result is None]:
+    if failed := [run for run, result in zip(runs, results, strict=True) if result is None]:
         sys.exit(f"FAILED seeds: {failed}. Repeat one with --first SEED --seeds 1.")
-    if not options.seeds and not any(it["erasures"] and it["restores"] for it in results):
+    if options.seeds or options.part:
+        return
+    if not counts["rejected takedowns of archived stories"]:
+        sys.exit("FAILED: no seed archives after a rejected kill. Add one to SHORT_FORM.")
+    if not any(it["erasures"] and it["restores"] for it in results):
         sys.exit("FAILED: no seed has both an erasure and a restore. Add one to SHORT_FORM.")
 
 

@@ -247,11 +247,15 @@ class Runbooks(unittest.TestCase):
         wait_for("the relay", lambda: address in log.read_text())
         self.metrics = lambda: scrape(address)
         alert = self.fires("StorybusOutboxParked")
+        # The list also suggests ways for a single message. The runbook's own resend must suffice.
+        room.declined += ("storybus outbox drop ", "storybus outbox resend ")
         room.follow(alert.commands(end="Without `--target`"), acme="bus")
         room.newest[STORY] = messages[1]["payload"]
         delivered = ("outbox", "list", "--state=delivered")
         wait_for("the kill", lambda: messages[1]["message_id"] in room.program.run(*delivered))
         self.assert_ended_without_harm(alert)
+        arrived = [it for it in room.handled if it["story_id"] == STORY]
+        self.assertEqual(arrived, [message["payload"] for message in messages])
 
 
 if __name__ == "__main__":
