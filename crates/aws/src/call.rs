@@ -109,11 +109,11 @@ impl Failed {
     }
 
     /// An error that the service answered to a request without an SDK.
-    pub(crate) fn answered(status: u16, code: Option<&str>, message: &str) -> Self {
+    pub(crate) fn answered(call: &str, status: u16, code: Option<&str>, message: Option<&str>) -> Self {
         Self {
             outcome: of_answer(code, status),
             code: code.map(str::to_owned),
-            reason: message.to_owned(),
+            reason: reason_of_answer(call, status, message),
         }
     }
 
@@ -184,7 +184,14 @@ where
             _ => (Outcome::Unknown, None),
         };
         let reason = match &error {
-            SdkError::ServiceError(answer) => answer.err().message().unwrap_or_default().to_owned(),
+            SdkError::ServiceError(answer) => {
+                let status = answer.raw().status().as_u16();
+                reason_of_answer(call_name::<E>(), status, answer.err().message())
+            }
+            SdkError::ResponseError(answer) => {
+                let status = answer.raw().status().as_u16();
+                format!("{} got status {status}: {}", call_name::<E>(), sources(&error))
+            }
             other => sources(other),
         };
         Self {
@@ -207,28 +214,46 @@ fn never_connected(error: &(dyn Error + 'static)) -> bool {
     false
 }
 
+/// Each service spells it in its own way, such as `Throttled`, `KMSThrottling` or `KMS.ThrottlingException`.
+/// `OverLimit` means that a queue has too many messages in flight. Codes such as `TopicLimitExceeded` are
+/// quotas of resources, for which waiting does not help.
+pub(crate) fn is_throttle(code: &str) -> bool {
+    code.contains("Throttl")
+        || code.ends_with("OverLimit")
+        || matches!(
+            code,
+            "ProvisionedThroughputExceededException"
+                | "RequestLimitExceeded"
+                | "TooManyRequestsException"
+                | "SlowDown"
+        )
+}
+
+/// The service's own words. An answer without them, such as a proxy's page, is described by its status.
+fn reason_of_answer(call: &str, status: u16, message: Option<&str>) -> String {
+    match message.filter(|message| !message.is_empty()) {
+        Some(message) => message.to_owned(),
+        None => format!("{call} got status {status} without a readable error"),
+    }
+}
+
+/// The SDK names each error type after its call, such as `PutItemError`.
+fn call_name<E>() -> &'static str {
+    let name = std::any::type_name::<E>().rsplit("::").next().unwrap_or_default();
+    name.trim_end_matches("Error")
+}
+
 fn of_answer(code: Option<&str>, status: u16) -> Outcome {
     match code {
-        Some(
-            "ProvisionedThroughputExceededException"
-            | "RequestLimitExceeded"
-            | "Throttling"
-            | "Throttled"
-            | "ThrottledException"
-            | "ThrottlingException"
-            | "ThrottlingError"
-            | "KMSThrottling"
-            | "KMSThrottlingException"
-            | "RequestThrottled"
-            | "RequestThrottledException"
-            | "TooManyRequestsException"
-            | "SlowDown",
-        ) => Outcome::Throttled,
+        Some(code) if is_throttle(code) => Outcome::Throttled,
         Some("TransactionConflictException") => Outcome::Conflict,
+        // another call is changing this topic or alarm, or a deleted topic's tags are still there
+        Some("ConcurrentAccess" | "ConcurrentModificationException" | "StaleTag") => Outcome::Conflict,
         // an event source mapping is still being created, changed or deleted
         Some("ResourceInUseException" | "ResourceConflictException") => Outcome::Conflict,
         // an earlier try with this client token is still at work, and may succeed
         Some("TransactionInProgressException") => Outcome::Unknown,
+        Some("RequestTimeout" | "RequestTimeoutException") => Outcome::Unknown,
         _ if status == 429 => Outcome::Throttled,
         // 408: the request did not come whole, or did and took too long
         _ if (400..500).contains(&status) && status != 408 => Outcome::Refused,

@@ -69,7 +69,8 @@ impl LambdaApi {
         let code = code.as_deref().or(error["__type"].as_str());
         let message = error["message"].as_str().or(error["Message"].as_str());
         let code = code.and_then(|code| code.split(':').next());
-        Err(Failed::answered(status, code, message.unwrap_or_default()))
+        let call = format!("Lambda's {method} {path}");
+        Err(Failed::answered(&call, status, code, message))
     }
 
     async fn signed(

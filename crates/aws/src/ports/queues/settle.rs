@@ -12,7 +12,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 
 use super::{Handle, Seal, SqsQueues, cut};
-use crate::call::{Failed, Outcome};
+use crate::call::{Failed, Outcome, is_throttle};
 
 /// The most entries of a batch.
 const BATCH: usize = 10;
@@ -218,9 +218,8 @@ fn is_invalid(code: &str) -> bool {
 /// What an entry's failure means: SQS says whose fault it was.
 pub(crate) fn of_entry(entry: &BatchResultErrorEntry) -> Failed {
     let reason = format!("{}: {}", entry.code(), entry.message().unwrap_or_default());
-    let throttled = entry.code().contains("Thrott") || entry.code().contains("OverLimit");
     let outcome = match entry.sender_fault() {
-        _ if throttled => Outcome::Throttled,
+        _ if is_throttle(entry.code()) => Outcome::Throttled,
         true => Outcome::Refused,
         false => Outcome::Unknown,
     };

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod bookkeeping;
+mod error_codes;
 mod faults;
 mod foreign;
 mod forged;
