@@ -1,4 +1,4 @@
-"""Writes the files with which `sam local invoke` runs `publish` and `pull` on the local stack.
+"""Writes the files with which SAM and cargo-lambda run `publish` and `pull` on the local stack.
 
 local-aws/up runs this with SAM's Python: sam_local.py FOLDER ADDRESS STACK CREDENTIALS
 """
@@ -43,6 +43,11 @@ def write_files(folder: pathlib.Path, address: str, stack: str, credentials: pat
         deployed = functions.get_function_configuration(FunctionName=f"{stack}-{function}")
         variables[resource] = deployed["Environment"]["Variables"] | {"AWS_ENDPOINT_URL": address}
     write_private(folder / "env-vars.json", json.dumps(variables, indent=2))
+    # `cargo lambda watch` would otherwise use the region and the keys of the developer's shell.
+    watched = variables["PublishFunction"] | {"AWS_REGION": functions.meta.region_name}
+    watched |= {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local"}
+    lines = (f"{name}={value}\n" for name, value in watched.items())
+    write_private(folder / "publish.env", "".join(lines))
     for name, sample, kind in [
         ("publish", "publish", "producer"),
         ("pull", "pull-receive", "consumer"),

@@ -7,6 +7,7 @@
 
 mod abandoned;
 mod connections;
+mod deadlines;
 mod http;
 mod jobs;
 mod others;

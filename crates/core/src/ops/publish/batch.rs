@@ -80,7 +80,13 @@ impl Bus {
                     "line {} of the same story was not accepted",
                     earlier + 1
                 ))),
-                None if is_late && place > 0 => Err(not_attempted("the time for this batch was over")),
+                None if is_late && place > 0 => {
+                    tracing::warn!(
+                        line = place + 1,
+                        "publish not attempted: the time for its batch was over"
+                    );
+                    Err(not_attempted("the time for this batch was over"))
+                }
                 None => self.publish_parsed(caller, request, || text).await,
             };
             if result.is_err() {

@@ -169,6 +169,12 @@ impl Bus {
             };
             let now = self.ports.clock.now();
             if now >= give_up {
+                if now >= deadline {
+                    tracing::warn!(
+                        message_id = %message.key.message_id,
+                        "publish failed: the request's time ended while it waited for another publish"
+                    );
+                }
                 return Err(match in_the_way {
                     InTheWay::Snapshot => contention(),
                     InTheWay::Rival { until } => in_flight(now, until),
@@ -411,6 +417,13 @@ impl Bus {
         loop {
             let began = self.ports.clock.now();
             if began.plus(self.settings.publish_timeout) > end {
+                tracing::error!(
+                    needed = ?self.settings.publish_timeout,
+                    left_of_request = ?began.until(deadline),
+                    left_of_claim = ?began.until(publication.claim.until),
+                    message_id = %message.key.message_id,
+                    "publish failed: too little time is left for a call to the topic"
+                );
                 break;
             }
             let timeout = match may_be_published {
