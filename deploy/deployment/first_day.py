@@ -13,6 +13,7 @@ import time
 
 from . import build, tools
 from .account import AWS_ERRORS, Account
+from .logs import FunctionLogs
 from .plan import Plan, make_plan
 from .release import release_of_template
 from .stack import Stack
@@ -22,6 +23,8 @@ from .tools import DeployError
 QUEUE_NAME_DELAY = 60
 # With fewer Lambda instances, waiting consumers can take them all.
 ENOUGH_INSTANCES = 100
+# The exit code of storybus for a file or a setting that it cannot use.
+NOTHING_WAS_DONE = 2
 AGAIN = "Correct that, and run the same command again."
 
 
@@ -79,14 +82,20 @@ def bring_up(options: argparse.Namespace, stack: Stack, program: str | None) -> 
         print(f"the new bus gets a new operator, so {file} is now {earlier}")
     step("Deploying")
     try:
-        stack.deploy(template, plan.parameters, tags=dict(options.tag), bucket=options.bucket)
+        stack.deploy(
+            template,
+            plan.parameters,
+            tags=dict(options.tag),
+            bucket=options.bucket,
+            keeps_failed=options.in_rehearsal and not plan.deployed,
+        )
     except DeployError as error:
         raise DeployError(f"{error}\n{AGAIN}") from error
     if plan.value("TruststoreUri"):
         step("Not sending a message: the API demands a client certificate, and storybus has none")
     else:
         step("Sending a message through the bus")
-        check(program, plan, file, options.new_operator)
+        check(program, plan, file, options)
     summarise(program, plan, file)
 
 
@@ -172,16 +181,21 @@ def wait_for_queue_names(stack: Stack) -> None:
         time.sleep(QUEUE_NAME_DELAY)
 
 
-def check(program: str, plan: Plan, file: pathlib.Path, needs_operator: bool) -> None:
+def check(program: str, plan: Plan, file: pathlib.Path, options: argparse.Namespace) -> None:
     url, words = plan.stack.own_url(), ["--credentials-file", str(file)]
-    if needs_operator or not file.exists():
+    if options.new_operator or not file.exists():
         words.append("--new-operator")
     if file.exists() and not plan.deployed:
         # A stack that is created again over its tables has their operators, but a new address.
         credentials = read_credentials(file)
         if "execute-api" in str(credentials.get("base_url")):
             file.write_text(json.dumps(credentials | {"base_url": url}, indent=2))
-    if storybus(program, plan, "deploy-check", "--url", url, *words):
+    began = time.time()
+    if code := storybus(program, plan, "deploy-check", "--url", url, *words):
+        if code != NOTHING_WAS_DONE and not options.in_rehearsal:
+            step("Reading the functions' errors and warnings, which takes up to a minute")
+            logs = FunctionLogs(plan.stack.account, plan.stack.name)
+            print(logs.after_failure(began), flush=True)
         raise DeployError(f"the stack is deployed, but its test failed. {AGAIN}")
 
 

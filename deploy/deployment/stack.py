@@ -158,6 +158,7 @@ class Stack:
         tags: dict[str, str] | None = None,
         bucket: str | None = None,
         reads_samconfig: bool = False,
+        keeps_failed: bool = False,
     ) -> None:
         """Creates or updates the stack without asking. It keeps its other parameters and tags."""
         self.refuse_downgrade(template)
@@ -165,7 +166,8 @@ class Stack:
         command += self.package_options(bucket)
         command += ["--capabilities", "CAPABILITY_IAM", "CAPABILITY_AUTO_EXPAND"]
         command += ["--no-confirm-changeset", "--no-fail-on-empty-changeset", "--no-progressbar"]
-        command += ["--on-failure", "DELETE"]
+        # With `--on-failure DO_NOTHING`, SAM would still let CloudFormation roll back.
+        command += ["--disable-rollback"] if keeps_failed else ["--on-failure", "DELETE"]
         # Without tags, SAM sends an empty list, which removes them.
         kept = {tag["Key"]: tag["Value"] for tag in self.describe().get("Tags", [])}
         if tags := kept | (tags or {}):

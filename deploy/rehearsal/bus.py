@@ -18,6 +18,7 @@ class BusClient:
         self.id: str = credentials["client_id"]
         self.url = sandbox.base_url + path
         self.headers: dict[str, str] = {}
+        self.retries = 0
         sandbox.secrets.add(secret := credentials["client_secret"])
         form = {"grant_type": "client_credentials", "client_id": self.id, "client_secret": secret}
         answer = self.send("POST", f"{sandbox.base_url}oauth/token", urllib.parse.urlencode(form))
@@ -38,6 +39,7 @@ class BusClient:
                 tries += 1
                 is_temporary = error.code in (429, 503) and tries < TRIES
                 check(is_temporary, f"{method} {url}: {error.code} {error.read().decode()}")
+                self.retries += 1
                 time.sleep(1)
 
 

@@ -8,6 +8,8 @@ import textwrap
 import time
 from collections.abc import Callable
 
+from deployment.logs import FunctionLogs
+
 from .sandbox import NotTriedError, Sandbox
 
 # Account ids, access keys, tokens, the queries of signed URLs, and email addresses.
@@ -26,6 +28,8 @@ def say(text: str) -> None:
 class Report:
     def __init__(self, file: pathlib.Path, sandbox: Sandbox) -> None:
         self.file, self.secrets, self.has_failure = file, sandbox.secrets, False
+        self.logs = FunctionLogs(sandbox.account, sandbox.name)
+        self.step_began = time.time()
         place = "an emulator" if sandbox.endpoint else "AWS"
         version = sandbox.storybus("--version").strip()
         try:
@@ -36,6 +40,7 @@ class Report:
     def run(self, step: Callable[[Sandbox], str | None], sandbox: Sandbox) -> bool:
         """Runs a step, whose docstring says what should hold. Returns whether it did."""
         claim, began = step.__doc__ or step.__name__, time.monotonic()
+        self.step_began = time.time()
         say(f"trying: {claim}")
         try:
             result, detail = "ok", step(sandbox)
@@ -44,7 +49,15 @@ class Report:
         except Exception as error:  # whatever AWS answers belongs into the report
             result, detail = "FAILED", f"{type(error).__name__}: {error}"
         self.add(result, f"{claim} ({time.monotonic() - began:.0f} s)", detail)
+        if result == "FAILED":
+            self.add_logs(waits=True)
         return result == "ok"
+
+    def add_logs(self, *, waits: bool) -> None:
+        """Copies what the functions logged in the last step. Their logs go with the stack."""
+        say("reading the functions' logs")
+        lines = self.logs.after_failure(self.step_began, waits=waits)
+        self.add("logs", "The functions' errors and warnings during that step.", lines)
 
     def add(self, result: str, claim: str, detail: str | None) -> None:
         self.has_failure |= result == "FAILED"

@@ -2,6 +2,7 @@
 
 import argparse
 import pathlib
+import re
 import secrets
 import subprocess
 import sys
@@ -17,6 +18,8 @@ from deployment.tools import IS_BUNDLE, ROOT
 
 Json = dict[str, Any]
 T = TypeVar("T")
+# SAM's progress, and the advice to read logs that the rehearsal deletes.
+IRRELEVANT = re.compile(r"^.*(skipping upload|deploy/logs ).*\n+", re.M)
 
 
 class StepError(Exception):
@@ -55,7 +58,7 @@ class Sandbox:
         self.duration: int = options.duration
         self.parameters: dict[str, str] = dict(options.parameters) | self.FIXED_PARAMETERS
         self.credentials_file = directory / "operator.json"
-        self.secrets: set[str] = set()
+        self.secrets: set[str] = {account.id}
         self.base_url = ""
         self.account = account
         self.stack = Stack(self.account, self.name)
@@ -88,10 +91,12 @@ class Sandbox:
             *(sys.executable, ROOT / "deploy" / "up", self.name, "--sandbox", "--yes"),
             # With its own bucket, it does not create or change SAM's stack.
             *("--bucket", self.name, "--tag", "purpose=rehearsal", "--skip-preflight"),
+            "--in-rehearsal",
             *("--storybus", self.program, "--credentials-file", self.credentials_file),
             *(() if IS_BUNDLE else ("--build-dir", BUILD_DIR)),
             *(f"{name}={value}" for name, value in parameters.items()),
         )
         # Not SAM's tables: they break lines within an account id.
-        check(not done.returncode, done.stderr.rpartition("Error: ")[2].strip()[-3000:])
+        reason = IRRELEVANT.sub("", done.stderr.rpartition("Error: ")[2])
+        check(not done.returncode, reason.strip()[-3000:])
         return done.stdout

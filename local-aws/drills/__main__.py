@@ -6,6 +6,7 @@
   upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
               the bundle's template for Terraform and CDK works too
   rehearsal   deploy/rehearse reports a failed deployment; with --long, it runs to its end
+  denied      deploy/up names a missing permission; with --long, rehearsals do for five services
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
   held        after a restore, producers and consumers wait until changes and erasures are repeated
   replay      a replay of more than 16 invocations delivers each message once and in order
@@ -38,6 +39,7 @@ from collections.abc import Callable
 
 from . import (
     catch_up,
+    denied,
     deployment,
     examples,
     first_day,
@@ -55,7 +57,7 @@ from . import (
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "restore", "held", "replay"]
+DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "denied", "restore", "held", "replay"]
 DRILLS += ["recursion", "push", "catch-up", "health", "late-retry", "retention", "teardown"]
 ON_REQUEST = ["terraform", "cdk"]
 
@@ -96,6 +98,7 @@ def main() -> None:
         "deployment": deployment.long if options.long else deployment.short,
         "upgrade": lambda stack: upgrade.run(stack, options.upgrade_from),
         "rehearsal": lambda stack: rehearsal.run(stack, options.long),
+        "denied": lambda _: denied.run(options.long),
         "restore": restore.run,
         "held": lambda stack: held_restore.run(stack, options.long),
         "replay": replay.long if options.long else replay.short,

@@ -54,4 +54,5 @@ def run(stack: Stack, is_long: bool) -> str:
             return "named the cause of a failed deployment, and left nothing"
         with ten_instances(stack):
             report = rehearse(stack, bundle, "y\n", 0)
+    check("on a new instance: " in report, f"the times of a publish are missing: {report}")
     return f"{report.count('- ok')} steps held, {report.count('- not tried')} were not tried"

@@ -56,12 +56,28 @@ pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
         }
         // The test's own workspace would work while the older ones still lack their topics.
         if stack.parameter("ExistingTables") == Some("true") {
-            traffic::sweep(&stack).await?;
+            let swept = traffic::sweep(&stack).await;
+            swept.map_err(|failure| with_logs_hint(failure, &stack))?;
         }
         Ok::<_, Failure>((stack, operator))
     })?;
-    smoke_test::run(args.url.as_ref().unwrap_or(&stack.base_url), operator)?;
+    let tested = smoke_test::run(args.url.as_ref().unwrap_or(&stack.base_url), operator);
+    tested.map_err(|failure| with_logs_hint(failure, &stack))?;
     Ok(exit::DONE)
+}
+
+/// A function tells its client only that it has failed. What AWS refused is in its log.
+fn with_logs_hint(failure: Failure, stack: &stack::Stack) -> Failure {
+    if failure.code != exit::FAILED {
+        return failure;
+    }
+    let config = stack.aws.config();
+    anyhow!(
+        "{failure}\n  to see the functions' errors, run this in your clone or bundle: deploy/logs {} --region {}",
+        config.prefix,
+        config.region
+    )
+    .into()
 }
 
 /// Runs `storybus rotate-signing-key`.
