@@ -112,6 +112,8 @@ Parameters:
   AlarmTopicArn:
     Type: String
     Default: ""
+    AllowedPattern: "|arn:.+|[{][{]resolve:.+"
+    ConstraintDescription: must be the ARN of a topic, not its name
     Description: The ARN of an existing SNS topic for alarm notifications. If it is set, AlarmEmail is ignored.
   Tracing:
     Type: String
@@ -142,7 +144,8 @@ Parameters:
   PushAllow:
     Type: String
     Default: ""
-    AllowedPattern: "[0-9A-Fa-f:./, ]*"
+    AllowedPattern: "[, ]*((((25[0-5]|2[0-4][0-9]|[01][0-9]{2}|[0-9]{1,2})[.]){3}(25[0-5]|2[0-4][0-9]|[01][0-9]{2}|[0-9]{1,2})(/(3[0-2]|[0-2]?[0-9]))?|(?=[^,]*::|([^,:]+:){6})([0-9A-Fa-f]{0,4}:){2,8}([0-9A-Fa-f]{0,4}|([0-9]+[.]){3}[0-9]+)(/(12[0-8]|1[01][0-9]|0[0-9]{2}|[0-9]{1,2}))?) *(,[, ]*|$))*"
+    ConstraintDescription: must be networks such as 10.20.0.0/16 or fd00::/64, or addresses, separated by commas
     Description: Networks in which push endpoints need no TLS, separated by commas. The function is in no VPC, so it reaches no private network.
   Push:
     Type: String
@@ -212,7 +215,7 @@ Globals:
   Function:
     Runtime: provided.al2023
     Handler: bootstrap
-    CodeUri: .
+    CodeUri: packaging/sources
     Architectures: [!Ref Architecture]
     MemorySize: 256
     Timeout: 15
@@ -1841,7 +1844,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-errors-publish
-      AlarmDescription: The function failed or ran out of time. Read its log, then run `storybus deploy-check`.
+      AlarmDescription: The function failed or ran out of time, and may have recorded a message without publishing it. `storybus stories list --mark interrupted --all` finds the stories of a workspace whose producers must send again. Read the function's log, then run `storybus deploy-check`. See docs/stories.md#an-interrupted-publish.
       Namespace: AWS/Lambda
       MetricName: Errors
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -2353,7 +2356,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-publications-refused
-      AlarmDescription: SNS rejected a publication. The producer got 503, and nothing was recorded. The log of `publish` has the topic and the reason, such as a denied action or a KMS key. A deleted topic is back within minutes.
+      AlarmDescription: SNS refused a publication. The producer got 503, and nothing was recorded. The log of `publish` has the topic and the reason, such as a denied action or a KMS key. A deleted topic is back within minutes.
       Namespace: StoryBus
       MetricName: PublicationsRefused
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: publish}]
@@ -2369,7 +2372,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-records-left
-      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished. Do nothing if its producer retries, as an outbox does. The log of `publish` has its `message_id` and `connection`.
+      AlarmDescription: A request left a message in flight. Its story waits 30 seconds, and it may be unpublished. Do nothing if its producer retries, as an outbox does. `storybus stories list --mark interrupted --all` finds the stories of a workspace whose producers must send again. The log of `publish` has the `message_id` and `connection`. See docs/stories.md#an-interrupted-publish.
       Namespace: StoryBus
       MetricName: RecordsLeft
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: publish}]
@@ -2581,6 +2584,15 @@ Resources:
             "query": "SOURCE '${PublishLogs}' | SOURCE '${PullLogs}' | SOURCE '${TokenLogs}' | SOURCE '${AdminLogs}' | filter ispresent(method) | fields coalesce(connection, tried, 'no login') as client | stats count(*) as requests by client, Route | sort requests desc | limit 10"}},
           {"type": "metric", "width": 12, "properties": {"title": "Refusals by rule", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
             [{"expression": "SEARCH('{StoryBus,Deployment,Rule} MetricName=\"Requests\" Deployment=\"${AWS::StackName}\"', 'Sum', 300)", "id": "rules"}]]}},
+          {"type": "metric", "width": 12, "properties": {"title": "Retries", "region": "${AWS::Region}", "stat": "Sum", "period": 300, "metrics": [
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Route", "/jwt/messages", "Status", "200", {"id": "duplicates1", "visible": false}],
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Route", "/tenants/{tenant}/messages", "Status", "200", {"id": "duplicates2", "visible": false}],
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Route", "/tenants/{tenant}/iam/messages", "Status", "200", {"id": "duplicates3", "visible": false}],
+            [{"expression": "SUM([duplicates1, duplicates2, duplicates3])", "id": "all", "label": "duplicates"}],
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Rule", "message.in_flight", {"label": "message.in_flight"}],
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Rule", "message.superseded", {"label": "message.superseded"}],
+            ["StoryBus", "Requests", "Deployment", "${AWS::StackName}", "Rule", "message_id.reused", {"label": "message_id.reused"}],
+            ["StoryBus", "Republications", "Deployment", "${AWS::StackName}", "Function", "publish", {"label": "republications"}]]}},
           {"type": "metric", "width": 12, "properties": {"title": "Instances", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "metrics": [
             ["AWS/Lambda", "ConcurrentExecutions", "FunctionName", "${AWS::StackName}-publish"], ["...", "${AWS::StackName}-pull"], ["...", "${AWS::StackName}-push"], ["...", "${AWS::StackName}-archive"], ["...", "${AWS::StackName}-replay"], ["...", "${AWS::StackName}-redrive"]]}},
           {"type": "metric", "width": 12, "properties": {"title": "Oldest message, seconds", "region": "${AWS::Region}", "stat": "Maximum", "period": 300, "metrics": [

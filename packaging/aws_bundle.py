@@ -60,12 +60,14 @@ class Bundle:
         module = self.template(lambda name: f"{{Bucket: !Ref CodeBucket, Key: {zips[name]}}}")
         module = replace_once(module, "\nParameters:\n", f"\n{MODULE_PARAMETERS}")
         (folder / "module.yaml").write_text(module.replace("AWS::StackName", "Prefix"), "utf-8")
-        shutil.copy(ROOT / "samconfig.toml", folder)
+        # A bundle needs no build: its own template names the packages.
+        settings = (ROOT / "samconfig.toml").read_text("utf-8").replace(".aws-sam/build/", "")
+        (folder / "samconfig.toml").write_text(settings, "utf-8")
         shutil.copy(ROOT / "deploy/requirements-sam.txt", folder)
         no_caches = shutil.ignore_patterns("__pycache__")
         for package in ("deploy/deployment", "deploy/rehearsal"):
             shutil.copytree(ROOT / package, folder / package, ignore=no_caches)
-        for script in ("up", "rehearse"):
+        for script in ("up", "rehearse", "logs"):
             shutil.copy(ROOT / "deploy" / script, folder / "deploy")
         shutil.copytree(ROOT / "packaging/aws", folder / "examples")
 
@@ -87,7 +89,7 @@ class Bundle:
         """The template with built code. It refuses a stack of the other architecture at once."""
         text = FUNCTION.sub(
             lambda match: f"{match[1]}    Properties:\n      CodeUri: {code(match[2])}\n",
-            replace_once(self.source, "    CodeUri: .\n", ""),
+            replace_once(self.source, "    CodeUri: packaging/sources\n", ""),
         )
         return replace_once(
             text,

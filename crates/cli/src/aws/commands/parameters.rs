@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use storybus_core::domain::networks::Networks;
+
 const TEMPLATE: &str = include_str!("../../../../../template.yaml");
 /// Only the bundle's `module.yaml` has these.
 const OF_MODULE: [&str; 2] = ["Prefix", "CodeBucket"];
@@ -42,7 +44,7 @@ pub(super) fn fault(name: &str, value: &str) -> Option<String> {
         return (!is_allowed).then(|| format!("{name} must be one of {list}"));
     }
     if properties.get("Type") != Some(&"Number") {
-        return None;
+        return unusable_text(name, value);
     }
     let limit = |key| properties.get(key).and_then(|text| text.parse::<u64>().ok());
     let (least, most) = (limit("MinValue").unwrap_or(0), limit("MaxValue"));
@@ -55,6 +57,25 @@ pub(super) fn fault(name: &str, value: &str) -> Option<String> {
         (Ok(number), _) if (least..=most.unwrap_or(u64::MAX)).contains(&number) => None,
         (_, Some(most)) => Some(format!("{name} must be a whole number from {least} to {most}")),
         (_, None) => Some(format!("{name} must be a whole number")),
+    }
+}
+
+/// Why the functions could not start with this value.
+fn unusable_text(name: &str, value: &str) -> Option<String> {
+    match name {
+        _ if value.is_empty() => None,
+        "PushAllow" => value
+            .parse::<Networks>()
+            .err()
+            .map(|why| format!("{name}: {why}")),
+        // CloudFormation replaces a dynamic reference before a function sees it.
+        "AlarmTopicArn" if !value.starts_with("arn:") && !value.starts_with("{{resolve:") => {
+            Some(format!("{name} must be the ARN of a topic, not its name"))
+        }
+        "EndpointUrl" if !value.contains("://") || value.ends_with('/') => {
+            Some(format!("{name} must be a URL without a slash at its end"))
+        }
+        _ => None,
     }
 }
 
@@ -116,11 +137,19 @@ mod tests {
             ("ExistingTables", "yes", "one of true, false"),
             ("LogRetentionDays", "2", "one of 1, 3, 5"),
             ("Release", "Foo", "AllAtOnce"),
+            ("PushAllow", "::1, 10.0.0.0/33", "10.0.0.0/33 is not a network"),
+            ("AlarmTopicArn", "alarms", "not its name"),
+            ("EndpointUrl", "http://127.0.0.1:4566/", "without a slash"),
         ] {
             let fault = fault(name, value).unwrap_or_default();
             assert!(fault.contains(why), "{name}={value}: {fault}");
         }
-        for (name, value) in [("ArchiveDays", "365"), ("ThrottleRate", "0.5"), ("Prefix", "bus")] {
+        for (name, value) in [
+            ("ArchiveDays", "365"),
+            ("ThrottleRate", "0.5"),
+            ("Prefix", "bus"),
+            ("PushAllow", "10.0.0.0/32, fd00::/64,"),
+        ] {
             assert_eq!(fault(name, value), None);
         }
     }
