@@ -18,6 +18,11 @@ const RESEND_WARNING: &str = "warning: without --hold-producers, relays resend t
     A consumer that was deleted since the backup then gets them";
 const DELIVERY_WARNING: &str = "warning: without --pause-consumers, the bus delivers the waiting messages before you can repeat a pause, \
     a disabling or an erasure";
+const DEAD_LETTERS_WARNING: &str = "warning: the restore drops the dead letters that came after the backup, and their messages are in no queue. \
+    First save each consumer's list: storybus dead-letters list CONSUMER --all";
+const DEAD_LETTERS_ADVICE: &str = "The dead letters that came after the backup are gone. After step 3, replay those of your saved lists: \
+    storybus replay CONSUMER --message ID,ID\n\
+    Without a list, replay the time in which the consumer failed. Then give it the present state: storybus replay CONSUMER --latest";
 
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;
@@ -59,6 +64,9 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
             restore.check_source().await.map_err(Failure::unusable)?;
             open.push(restore);
         }
+    }
+    if tables.contains(&Table::Bus) && !open.is_empty() {
+        output::note(DEAD_LETTERS_WARNING);
     }
     if args.prepare {
         for restore in &open {
@@ -112,6 +120,7 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         false => ProducerAccess::unknown(),
     };
     say(&after_restore::next_steps(backed_up_at, &access))?;
+    say(DEAD_LETTERS_ADVICE)?;
     print_what_is_held(&stack, args).await
 }
 
