@@ -61,11 +61,18 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
                 lambda: has_data('ALERTS{alertname="StorybusDeadLetters",name="demo consumer"}')
             )
 
+            (retries,) = (panel for panel in DASHBOARD["panels"] if panel["title"] == "Retries")
+            lines = {one["legendFormat"]: Template(one["expr"]) for one in retries["targets"]}
+            values = {"instance": instance, "workspace": ".*", "__rate_interval": "5m"}
+            duplicates = f"({lines['duplicates'].substitute(values)}) > 0"
+            assert not has_data(duplicates)
+            message = bus.example()
+            wait_for(lambda: bus.producer.publish(message) and has_data(duplicates))
+
             queries = [one["expr"] for panel in DASHBOARD["panels"] for one in panel["targets"]]
             for variable in DASHBOARD["templating"]["list"][1:]:
                 queries += re.findall(r"label_values\((.*), \w+\)", variable["query"])
             queries += re.findall(r"storybus_\w+", RULES.read_text())
-            values = {"instance": instance, "workspace": ".*", "__rate_interval": "5m"}
             # A rate needs two scrapes.
             for counter in ["storybus_publications_total", "storybus_push_requests_total"]:
                 wait_for(lambda counter=counter: has_data(f"rate({counter}[5m]) > 0"))
