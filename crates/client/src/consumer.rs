@@ -1,5 +1,7 @@
 //! Receives messages.
 
+mod unreadable;
+
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -128,7 +130,21 @@ impl Consumer {
     ///
     /// A lost answer loses no messages: a retry gets the same ones. After a failure or a
     /// cancellation, the next call gets them.
+    ///
+    /// A message whose envelope serde_json refuses becomes a dead letter, and is logged with its id.
     pub async fn receive(&self) -> Result<Vec<Message>, Error> {
+        let mut wait = self.1.wait;
+        loop {
+            match self.receive_answer(wait).await? {
+                Some(messages) => return Ok(messages),
+                // An empty list would tell the caller that the queue is empty.
+                None => wait = Duration::ZERO,
+            }
+        }
+    }
+
+    /// `None` if the answer had messages, but none for the caller.
+    async fn receive_answer(&self, wait: Duration) -> Result<Option<Vec<Message>>, Error> {
         let mut lease = self.lease();
         let mut retries = self.0.retries(true);
         loop {
@@ -136,7 +152,7 @@ impl Consumer {
             let wait = if retries.have_begun() {
                 Duration::ZERO
             } else {
-                self.1.wait
+                wait
             };
             // Set before the request, because the caller may cancel it.
             let earlier = lease.attempt.remaining.replace(LONGEST_REQUEST);
@@ -145,7 +161,9 @@ impl Consumer {
                     // An id that returned messages would return them again. Otherwise it is needed
                     // until a request that began after the interrupted one's end finds nothing.
                     lease.attempt.remaining = earlier
-                        .filter(|remaining| messages.is_empty() && !remaining.is_zero())
+                        .filter(|remaining| {
+                            messages.as_ref().is_some_and(Vec::is_empty) && !remaining.is_zero()
+                        })
                         .map(|remaining| remaining.saturating_sub(wait));
                     return Ok(messages);
                 }
@@ -175,7 +193,7 @@ impl Consumer {
         }
     }
 
-    async fn receive_once(&self, attempt: &str, wait: Duration) -> Result<Vec<Message>, Failed> {
+    async fn receive_once(&self, attempt: &str, wait: Duration) -> Result<Option<Vec<Message>>, Failed> {
         let (max, seconds) = (self.1.max, wait.as_secs());
         let mut path = format!("messages?max={max}&wait={seconds}&attempt={attempt}");
         if let Some(visibility) = self.1.visibility {
@@ -183,22 +201,28 @@ impl Consumer {
         }
         let call = Call::of_consumer(Method::GET, &path, b"").work(wait);
         let reply = self.0.call(&call).await?;
-        let received: Received = read(&reply.body)?;
         let max_receives = reply.headers.get(storybus_protocol::pull::MAX_RECEIVES);
         let max_receives = max_receives.and_then(|value| value.to_str().ok()?.parse().ok());
-        let message = |json: Box<RawValue>| {
-            let received: ReceivedMessage<Box<RawValue>> = read(json.get().as_bytes())?;
-            let held = HeldEpoch::new(received.envelope.get(), received.story_epoch);
-            Ok(Message {
-                max_receives,
-                received,
-                _epoch: held.map(Arc::new),
-                json,
-                consumer: self.clone(),
-                is_settled: Arc::default(),
-            })
+        let Ok(Received { messages }) = serde_json::from_slice(&reply.body) else {
+            // In a box, so that this rare path does not enlarge the future of every receive.
+            let others = Box::pin(self.reject_unreadable(&reply.body, max_receives)).await?;
+            return Ok((!others.is_empty()).then_some(others));
         };
-        received.messages.into_iter().map(message).collect()
+        let messages = messages.into_iter().map(|json| self.message(json, max_receives));
+        messages.collect::<Result<_, _>>().map(Some)
+    }
+
+    fn message(&self, json: Box<RawValue>, max_receives: Option<u32>) -> Result<Message, Failed> {
+        let received: ReceivedMessage<Box<RawValue>> = read(json.get().as_bytes())?;
+        let held = HeldEpoch::new(received.envelope.get(), received.story_epoch);
+        Ok(Message {
+            max_receives,
+            received,
+            _epoch: held.map(Arc::new),
+            json,
+            consumer: self.clone(),
+            is_settled: Arc::default(),
+        })
     }
 
     /// Acknowledges up to 10 messages: they leave the queue. Returns those that could not be, which may be
@@ -267,22 +291,24 @@ impl Consumer {
         let mut retries = self.0.retries(true);
         loop {
             match self.settle_once(verb, &body).await {
-                Ok(unsettled) => return Ok(unsettled),
+                Ok(settled) => return Ok(settled.failed),
                 Err(failed) => retries.after(failed).await?,
             }
         }
     }
 
-    async fn settle_once(&self, verb: &str, body: &[u8]) -> Result<Vec<Unsettled>, Failed> {
+    async fn settle_once(&self, verb: &str, body: &[u8]) -> Result<Settlement, Failed> {
         let call = Call::of_consumer(Method::POST, verb, body);
-        let settled: Settlement = read(&self.0.call(&call).await?.body)?;
-        Ok(settled.failed)
+        read(&self.0.call(&call).await?.body)
     }
 }
 
 fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, Failed> {
-    serde_json::from_slice(json)
-        .map_err(|_| Failed::not_a_bus("the answer did not come from a bus; is the URL right?".to_owned()))
+    serde_json::from_slice(json).map_err(|_| not_a_bus())
+}
+
+fn not_a_bus() -> Failed {
+    Failed::not_a_bus("the answer did not come from a bus; is the URL right?".to_owned())
 }
 
 /// The messages as text, so that members of later versions are kept.

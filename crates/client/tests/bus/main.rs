@@ -5,6 +5,7 @@
 mod loop_simulation;
 mod server;
 mod simulation;
+mod unreadable;
 mod worker;
 
 use std::sync::{Arc, Mutex};
@@ -216,21 +217,6 @@ async fn a_path_stays_below_the_base_url() {
         assert!(matches!(error, Error::Invalid(_)), "{path}: {error:?}");
     }
     assert!(server.seen().is_empty());
-}
-
-#[tokio::test]
-async fn a_member_with_a_reserved_name_of_serde_json_does_not_fail_a_receive() {
-    let envelope = json!({"extensions": {"$serde_json::private::RawValue": "1"}});
-    let message = json!({"receipt_handle": "h1", "message_type": "story.context", "correlation_id": "k", "topic": "t",
-        "producer_id": "p1", "receive_count": 1, "enqueued_at": "2026-09-11T10:00:00.000Z", "envelope": envelope});
-    let server = Server::new(vec![Turn::Answer(
-        200,
-        json!({"messages": [message]}).to_string(),
-    )])
-    .await;
-    let received = client!(Consumer, server).receive().await;
-    let received = received.expect("see the note on serde_json in Cargo.toml");
-    assert_eq!(received[0].envelope(), envelope.to_string());
 }
 
 #[tokio::test]

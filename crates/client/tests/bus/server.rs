@@ -24,6 +24,8 @@ pub(crate) enum Turn {
     Answer(u16, String),
     /// `200` with a list of messages, and this `max_receives`.
     Messages(String, u64),
+    /// `200` with a body that need not be UTF-8.
+    Bytes(Vec<u8>),
     /// `503` with this `Retry-After`.
     Busy(u8),
     /// It reads the request and closes the connection.
@@ -113,9 +115,13 @@ pub(crate) async fn serve<F: Future<Output = Turn>>(
         let line = head.lines().next().unwrap_or_default();
         let request = line.trim_end_matches(" HTTP/1.1").to_owned();
         let (status, answer) = match turn((request, body.to_owned())).await {
-            Turn::Answer(status, answer) => (format!("{status} X"), answer),
-            Turn::Messages(answer, most) => (format!("200 X\r\nstorybus-max-receives: {most}"), answer),
-            Turn::Busy(seconds) => (format!("503 X\r\nretry-after: {seconds}"), "busy".to_owned()),
+            Turn::Answer(status, answer) => (format!("{status} X"), answer.into_bytes()),
+            Turn::Bytes(answer) => ("200 X".to_owned(), answer),
+            Turn::Messages(answer, most) => (
+                format!("200 X\r\nstorybus-max-receives: {most}"),
+                answer.into_bytes(),
+            ),
+            Turn::Busy(seconds) => (format!("503 X\r\nretry-after: {seconds}"), b"busy".to_vec()),
             Turn::Lose => return,
             Turn::Wait => return std::future::pending().await,
             Turn::Hang => {
@@ -126,8 +132,12 @@ pub(crate) async fn serve<F: Future<Output = Turn>>(
             }
         };
         let length = answer.len();
-        let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{answer}");
-        if stream.write_all(answer.as_bytes()).await.is_err() {
+        let head = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n");
+        if stream
+            .write_all(&[head.into_bytes(), answer].concat())
+            .await
+            .is_err()
+        {
             return;
         }
     }
