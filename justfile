@@ -131,6 +131,11 @@ test-java: (ci "program")
 libraries-released COMMIT=released: (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
+# The libraries with the newest Python, Node.js, PostgreSQL, drivers and crates; needs micromamba
+libraries-newest *ARGS:
+    cargo build --no-default-features
+    clients/check-newest target/debug/storybus {{ ARGS }}
+
 # The serverless example on the emulator of AWS, in both languages, while its functions are killed
 example: local-aws
     examples/serverless/tests/run python --long
@@ -139,6 +144,11 @@ example: local-aws
 # AS2 against pyas2lib and OpenSSL, and AS4 against the package as4, with so many invoices in each run of random cuts and kills
 edi-interop INVOICES="1000": (ci "program")
     STORYBUS_INVOICES={{ INVOICES }} .ci/edi-interop target/quick/storybus
+
+# Payments to five public implementations of Idempotency-Key, with the guide's settings; needs Node.js and Go 1.24
+rest-interop *ARGS:
+    cargo build --no-default-features
+    tests/rest-interop/run target/debug/storybus {{ ARGS }}
 
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":

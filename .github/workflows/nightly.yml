@@ -73,4 +73,7 @@ jobs:
       - if: ${{ matrix.recipe == 'local-aws-arm64' }}
         run: apt-get update && apt-get install --yes --no-install-recommends qemu-user-static libc6-arm64-cross
       - run: micromamba create --quiet --yes --prefix /opt/tools --channel conda-forge just cargo-deny=0.19
+      # Debian's Go is too old.
+      - if: ${{ matrix.recipe == 'rest-interop' }}
+        run: micromamba install --quiet --yes --prefix /opt/tools --channel conda-forge go-nocgo
       - run: PATH="$PATH:/opt/tools/bin" just nightly "$RECIPE"

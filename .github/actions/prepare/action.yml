@@ -6,7 +6,7 @@ runs:
   steps:
     - uses: actions/setup-node@v6
       with: {node-version: "20"}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba}
     - shell: bash
       run: |
