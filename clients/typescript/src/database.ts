@@ -83,7 +83,8 @@ export function* writeToOutbox(driver: Driver, message: Message, target: string)
   const same = `SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND ${column} = ?`;
   if (yield [same, target, key, payload]) return false;
   throw new KeyReusedError(
-    `the outbox has ${key} with other bytes: a changed message needs a new id`,
+    `the outbox has ${key} with other bytes; a new timestamp counts as different.` +
+      " Use a new id only for a new message, or consumers get it twice",
   );
 }
 

@@ -178,7 +178,7 @@ fn other_major(version: Version) -> Option<Violation> {
         Version::BeforeOne => (
             Source::Conformance,
             rule::SOM_VERSION_PRE_1_0,
-            "older than SOM 1.0.0; send the message as SOM 1.0 has it",
+            "older than SOM 1.0.0; convert the message to SOM 1.0, and set som_version to 1.0.0",
         ),
         Version::OtherMajor => (
             Source::Policy,
@@ -203,7 +203,7 @@ fn unknown_type(reserved: bool) -> Violation {
     let message = if reserved {
         "SOM 1.0 has no such type, and this prefix is reserved for SOM; use a type of the standard, or a prefix of your own"
     } else {
-        "this workspace takes only types that have a schema"
+        "this workspace takes only types that have a schema; correct the type, or ask an operator to allow others"
     };
     Violation::new(Source::Policy, rule::MESSAGE_TYPE_UNKNOWN, message).at("/message_type")
 }

@@ -207,7 +207,10 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
     same = f"SELECT 1 FROM sender_log WHERE target = ? AND key = ? AND {payload} = ?"
     if await database.query(same, target, key, message.body):
         return False
-    raise KeyReused(f"the outbox has {key} with other bytes: a changed message needs a new id")
+    raise KeyReused(
+        f"the outbox has {key} with other bytes; a new timestamp counts as different."
+        " Use a new id only for a new message, or consumers get it twice"
+    )
 
 
 async def _reject_if_committed(database: Database, key: tuple[str, str], recorded_at: int) -> None:

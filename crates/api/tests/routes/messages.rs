@@ -166,7 +166,7 @@ fn then_the_encoding_then_the_rate_then_the_size() {
     answer.is_refused(413, "message.too_large");
     assert_eq!(
         answer.json["violations"][0]["message"],
-        "the body has more than 240000 bytes; no more are carried"
+        "the body has more than 240000 bytes; shorten it, or link to large content"
     );
     world
         .send(publish(&room).body("{"))

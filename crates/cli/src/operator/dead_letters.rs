@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use serde_json::value::RawValue;
 use storybus_client::{Document, Named as _};
-use storybus_core::domain::envelope::read_story_type;
+use storybus_core::domain::envelope::{is_takedown, read_story_type};
 use storybus_protocol::admin::{self, Consumer, KEPT_LETTERS_NOTE, Producer, RedriveMembers, RedrivePreview};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
@@ -152,7 +152,7 @@ fn explain_kept(api: &Api, consumer: &str, left: &RedrivePreview) -> Result<(), 
     output::note(&format!(
         "kept {letters}. {KEPT_LETTERS_NOTE}\n\
          To give up the first: storybus dead-letters delete {consumer} --message {first}{carried}\n\
-         To deliver it, if its story is still live or it is the kill: storybus redrive {consumer} --message {first} --wait{carried}"
+         To deliver it, if its story is still live: storybus redrive {consumer} --message {first} --wait{carried}"
     ));
     output::next(&[(
         format!("storybus message show {first}{carried}"),
@@ -187,6 +187,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     }
     let (mut first, mut again, mut next, mut has_outdated) = (None, 0, None, false);
     let mut has_current = false;
+    let mut has_outdated_takedown = false;
     let mut table = Table::new(&[
         "MESSAGE", "TYPE", "SINCE", "RECEIVED", "CAUSE", "CAME BY", "STORY", "REASON",
     ]);
@@ -195,6 +196,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         for letter in &page.entries {
             again += u64::from(was_redriven(letter));
             has_outdated |= letter.outdated;
+            has_outdated_takedown |= letter.outdated && is_takedown(letter.envelope.get().as_bytes());
             has_current |= !letter.outdated;
             first.get_or_insert(letter.message_id);
             table.row(vec![
@@ -212,6 +214,11 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     }
     table.print(&format!("{} has no dead letters", found.label()))?;
     note_more(next.as_deref());
+    if has_outdated_takedown {
+        output::note(
+            "the consumer may still show the story of an outdated kill or spike: unless a later one has reached it, have the producer kill that story again",
+        );
+    }
     if again > 0 {
         output::note(&format!(
             "{} back from a redrive: the consumer still cannot process them",

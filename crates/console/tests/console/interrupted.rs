@@ -299,3 +299,23 @@ fn the_advice_of_each_rule_gets_the_next_snapshot_accepted() {
         assert_eq!(world.publish(&room, next)["accepted"], true, "{advice}");
     }
 }
+
+#[test]
+fn no_advice_leads_a_producer_past_an_interrupted_kill() {
+    let mut world = World::new();
+    let room = world.room("desk");
+    world.publish(&room, world.snapshot(&room, "first"));
+    let mut snapshot = kill(&world, &room);
+    publish_with(FaultSwitch::FailPublishAndRemove, &mut world, &room, &snapshot);
+    world.wait(30);
+    for (story_type, loses_kill) in [("PLANNED", true), ("ARCHIVED", true), ("SPIKED", false)] {
+        snapshot["payload"]["story_type"] = json!(story_type);
+        let advice = refusal_of_rebuilt(&world, &room, &snapshot);
+        assert_eq!(
+            advice.contains("Only if the takedown was a mistake"),
+            loses_kill,
+            "{advice}"
+        );
+        assert_eq!(advice.contains("sequence_number above"), !loses_kill, "{advice}");
+    }
+}

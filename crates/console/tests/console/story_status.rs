@@ -463,9 +463,8 @@ fn json_that_only_our_own_reader_takes_hides_nothing() {
             }
             message["extensions"] = json!({"com.example.value": "HERE"});
             let body = message.to_string().replace("\"HERE\"", json);
-            world
-                .send("POST", "/v1/jwt/messages", &[("authorization", &bearer)], &body)
-                .says("\"accepted\":true");
+            let answer = world.send("POST", "/v1/jwt/messages", &[("authorization", &bearer)], &body);
+            assert_eq!(answer.status, 202, "{}", answer.html);
         }
         let page = world.get(&world.sign_in(&world.admin), "story?id=desk");
         page.says("Withheld by legal").says("a minor is named");

@@ -202,7 +202,9 @@ impl Bus {
             .map_err(|e| refused_by_store("connections.get", &e))?;
         match connection {
             Some(c) if !c.disabled && c.kind() == rules.kind && c.workspace == claims.tenant => Ok(c),
-            _ => Err(rules.forbidden("this client is disabled or was deleted; an operator can enable it")),
+            _ => Err(rules.forbidden(
+                "this client is disabled or was deleted; an operator can enable it, or create a new one",
+            )),
         }
     }
 

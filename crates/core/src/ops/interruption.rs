@@ -21,9 +21,9 @@ use crate::ports::snapshots::unless_damaged;
 pub(crate) const HEADS_AT_ONCE: usize = 100;
 
 /// What the console and the command line advise if the interrupted message is not sent again.
-pub const WITHOUT_RETRY_NOTE: &str = "A new snapshot needs a higher number, and must keep all members and assets of the \
-    interrupted one, and its ending. If the bus refuses it, reset the story first. After a reset the bus takes any \
-    snapshot, even one that undoes a kill, and begins a new epoch.";
+pub const WITHOUT_RETRY_NOTE: &str = "A producer must send a new snapshot with a higher number. After an interrupted \
+    kill or spike, that must be one too. If the bus refuses it for missing assets or members, reset the story first. \
+    After a reset the bus begins a new epoch, and takes any snapshot, even one that undoes a kill.";
 
 /// A story's head that no attempt is publishing any more, and that is not known to be published.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -188,6 +188,6 @@ fn a_story_of_the_largest_snapshots() {
         rules,
         ["sequence_number.not_increasing", "snapshot.assets_dropped"]
     );
-    assert!(judgement.refused[1].message.contains(": 1;"));
+    assert!(judgement.refused[1].message.starts_with("1 asset "));
     assert!(serde_json::to_string(&state).unwrap().len() < LARGEST);
 }

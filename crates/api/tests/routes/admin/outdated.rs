@@ -122,6 +122,7 @@ fn only_another_takedown_replaces_a_takedown() {
         let publish = |number, story_type| {
             let mut message = snapshot_of(1, number);
             message["payload"]["story_type"] = json!(story_type);
+            message["payload"].as_object_mut().unwrap().remove("lifecycle");
             world.accept(&room, &message);
         };
         publish(1, rejected);

@@ -90,7 +90,7 @@ pub(super) fn parse(body: &Body) -> Result<Text<'_>, Refusal> {
             Err(error) => Err(not_json(&error.explain(body))),
         },
         Body::Complete(_) | Body::TooLarge => Err(too_large(format!(
-            "the body has more than {MAX_BODY} bytes; no more are carried"
+            "the body has more than {MAX_BODY} bytes; shorten it, or link to large content"
         ))),
         Body::Altered => Err(not_json(Body::ALTERED)),
     }

@@ -217,7 +217,7 @@ pub(super) fn superseded() -> Refusal {
     Refusal::policy(
         RefusalKind::Conflict,
         rule::MESSAGE_SUPERSEDED,
-        "a newer snapshot of the story has been accepted since this one was recorded; it will not be published any more",
+        "a newer snapshot of the story has been accepted since this one was recorded, so this one will not be published. If it is a kill or a spike and the newer one is not, send it again as a new snapshot",
     )
 }
 

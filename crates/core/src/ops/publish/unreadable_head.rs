@@ -6,6 +6,7 @@ use storybus_protocol::{Source, Violation, rule};
 
 use super::check::Message;
 use crate::bus::Bus;
+use crate::domain::activity::is_urgent;
 use crate::domain::refusal::Refusal;
 use crate::ports::ledger::Reading;
 
@@ -28,9 +29,14 @@ fn own_remedy(violation: &Violation) -> Option<&'static str> {
 }
 
 /// The step that ends all of these violations. A retry works only while the bus has the record.
-fn advice_after_interruption(violations: &[Violation], can_retry: bool) -> String {
+fn advice_after_interruption(violations: &[Violation], loses_takedown: bool, can_retry: bool) -> String {
     let remedies: Option<Vec<_>> = violations.iter().map(own_remedy).collect();
     let step = match remedies {
+        _ if loses_takedown => {
+            "ask an operator: that snapshot takes the story down, and yours would undo that. \
+            Only if the takedown was a mistake, `storybus stories reset` lets yours through"
+                .to_owned()
+        }
         Some(remedies) => format!("use {}", remedies.join(" and ")),
         None => "ask an operator to run `storybus stories reset`, and send yours again".to_owned(),
     };
@@ -75,7 +81,9 @@ impl Bus {
             .and_then(Option::as_ref)
             .map(|stored| &stored.head);
         if self.is_interrupted(story.head, record, stored) {
-            let advice = advice_after_interruption(&refusal.violations, record.is_some());
+            let own_type = snapshot.payload.get("story_type").and_then(|it| it.as_str());
+            let loses_takedown = is_urgent(story.state.story_type()) && !is_urgent(own_type);
+            let advice = advice_after_interruption(&refusal.violations, loses_takedown, record.is_some());
             refusal.violations[first].message.push_str(&advice);
             // Consumers may have nothing newer than the refused snapshot, so the refusal marks the story.
             refusal.is_outdated = false;
