@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol
 Json = dict[str, Any]
 # Longer than the visibility of the stack's queues, so a busy machine may fail an invocation.
 PATIENCE = 400
+UNCERTAIN = b"bus.publish_failed"
 FORM = "application/x-www-form-urlencoded"
 
 
@@ -53,6 +54,8 @@ class Newsroom:
         self.bus = bus
         self.facts = facts
         self.tokens: dict[str, str] = {}
+        # Whether a publish with an uncertain outcome is left as it is.
+        self.gives_up = False
 
     def request(self, method: str, path: str, body: str | None, **headers: str) -> Answer:
         """Follows no redirect, and retries when the bus asks for it."""
@@ -64,7 +67,7 @@ class Newsroom:
                 link.request(method, target, body.encode() if body else None, headers)
                 response = link.getresponse()
                 answer = Answer(response.status, response.read(), response.headers)
-            if answer.status not in (429, 503):
+            if answer.status not in (429, 503) or (self.gives_up and UNCERTAIN in answer.body):
                 break
             time.sleep(1)
         return answer

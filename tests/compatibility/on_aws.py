@@ -75,6 +75,17 @@ class EmulatedStack:
         arn = backup["BackupDetails"]["BackupArn"]
         self.stack.storybus("restore-stack", "--backup", arn, "--yes")
 
+    def interrupt(self, room: Newsroom, message: str) -> None:
+        """SNS does not answer until the function's time is over."""
+        path = "/2016-08-19/account-settings/hold"
+        local.call(self.stack.address, path, body={"MessageId": room.id_of(message)}, method="PUT")
+        room.gives_up = True
+        try:
+            assert room.publish(message).status == 503
+        finally:
+            room.gives_up = False
+            local.call(self.stack.address, path, data=b"{}", method="PUT")
+
     def stop_background_work(self) -> None:
         """Also the sweep, which would replace a job's message that today's code cannot read."""
         scheduler = self.stack.aws("scheduler")

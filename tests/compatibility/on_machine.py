@@ -37,8 +37,9 @@ def moved_clock(seconds: int) -> dict[str, str]:
 class Machine:
     """The scenario's deployment. To move the clock, it kills the bus and starts it again."""
 
-    # Each large note fills a block, and 64 blocks get an index. The newest 2,048 stay as rows.
-    bulk_sizes = [140_000] * 70 + [1] * 2200
+    # Each large note fills a block, and 64 blocks get an index. The newest 2,048 stay as rows,
+    # and the compactor begins only when there are an eighth more.
+    bulk_sizes = [140_000] * 70 + [1] * 2400
 
     def __init__(self, program: Program, running: contextlib.ExitStack) -> None:
         self.program = program
@@ -49,7 +50,7 @@ class Machine:
 
     def start(self) -> Json:
         self.program.env |= moved_clock(self.seconds_ahead)
-        bus = self.running.enter_context(self.program.serve(DATA, ALLOW_PUSH))
+        bus = self.running.enter_context(self.program.serve(DATA, ALLOW_PUSH, "--allow-faults"))
         self.url = bus.url
         return bus.credentials
 
@@ -76,6 +77,12 @@ class Machine:
         shutil.rmtree(self.program.folder / DATA)
         self.program.run("restore", "scenario-backup", DATA)
         self.start()
+
+    def interrupt(self, room: Newsroom, message: str) -> None:
+        room.call("operator", "testing/faults", {"fault": "interrupt_publish"})
+        with contextlib.suppress(ConnectionError):
+            answer = room.publish(message)
+            raise AssertionError(f"{message} was answered {answer.status}")
 
     def stop_background_work(self) -> None:
         """The kill at the end interrupts the last job."""

@@ -39,6 +39,9 @@ class Deployment(Reachable, Protocol):
     def restore(self) -> None:
         """Takes a backup, and restores it."""
 
+    def interrupt(self, room: Newsroom, message: str) -> None:
+        """Sends a message once. The bus records it, and does not publish it."""
+
     def stop_background_work(self) -> None:
         """From now on, jobs and the messages of internal queues may stay unfinished."""
 
@@ -72,6 +75,8 @@ class Scenario(Newsroom):
         self.pass_time(IDLE_SECONDS - 900)
         self.open_restore()
         self.erase_story()
+        self.interrupt_publishes()
+        self.dismiss_kill()
         self.fail_pushes()
         self.fill_queues()
         self.deployment.await_archive()
@@ -104,10 +109,12 @@ class Scenario(Newsroom):
         self.facts["messages"][name] = json.dumps(envelope, separators=(" , ", " : "))
         return name
 
-    def snapshot(self, story: str, number: int, system: str = "desk", **members: object) -> str:
+    def snapshot(
+        self, story: str, number: int, system: str = "desk", topic: str = "story", **members: object
+    ) -> str:
         payload = example_payload("events/story/1-planned.json")
         payload |= {"story_id": story, "sequence_number": number, "headline": f"Fähre: {story}"}
-        envelope = self.compose(story, "story.context", "story", system, payload | members)
+        envelope = self.compose(story, "story.context", topic, system, payload | members)
         return self.keep(f"{story} {number}", envelope | {"timestamp": self.time()})
 
     def note(self, name: str, consumer: str, story: str = "", system: str = "desk") -> str:
@@ -138,7 +145,7 @@ class Scenario(Newsroom):
         role = "arn:aws:iam::000000000000:role/wire"
         rate = {"per_second": 50, "burst": 100}
         self.connect("producers", "wire", system_ids=["wire"], role_arn=role, rate=rate)
-        for name in ("story", "rundown", "partner", "former", "failing", "late", "bulk"):
+        for name in ("story", "rundown", "partner", "former", "failing", "late", "bulk", "retry"):
             self.connect("consumers", name, topic_prefixes=[f"som.{name}"], max_receives=10)
         self.connect("consumers", "exhausted", topic_prefixes=["som.exhausted"], max_receives=1)
 
@@ -183,6 +190,30 @@ class Scenario(Newsroom):
     def erase_story(self) -> None:
         """On AWS, its snapshot stays in the queue of the consumer `story`."""
         self.finish(self.admin("stories/erased", method="DELETE"))
+
+    def interrupt_publishes(self) -> None:
+        """A kill and an event wait for their retry. A newer snapshot has superseded a third one."""
+        self.accept(*(self.snapshot(it, 1, topic="retry") for it in ("abandoned", "superseded")))
+        for message in (
+            self.snapshot("abandoned", 2, topic="retry", story_type="KILLED"),
+            self.snapshot("superseded", 2, topic="retry"),
+            self.note("interrupted", "retry"),
+        ):
+            self.deployment.interrupt(self, message)
+        self.pass_time(40)
+        self.accept(self.snapshot("superseded", 3, topic="retry"))
+        assert b"message.superseded" in self.publish("superseded 2").body
+        assert len(self.drain("retry")) == 3, "an interrupted message was published"
+
+    def dismiss_kill(self) -> None:
+        """It is the owner's own, which a reset would not end."""
+        self.accept(self.snapshot("dismissed", 2, topic="nobody"))
+        self.pass_time(1)
+        kill = self.snapshot("dismissed", 1, topic="nobody", story_type="KILLED")
+        assert self.publish(kill).status == 409
+        status = "story-status?story_id=dismissed"
+        wait_for("the refusal", lambda: self.admin(status)["refused_snapshot"])
+        self.admin("stories/dismissed/dismiss-refusals", {})
 
     def fail_pushes(self) -> None:
         """`partner` is paused with an order for its failing message, and `former` pulls again."""

@@ -37,6 +37,8 @@ def continue_work(room: Newsroom) -> None:
     sessions_and_forms(room)
     owners_of_names(room)
     publishing(room)
+    if "interrupted" in room.facts["messages"]:
+        interruptions_and_dismissal(room)
     jobs_and_queues(room)
     unfinished_deliveries(room)
     pushing(room)
@@ -89,6 +91,19 @@ def publishing(room: Newsroom) -> None:
         is_right = answer.status == status and reason in answer.body.decode()
         assert is_right, f"{message} was answered {answer.status} {answer.body!r}"
         expect(room, "story", *([message] if status == 202 else []))
+
+
+def interruptions_and_dismissal(room: Newsroom) -> None:
+    status = room.admin("story-status?story_id=abandoned")
+    assert status["interrupted_snapshot"] == room.id_of("abandoned 2"), status
+    status = room.admin("story-status?story_id=dismissed")
+    assert status["refusals"] and not status["refused_snapshot"], status
+    assert room.admin(f"messages/{room.id_of('superseded 2')}")["state"] == "superseded"
+    assert b"message.superseded" in room.publish("superseded 2").body
+    for message in ("abandoned 2", "interrupted"):
+        statuses = [room.publish(message).status for _ in range(2)]
+        assert statuses == [202, 200], f"the retries of {message} got {statuses}"
+        expect(room, "retry", message)
 
 
 def jobs_and_queues(room: Newsroom) -> None:
