@@ -2494,3 +2494,21 @@ const _: () = { fn f(v: &storybus_protocol::restore::OpenRestore) { let _: &Vec<
 const _: () = { fn f(v: &storybus_protocol::restore::OpenRestore) { let _: &bool = &v.has_unchecked_events; } };
 const _: () = { use storybus_sender::relay::ResendEvent::LeftOut as _; };
 const _: () = { fn f(v: &storybus_sender::relay::ResendEvent) { if let storybus_sender::relay::ResendEvent::LeftOut { messages: held, .. } = v { let _: &u64 = held; } } };
+// 0.9.0
+const _: () = { fn f(v: &storybus_protocol::admin::RedriveMembers) { let _: &Option<bool> = &v.only_outdated; } };
+const _: () = { fn f(v: &storybus_protocol::admin::ReplayPreview) { let _: &Option<Vec<String>> = &v.outdated_story_ids; } };
+const _: () = { use storybus_protocol::admin::TracedMessage as _; };
+const _: () = { fn f(v: &storybus_protocol::admin::TracedMessage) { let _: &storybus_protocol::admin::MessageTrace = &v.trace; } };
+const _: () = { fn f(v: &storybus_protocol::admin::TracedMessage) { let _: &bool = &v.interrupted; } };
+const _: () = { fn f(a0: storybus_protocol::admin::MessageTrace, a1: bool) -> storybus_protocol::admin::TracedMessage { storybus_protocol::admin::TracedMessage::new(a0, a1) } };
+const _: () = { fn f() { fn has<T: Clone + Eq + PartialEq + Send + Sync + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug>() {} has::<storybus_protocol::admin::TracedMessage>() } };
+const _: () = { use storybus_protocol::admin::RefusalsDismissed as _; };
+const _: () = { fn f(v: &storybus_protocol::admin::RefusalsDismissed) { let _: &String = &v.story_id; } };
+const _: () = { fn f(a0: String) -> storybus_protocol::admin::RefusalsDismissed { storybus_protocol::admin::RefusalsDismissed::new(a0) } };
+const _: () = { fn f() { fn has<T: Clone + Eq + PartialEq + Send + Sync + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug>() {} has::<storybus_protocol::admin::RefusalsDismissed>() } };
+const _: () = { fn f(v: &storybus_protocol::admin::StoryStatus) { let _: &Option<storybus_protocol::id::MessageId> = &v.interrupted_snapshot; } };
+const _: () = { fn f(v: &storybus_protocol::answer::MessageStatus) { let _: &bool = &v.interrupted; } };
+const _: () = { fn f(a0: storybus_client::http::Tls, a1: storybus_client::http::Authorities) -> storybus_client::http::Tls { storybus_client::http::Tls::pin_all(a0, a1) } };
+const _: () = { async fn f(a0: &storybus_client::Operator, a1: &str, a2: &str) -> Result<storybus_client::Document<storybus_protocol::admin::RefusalsDismissed>, storybus_client::Error> { storybus_client::Operator::dismiss_refusals(a0, a1, a2).await } };
+const _: () = { async fn f(a0: &storybus_client::OwnQueue, a1: &storybus_protocol::admin::ReplayMembers) -> Result<storybus_client::Document<storybus_protocol::admin::ReplayPreview>, storybus_client::Error> { storybus_client::OwnQueue::preview_replay(a0, a1).await } };
+const _: () = { async fn f(a0: &mut storybus_sender::outbox::extension::Session, a1: &str) -> Result<bool, storybus_sender::outbox::OutboxError> { storybus_sender::outbox::extension::Session::is_of_another_outbox(a0, a1).await } };
