@@ -37,7 +37,7 @@ fn the_skipped_behaviours_are_counted() {
     let known = [
         ("Arrivals", 1),
         ("Claims", 8),
-        ("Compaction", 73),
+        ("Compaction", 74),
         ("Forward", 1),
         ("Purges", 1),
         ("Reopen", 20),
