@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 const FUNCTIONS: [&str; 4] = ["Publish", "Pull", "DeadLetters", "Setup"];
 /// Like cargo-lambda, it removes and writes every program each time, whichever is asked for.
 const CARGO: &str = r#"#!/bin/sh
+case "$*" in *--version) exit ;; esac
 echo "$*" > "$CARGO_TARGET_DIR/arguments"
 while [ "$1" != --lambda-dir ]; do shift; done
 case "$*" in *aarch64*) machine='\267' ;; *) machine='\076' ;; esac
