@@ -222,6 +222,7 @@ fn the_lists_lead_from_a_headline_to_its_rejected_kill() {
     let mut kill = snapshot("story-7", 1);
     kill["payload"]["story_type"] = json!("KILLED");
     kill["payload"]["headline"] = json!("Mayor \u{1b}[2J on trial");
+    kill["payload"].as_object_mut().unwrap().remove("lifecycle");
     for message in [kill, snapshot("story-8", 1)] {
         assert_eq!(producer.publish(&message).status, 202);
     }
