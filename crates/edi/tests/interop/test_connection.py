@@ -287,7 +287,7 @@ def test_answers_are_kept_and_a_refusal_after_a_doubt_parks(hub, api, request, d
 
 
 def test_an_earlier_outbox_works_and_its_roles_get_the_new_tables(hub, api, postgres):
-    rest(hub, api)
+    rest(hub, api, memory="24h")
     hub.outbox, role = postgres, postgres.rpartition("/")[2]
     hub.insert({1: b"{}"})
     psql(postgres, f"DROP TABLE sender_evidence, sender_database; CREATE ROLE {role} LOGIN")
