@@ -249,7 +249,9 @@ class Runbooks(unittest.TestCase):
         alert = self.fires("StorybusOutboxParked")
         # The list also suggests ways for a single message. The runbook's own resend must suffice.
         room.declined += ("storybus outbox drop ", "storybus outbox resend ")
-        room.follow(alert.commands(end="Without `--target`"), acme="bus")
+        # The operator takes the cause from the list: a stopped bus has already failed the login.
+        cause = {"sender.unreachable": "sender.no_token"}
+        room.follow(alert.commands(end="Without `--target`"), acme="bus", **cause)
         room.newest[STORY] = messages[1]["payload"]
         delivered = ("outbox", "list", "--state=delivered")
         wait_for("the kill", lambda: messages[1]["message_id"] in room.program.run(*delivered))
