@@ -90,7 +90,9 @@ pub(crate) async fn ledger() -> Aws {
         archive_settle: Duration::ZERO,
         alarm_topic: None,
     };
-    let aws = Aws::new(&shared(), config);
+    // The emulator answers all tests in one thread, so a function's time limits would measure the machine.
+    // A test of those limits builds its own clients.
+    let aws = Aws::for_command(&shared(), config);
     tables::bus(&shared(), &aws.config().table).await;
     aws
 }
