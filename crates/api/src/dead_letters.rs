@@ -91,7 +91,7 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
 /// Which dead letters a request to redrive or delete selects.
 pub(crate) fn selection(call: &Call) -> Result<RedriveMembers, Refusal> {
     let (members, shape) = optional_object(call, |members| {
-        members.selection::<RedriveMembers>(call.query_names())
+        members.selection::<RedriveMembers>(call.query_pairs())
     })?;
     refuse_all(shape, members.faults())?;
     Ok(members)

@@ -124,10 +124,12 @@ impl Call {
         std::array::from_fn(|n| self.path.get(n).map_or("", String::as_str))
     }
 
-    /// The names of the query's parameters.
-    pub(crate) fn query_names(&self) -> impl Iterator<Item = String> {
-        let pairs = self.query.split('&');
-        pairs.filter_map(|pair| decode(pair.split('=').next()?, true))
+    /// The names and values of the query's parameters. A value that cannot be decoded is empty.
+    pub(crate) fn query_pairs(&self) -> impl Iterator<Item = (String, String)> {
+        self.query.split('&').filter_map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Some((decode(name, true)?, decode(value, true).unwrap_or_default()))
+        })
     }
 }
 

@@ -159,7 +159,7 @@ pub(crate) async fn redrive(bus: &Bus, call: &Call, outcome: &mut Outcome) -> An
 }
 
 fn replay_members(call: &Call) -> Result<ReplayMembers, Refusal> {
-    let (members, shape) = object(call, |members| members.selection(call.query_names()))?;
+    let (members, shape) = object(call, |members| members.selection(call.query_pairs()))?;
     refuse_all(shape, replay_faults(&members))?;
     Ok(members)
 }

@@ -5,7 +5,7 @@
 
 mod typed;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde::de::DeserializeOwned;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
@@ -40,6 +40,19 @@ fn whole_number(value: Value<'_>) -> Option<i64> {
         i64::MAX
     };
     Some(number.to_i64().unwrap_or(furthest))
+}
+
+/// Whether a member of the body has exactly the values that the query gives for it.
+fn says_the_same(member: Value<'_>, query: &BTreeSet<String>) -> bool {
+    let mut values = query.iter().map(String::as_str);
+    if let Some(flag) = member.as_bool() {
+        return values.all(|value| value.eq_ignore_ascii_case(&flag.to_string()));
+    }
+    let Some(list) = member.as_array() else {
+        return values.all(|value| member.as_str() == Some(value));
+    };
+    let entries = BTreeSet::from_iter(list.iter().filter_map(Value::as_str));
+    entries == values.clone().collect() || entries == values.flat_map(|value| value.split(',')).collect()
 }
 
 /// An object that is being read.
@@ -83,21 +96,29 @@ impl<'d> Members<'d> {
     }
 
     /// The same for a request that selects what to delete or to deliver again. One of its members in the
-    /// query is a fault, because without that member the request would select more.
+    /// query is a fault unless the body says the same, because the request could select more than is meant.
     pub(crate) fn selection<T: DeserializeOwned + Default>(
         &mut self,
-        query: impl Iterator<Item = String>,
+        query: impl Iterator<Item = (String, String)>,
     ) -> T {
         let request = self.request();
-        let mut misplaced = BTreeSet::new();
-        for parameter in query {
+        let mut misplaced = BTreeMap::<_, BTreeSet<_>>::new();
+        for (parameter, value) in query {
             // Clients also write a list as `message_ids[]=`, or as `message_id=` for each entry.
             let name = parameter.split('[').next().unwrap_or_default();
             let is_meant = |member: &&str| *member == name || member.strip_suffix('s') == Some(name);
-            misplaced.extend(self.known.iter().copied().filter(is_meant));
+            if let Some(member) = self.known.iter().copied().find(is_meant) {
+                misplaced.entry(member).or_default().insert(value);
+            }
         }
-        for member in misplaced {
-            self.fault(member, "belongs in the JSON body, not in the query");
+        for (member, values) in misplaced {
+            if !self
+                .object
+                .get(member)
+                .is_some_and(|it| says_the_same(it, &values))
+            {
+                self.fault(member, "belongs in the JSON body, not in the query");
+            }
         }
         request
     }

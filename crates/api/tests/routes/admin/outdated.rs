@@ -166,3 +166,30 @@ fn a_selection_in_the_query_is_refused_and_changes_nothing() {
     let innocent = room.operated("dead-letter-deletions?trace=reason");
     assert_eq!(world.operate("POST", &innocent, None).is_ok().json["deleted"], 1);
 }
+
+#[test]
+fn the_query_may_repeat_the_selection_of_the_body() {
+    let world = World::new();
+    let room = world.room();
+    world.accept(&room, &snapshot_of(1, 1));
+    world.reject_all(&room, "no map");
+    let post = |call: &str, body: &Value| world.operate("POST", &room.operated(call), Some(body.clone()));
+    let stories = json!({"latest": true, "story_ids": ["a", "b"]});
+    for query in ["story_ids=b&story_ids=a", "story_ids=a,b", "latest=True"] {
+        post(&format!("replay-previews?{query}"), &stories).is_ok();
+    }
+    post("replays?story_ids=a", &stories).is_invalid_at(&["/story_ids"]);
+
+    let outdated = "dead-letter-deletions?only_outdated=true";
+    post(outdated, &json!({"only_outdated": false})).is_invalid_at(&["/only_outdated"]);
+    assert_eq!(
+        post(outdated, &json!({"only_outdated": true})).is_ok().json["deleted"],
+        0
+    );
+    let reason = json!({"reason": "no map"});
+    post("redrives?reason=other", &reason).is_invalid_at(&["/reason"]);
+    assert_eq!(
+        post("dead-letter-deletions?reason=no+map", &reason).is_ok().json["deleted"],
+        1
+    );
+}
