@@ -5,6 +5,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use storybus_client::{Document, Named as _};
 use storybus_core::domain::envelope::{is_takedown, read_story_type};
+use storybus_core::domain::message::MAX_STORY_ID;
 use storybus_protocol::admin::{self, Consumer, KEPT_LETTERS_NOTE, Producer, RedriveMembers, RedrivePreview};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
@@ -206,7 +207,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
                 Cell::value(&letter.receive_count),
                 Cell::value(&letter.text_at("/cause")),
                 came_by(letter),
-                Cell::value(&letter.text_at("/envelope/payload/story_id")),
+                story_cell(letter),
                 Cell::value(&letter.reason),
             ]);
         }
@@ -256,6 +257,12 @@ fn type_cell(letter: &DeadLetter) -> Cell {
     };
     let outdated = if letter.outdated { " (outdated)" } else { "" };
     Cell::new(format!("{}{outdated}{takedown}", letter.message_type)).toned(tone)
+}
+
+/// As in other lists, a very long id is left out: every row would be padded to its width.
+fn story_cell(letter: &Document<DeadLetter>) -> Cell {
+    let id = letter.text_at("/envelope/payload/story_id");
+    Cell::value(&id.filter(|id| id.len() <= MAX_STORY_ID))
 }
 
 fn was_redriven(letter: &DeadLetter) -> bool {

@@ -223,7 +223,9 @@ fn the_lists_lead_from_a_headline_to_its_rejected_kill() {
     kill["payload"]["story_type"] = json!("KILLED");
     kill["payload"]["headline"] = json!("Mayor \u{1b}[2J on trial");
     kill["payload"].as_object_mut().unwrap().remove("lifecycle");
-    for message in [kill, snapshot("story-8", 1)] {
+    let mut long = snapshot("story-9", 1);
+    long["payload"]["story_id"] = json!("9".repeat(100_000));
+    for message in [kill, snapshot("story-8", 1), long] {
         assert_eq!(producer.publish(&message).status, 202);
     }
     done(&home, &["pull", "--reject", "no"]);
@@ -231,6 +233,7 @@ fn the_lists_lead_from_a_headline_to_its_rejected_kill() {
     assert!(found.contains("story-7") && found.contains("on trial"), "{found}");
     assert!(!found.contains("story-8") && !found.contains('\u{1b}'), "{found}");
     let letters = done(&home, &["dead-letters", "list", "demo consumer"]);
+    assert!(letters.len() < 10_000, "one long id has widened every row");
     let is_kill = |story| {
         letters
             .lines()
@@ -239,4 +242,38 @@ fn the_lists_lead_from_a_headline_to_its_rejected_kill() {
             .contains("(kill)")
     };
     assert_eq!(["story-7", "story-8"].map(is_kill), [true, false], "{letters}");
+}
+
+#[test]
+fn publish_gives_no_advice_that_loses_an_interrupted_kill() {
+    let (home, bus) = with_bus(&["--demo", "--allow-faults", "--in-flight-seconds", "4"]);
+    let version = |number, story_type| {
+        let mut message = snapshot("story-7", number);
+        message["payload"]["story_type"] = json!(story_type);
+        message["payload"].as_object_mut().unwrap().remove("lifecycle");
+        message
+    };
+    let publish = |message: &Value| {
+        let file = home.path("message.json");
+        std::fs::write(&file, message.to_string()).unwrap();
+        let (_, out, err) = run(&home, &["publish", file.to_str().unwrap()]);
+        out + &err
+    };
+    assert!(publish(&version(1, "PLANNED")).starts_with("accepted"));
+    assert!(publish(&version(1, "PLANNED")).contains("-> the story has changed"));
+
+    let kill = version(2, "KILLED");
+    let mut operator = bus.log_in(&bus.credentials, "operator");
+    operator.post("/v1/testing/faults", &json!({"fault": "interrupt_publish"}));
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    assert!(producer.try_post("/v1/jwt/messages", &kill, "").is_none());
+    let said = wait_for("the end of the attempt", || {
+        Some(publish(&version(2, "PLANNED"))).filter(|said| said.contains("takes the story down"))
+    });
+    assert!(!said.contains("->"), "{said}");
+
+    assert!(publish(&version(3, "ARCHIVED")).starts_with("accepted"));
+    assert!(publish(&kill).contains("-> consumers may lack this takedown"));
+    assert!(publish(&version(4, "KILLED")).starts_with("accepted"));
+    assert_eq!(done(&home, &["pull", "--json"]).matches("KILLED").count(), 1);
 }
