@@ -45,7 +45,7 @@ class Uploads(unittest.TestCase):
         self.clone = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         for name in ("template.yaml", "samconfig.toml", "Makefile", "Cargo.toml", "Cargo.lock"):
             shutil.copy(local.ROOT / name, self.clone)
-        for name in ("functions", "packaging/sources"):
+        for name in ("functions", "packaging/sources", "docs", ".cargo"):
             shutil.copytree(local.ROOT / name, self.clone / name, symlinks=True)
         (self.clone / "crates").mkdir()
         (self.clone / SECRET).write_text("{}")
@@ -79,9 +79,10 @@ class Uploads(unittest.TestCase):
         self.assertNotIn(SECRET, self.s3.files)
 
     def test_a_cached_build_follows_the_sources_and_is_uploaded(self):
-        rule = 'build-%Function:\n\tcat Cargo.lock crates/code > "$(ARTIFACTS_DIR)/bootstrap"\n'
+        sources = ["crates/code", "Cargo.lock", "docs/errors/rate.exceeded.md", "crates/code"]
+        rule = f'build-%Function:\n\tcat {" ".join(sources)} > "$(ARTIFACTS_DIR)/bootstrap"\n'
         (self.clone / "Makefile").write_text(rule)
-        for number, changed in enumerate(["crates/code", "Cargo.lock", "crates/code"]):
+        for number, changed in enumerate(sources):
             (self.clone / changed).write_text(f"change {number}")
             self.sam("build --cached")
             program = self.clone / ".aws-sam/build/PublishFunction/bootstrap"
