@@ -21,6 +21,15 @@ def test_a_retry_is_a_duplicate_and_a_refusal_has_its_rules(bus):
     assert bus.consumer.pull() == [second.envelope]
 
 
+@pytest.mark.parametrize("count", [5, 7])
+def test_a_refusal_counts_the_violations_that_it_does_not_name(bus, count):
+    message = story("a").envelope | {f"unknown_{number}": 1 for number in range(count)}
+    with Producer(**bus.producer.login) as producer, pytest.raises(Refused) as refused:
+        producer.publish(message)
+    assert len(refused.value.violations) == count
+    assert str(refused.value).partition("; and ")[2] == {5: "", 7: "2 more in `violations`"}[count]
+
+
 def test_the_default_retries_outlast_an_interrupted_publish_and_batch(bus):
     producer = AsyncProducer(**bus.producer.login)
     single = story("a")

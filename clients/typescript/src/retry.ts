@@ -34,6 +34,8 @@ export function failure(status: number, body: Members, retryAfter: unknown) {
   const rules = violations
     .slice(0, 5)
     .map(({ rule, path, message }) => `${rule}${path ? ` at ${path}` : ""}: ${message}`);
+  const unnamed = violations.length - rules.length;
+  if (unnamed > 0) rules.push(`and ${unnamed} more in \`violations\``);
   const text = `${status} ${rules.join("; ")}`;
   const isContention = violations[0]?.rule === "commit.contention";
   if (status === 408 || status === 429 || status >= 500 || isContention) {

@@ -31,6 +31,13 @@ test("a retry is a duplicate, and a refusal has its rules", async (t) => {
   assert.deepEqual(await bus.consumer.pull(), [second.envelope]);
 });
 
+test("a refusal counts the violations that it does not name", async (t) => {
+  const producer = new Producer((await startBus(t)).producer.login);
+  const five = { ...snapshots(1)[0].envelope, a: 1, b: 1, c: 1, d: 1, e: 1 };
+  assert.doesNotMatch((await failure(producer.publish(five))).message, /more in/);
+  assert.match((await failure(producer.publish({ ...five, f: 1, g: 1 }))).message, /and 2 more in/);
+});
+
 test("calls that overlap keep each story in order", async (t) => {
   const bus = await startBus(t);
   const producer = new Producer(bus.producer.login);

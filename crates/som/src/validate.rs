@@ -183,7 +183,7 @@ fn other_major(version: Version) -> Option<Violation> {
         Version::OtherMajor => (
             Source::Policy,
             rule::SOM_VERSION_UNSUPPORTED_MAJOR,
-            "this bus speaks SOM 1; send the message as such, with a version such as 1.0.0",
+            "this bus accepts only SOM 1; convert the message, and set som_version to 1.0.0",
         ),
         Version::OneZero | Version::LaterMinor => return None,
     };

@@ -49,6 +49,8 @@ def failure(status: int, body: dict[str, Any], retry_after: object) -> Refused |
     foreign = Violation("transport", f"http.{status}", "the answer has no rule of the bus")
     violations = violations_in(body.get("violations")) or (foreign,)
     text = f"{status} {'; '.join(map(str, violations[:5]))}"
+    if unnamed := violations[5:]:
+        text += f"; and {len(unnamed)} more in `violations`"
     if status in (408, 429) or status >= 500 or violations[0].rule == "commit.contention":
         return Temporary(text, _seconds(retry_after))
     return Refused(f"refused with {text}", status, violations)

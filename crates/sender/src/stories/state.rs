@@ -108,8 +108,14 @@ pub(super) struct ParsedSnapshot {
 impl ParsedSnapshot {
     pub(super) fn parse(envelope: &[u8]) -> Result<Self, SaveError> {
         // The parser's own text can quote the payload.
-        let snapshot = serde_json::from_slice::<Self>(envelope).ok();
+        let snapshot = serde_json::from_slice::<Self>(envelope);
+        if snapshot.as_ref().is_err_and(serde_json::Error::is_syntax) {
+            return Err(invalid(
+                "the message cannot be read: it is not JSON, or has a number such as 1e999. Correct its text",
+            ));
+        }
         snapshot
+            .ok()
             .filter(|it| it.message_type == SNAPSHOT_TYPE && it.payload.contains_key("story_id"))
             .ok_or_else(|| invalid("the message is no snapshot: give the whole envelope of a story.context"))
     }

@@ -410,3 +410,27 @@ fn the_scenarios_name_every_member_and_type_of_the_schema() {
         assert!(scenarios.contains(&name.to_string()), "{name}");
     }
 }
+
+#[test]
+fn an_unreadable_last_message_is_told_from_one_of_another_kind() {
+    for (last, reason) in [
+        (
+            r#"{"payload": {"extensions": {"com.example.size": 1e999}}}"#,
+            "such as 1e999",
+        ),
+        (r#"{"payload": {}}"#, "is no snapshot"),
+    ] {
+        let options = SaveOptions::default();
+        let state = &cases()["state"];
+        let next = snapshot_from_state(
+            Some(last.as_bytes()),
+            state,
+            &system(),
+            &options,
+            &SystemClock,
+            &SystemRandom,
+        );
+        let said = next.map(drop).expect_err("a refusal").to_string();
+        assert!(said.contains(reason), "{said}");
+    }
+}

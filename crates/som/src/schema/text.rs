@@ -49,7 +49,9 @@ pub(super) fn surplus(members: &Members<'_>, name: &str) -> String {
     }
     let name = quoted(name);
     if members.patterns.is_empty() {
-        return format!("the member {name} is not known here; remove it, or move it into `extensions`");
+        return format!(
+            "the member {name} is not known here; remove it, or move it into `extensions` of the envelope, under a name such as `com.example.note`"
+        );
     }
     let mut out = format!("the member {name} is not allowed here; a name must match ");
     join(&mut out, members.patterns.iter().map(|(pattern, _)| pattern.text));
@@ -84,8 +86,10 @@ pub(super) fn failed(graph: &Graph<'_>, check: &Check<'_>, value: Value<'_>) -> 
         Check::MaxLength(most) => format!("expected {most} characters or less, found {}", length(value)),
         Check::Minimum(least) => format!("expected {least} or more, found a lesser number"),
         Check::Maximum(most) => format!("expected {most} or less, found a greater number"),
-        Check::UniqueItems => String::from("two elements are equal; each may stand here once"),
-        Check::AnyOf(_) => String::from("none of the allowed forms fits; mend what is said of one of them"),
+        Check::UniqueItems => String::from("two elements are equal; remove one of them"),
+        Check::AnyOf(_) => {
+            String::from("none of the allowed forms fits; correct the value so that it fits one of them")
+        }
         Check::OneOf(_) => String::from("exactly one of the allowed forms must fit"),
         Check::Not(unwanted) => {
             let names = required_names(graph, *unwanted);

@@ -247,7 +247,7 @@ fn assets_dropped(count: usize) -> Violation {
 
 fn type_changed(count: usize) -> Violation {
     let message = format!(
-        "assets of another type than in the last snapshot: {count}; keep each with its type, and add the new asset under a new id"
+        "the asset_type has changed for {count} of the assets; keep the old type, and add the new asset under a new id"
     );
     violation(rule::ASSET_TYPE_CHANGED, "/payload/assets", message)
 }

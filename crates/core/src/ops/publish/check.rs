@@ -153,7 +153,7 @@ pub(super) fn carried(Text { body, document }: &Text<'_>, producer_id: &str) -> 
         ]);
     if size > MAX_WITH_ATTRIBUTES {
         return Err(too_large(format!(
-            "the body and the attributes made from it have {size} bytes; at most {MAX_WITH_ATTRIBUTES} are carried"
+            "the body and the attributes made from it have {size} bytes; shorten them to {MAX_WITH_ATTRIBUTES}"
         )));
     }
     if let Some(pointer) = document.duplicate_member() {
@@ -173,7 +173,7 @@ pub(super) fn carried(Text { body, document }: &Text<'_>, producer_id: &str) -> 
     for (value, path) in [(topic, "/topic"), (system_id, "/originating_system/system_id")] {
         if value.is_some_and(|v| v.contains(illegal)) {
             return Err(illegal_character(
-                "a character in this member cannot be carried as a message attribute, escaped or not"
+                "a character in this member cannot be carried as a message attribute, escaped or not; remove it"
                     .to_owned(),
             )
             .at(path));
@@ -184,7 +184,7 @@ pub(super) fn carried(Text { body, document }: &Text<'_>, producer_id: &str) -> 
             RefusalKind::Invalid,
             rule::MESSAGE_TOO_DEEP,
             format!(
-                "arrays and objects nest {} deep; at most {MAX_DEPTH} are carried",
+                "arrays and objects nest {} deep; use at most {MAX_DEPTH} levels",
                 document.depth()
             ),
         ));
