@@ -24,4 +24,5 @@ mod sender_refused;
 mod stories;
 mod story_purge;
 mod stuck;
+mod transaction_modes;
 mod transports;
