@@ -16,14 +16,14 @@ ci +STEPS:
 test: (ci "tests")
 
 # What `test` leaves out: every command of the program, storms, and large queues
-test-long: (ci "program_tests" "long_tests" "explorations")
+test-long: (ci "program_tests" "long_tests" "endurance_tests" "explorations")
 
 # The tests of the bus on AWS, on an emulator
 test-aws: (ci "aws_tests")
 
 # Every small schedule of publishes, pushes and jobs, on each engine; `test` tries a part of them
 explore:
-    STORYBUS_EXPLORE=whole just ci tests long_tests aws_tests
+    STORYBUS_EXPLORE=whole just ci tests long_tests endurance_tests aws_tests
 
 # The jobs of the nightly workflow, or those that are named; takes hours. Run it for each release
 nightly *JOBS:
@@ -130,6 +130,9 @@ test-java: (ci "program")
 # The last release's tests of the libraries for Python and TypeScript, on today's libraries and program
 libraries-released COMMIT=released: (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
+
+# Clients that four public generators make from docs/openapi.json, against the bus; as root
+generated-clients: (ci "program" "clients")
 
 # The libraries with the newest Python, Node.js, PostgreSQL, drivers and crates; needs micromamba
 libraries-newest *ARGS:

@@ -3,8 +3,6 @@
   first-day   with ten instances, deploy/up from the bundle fails in Setup and then succeeds; every
               command of an operator works
   deployment  the preflight foresees failures, and a stack works with a KMS key
-  upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
-              the bundle's template for Terraform and CDK works too
   rehearsal   deploy/rehearse reports a failed deployment; with --long, it runs to its end
   denied      deploy/up names a missing permission; with --long, rehearsals do for five services
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
@@ -21,8 +19,10 @@
 All drills run by default, in this order. `late-retry` and `retention` move the emulator's clock,
 with libfaketime. The teardown deletes the local stack: run local-aws/down afterwards.
 
-Two more drills install their tools, and run only when they are named:
+Three more drills run only when they are named, as the nightly jobs do:
 
+  upgrade     the guide's upgrade from the bundle keeps parameters, resources and messages;
+              the bundle's template for Terraform and CDK works too
   terraform   the bundle's example with OpenTofu: apply, plan, upgrade and destroy; needs micromamba
   cdk         the bundle's example with CDK: bootstrap, deploy, upgrade and destroy; needs Node.js
 
@@ -57,9 +57,9 @@ from . import (
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["first-day", "deployment", "upgrade", "rehearsal", "denied", "restore", "held", "replay"]
+DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "held", "replay"]
 DRILLS += ["recursion", "push", "catch-up", "health", "late-retry", "retention", "teardown"]
-ON_REQUEST = ["terraform", "cdk"]
+ON_REQUEST = ["upgrade", "terraform", "cdk"]
 
 
 def main() -> None:
