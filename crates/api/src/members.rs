@@ -42,12 +42,23 @@ fn whole_number(value: Value<'_>) -> Option<i64> {
     Some(number.to_i64().unwrap_or(furthest))
 }
 
+/// The members of a selection that are false unless the body has them.
+const FLAGS: [&str; 4] = ["latest", "only_outdated", "skip_ended", "skip_outdated"];
+
+/// Whether each of the query's values spells this flag.
+fn spells_flag(query: &BTreeSet<String>, flag: bool) -> bool {
+    let (word, digit) = if flag { ("true", "1") } else { ("false", "0") };
+    query
+        .iter()
+        .all(|value| value.eq_ignore_ascii_case(word) || value == digit)
+}
+
 /// Whether a member of the body has exactly the values that the query gives for it.
 fn says_the_same(member: Value<'_>, query: &BTreeSet<String>) -> bool {
-    let mut values = query.iter().map(String::as_str);
     if let Some(flag) = member.as_bool() {
-        return values.all(|value| value.eq_ignore_ascii_case(&flag.to_string()));
+        return spells_flag(query, flag);
     }
+    let mut values = query.iter().map(String::as_str);
     let Some(list) = member.as_array() else {
         return values.all(|value| member.as_str() == Some(value));
     };
@@ -112,11 +123,11 @@ impl<'d> Members<'d> {
             }
         }
         for (member, values) in misplaced {
-            if !self
-                .object
-                .get(member)
-                .is_some_and(|it| says_the_same(it, &values))
-            {
+            let is_redundant = match self.object.get(member) {
+                Some(value) => says_the_same(value, &values),
+                None => FLAGS.contains(&member) && spells_flag(&values, false),
+            };
+            if !is_redundant {
                 self.fault(member, "belongs in the JSON body, not in the query");
             }
         }

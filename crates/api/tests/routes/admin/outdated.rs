@@ -193,3 +193,31 @@ fn the_query_may_repeat_the_selection_of_the_body() {
         1
     );
 }
+
+#[test]
+fn the_query_may_repeat_the_default_of_a_flag() {
+    let world = World::new();
+    let room = world.room();
+    world.accept(&room, &snapshot_of(1, 1));
+    world.reject_all(&room, "no");
+    let post = |call: &str, body| world.operate("POST", &room.operated(call), body);
+    post("redrive-previews?skip_outdated=false", None).is_ok();
+    post(
+        "replay-previews?skip_ended=0&latest=1",
+        Some(json!({"latest": true})),
+    )
+    .is_ok();
+    let range = json!({"from": "2020-01-01T00:00:00Z", "to": "2020-01-02T00:00:00Z"});
+    post("replay-previews?latest=False", Some(range)).is_ok();
+
+    post("dead-letter-deletions?reason=false", None).is_invalid_at(&["/reason"]);
+    for query in [
+        "only_outdated",
+        "only_outdated=1",
+        "only_outdated=false&only_outdated=true",
+    ] {
+        post(&format!("dead-letter-deletions?{query}"), None).is_invalid_at(&["/only_outdated"]);
+    }
+    let deletion = post("dead-letter-deletions?only_outdated=false", None);
+    assert_eq!(deletion.is_ok().json["deleted"], 1);
+}
