@@ -228,7 +228,7 @@ pub(crate) fn check_encoding(headers: &HeaderMap) -> Result<(), Refusal> {
     Err(Refusal::policy(
         RefusalKind::Unsupported,
         rule::REQUEST_UNSUPPORTED,
-        "a Content-Encoding other than identity is not read; send the body as it is",
+        "the bus reads no compressed body; send it uncompressed, without Content-Encoding",
     ))
 }
 

@@ -529,7 +529,7 @@ fn not_given(reply: &Reply, log_in: &LogIn) -> NoToken {
         ),
         _ => (
             About::Sender,
-            format!("no access token ({status}{said}); is the URL right?"),
+            format!("no access token ({status}{said}); is the URL right? It has the form https://HOST/v1/"),
         ),
     };
     NoToken {

@@ -77,7 +77,7 @@ pub(crate) fn slow_body() -> Refused {
 /// A body that is not framed as its head says.
 pub(crate) fn broken_body() -> Refused {
     Refused::invalid(
-        "the body is not framed as the headers say (Content-Length or chunked); nothing was done",
+        "the body is not framed as the headers say (Content-Length or chunked), or was cut off; nothing was done: check those headers, and send the whole request again",
     )
 }
 

@@ -293,7 +293,7 @@ fn advice(status: u16, violations: &[Reason], client_id: &str, message: &str) ->
         }
         409 if is(rule::MESSAGE_SUPERSEDED) => "nothing to do: the bus has a newer snapshot of the story",
         409 if violations.iter().any(|v| v.source == "sequence") => {
-            "the story has changed: create the next snapshot from its current state, with a number above the one that the bus has recorded"
+            "if the story lacks your change, apply it to the story's current snapshot, and send all of that with the next number"
         }
         413 => "send references instead of content",
         400 if violations.iter().any(lacks_som_version) => {

@@ -227,7 +227,7 @@ impl Bus {
             .as_ref()
             .ok_or_else(|| rules.forbidden("this client has no workspace"))?;
         if tenant.is_some_and(|t| t != own.as_str()) {
-            return Err(rules.forbidden("this client belongs to another workspace"));
+            return Err(rules.forbidden("this client belongs to another workspace, or the path has the workspace's name in place of its id"));
         }
         let workspace = self
             .ports

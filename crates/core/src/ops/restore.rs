@@ -74,7 +74,7 @@ pub(super) fn require_newest_restore(
     Err(Refusal::policy(
         RefusalKind::Unavailable,
         rule::BUS_RESTORED,
-        "the bus was restored from a backup; nothing was written: resend the messages that it has lost, and then this one",
+        "the bus was restored from a backup; nothing was written. POST /v1/jwt/restore-check, and put its `restore` into Storybus-Known-Restore. Resend the messages of its `lost_seconds` and five minutes more, and then this one",
     )
     .after(1))
 }

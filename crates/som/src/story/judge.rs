@@ -181,7 +181,7 @@ fn violation(rule: &'static str, path: &str, message: String) -> Violation {
 
 fn not_increasing(last: Number<'_>) -> Violation {
     let message = format!(
-        "the story's last snapshot has number {}; the next one needs a greater number",
+        "the story's last snapshot has number {}; a newer version needs a greater number, and a retry needs the original bytes and message_id",
         quoted(last.text())
     );
     violation(

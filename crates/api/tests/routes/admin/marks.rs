@@ -442,3 +442,28 @@ fn the_list_has_the_stories_of_one_mark() {
     get("mark=red").is_invalid_at(&["/mark"]);
     get("mark=refused&after=x").is_invalid_at(&["/after"]);
 }
+
+#[test]
+fn a_rebuilt_retry_learns_whether_consumers_may_lack_the_original() {
+    for original in [note(1), snapshot_of(1, 1)] {
+        let mut world = World::new();
+        let room = world.room();
+        let mut rebuilt = original.clone();
+        rebuilt["timestamp"] = json!("2026-01-01T00:00:09Z");
+        let advice = |world: &World| {
+            let answer = world.publish_as(&room, &room.producer, &rebuilt);
+            assert_eq!(answer.json["violations"][0]["rule"], "message_id.reused");
+            answer.json["violations"][0]["message"].to_string()
+        };
+        let mute = world.with(|ports| ports.topic = Arc::new(Mute));
+        let working = std::mem::replace(&mut world.api, mute);
+        assert_eq!(world.publish_as(&room, &room.producer, &original).status, 503);
+        world.api = working;
+        assert!(advice(&world).contains("consumers may lack"));
+        world.clock.advance(31 * SECOND);
+        assert!(advice(&world).contains("ask an operator"));
+
+        assert!(world.publish_as(&room, &room.producer, &original).status < 300);
+        assert!(advice(&world).contains("consumers get it twice"));
+    }
+}

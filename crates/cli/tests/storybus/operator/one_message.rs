@@ -260,7 +260,7 @@ fn publish_gives_no_advice_that_loses_an_interrupted_kill() {
         out + &err
     };
     assert!(publish(&version(1, "PLANNED")).starts_with("accepted"));
-    assert!(publish(&version(1, "PLANNED")).contains("-> the story has changed"));
+    assert!(publish(&version(1, "PLANNED")).contains("-> if the story lacks your change"));
 
     let kill = version(2, "KILLED");
     let mut operator = bus.log_in(&bus.credentials, "operator");

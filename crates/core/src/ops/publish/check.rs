@@ -216,7 +216,7 @@ fn idempotency_key(header: Option<&str>, message_id: &str) -> Result<(), Refusal
     Err(Refusal::policy(
         RefusalKind::Invalid,
         rule::IDEMPOTENCY_KEY_MISMATCH,
-        "the Idempotency-Key header is not the envelope's message_id; leave it out or make it the same",
+        "the Idempotency-Key header is not the envelope's message_id; leave the header out, or set it to the message_id",
     ))
 }
 

@@ -75,7 +75,10 @@ pub(super) fn decide(message: &Message<'_>, reading: &Reading, now: Millis, wind
 /// The record decides alone.
 fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis, window: Duration) -> Step {
     if record.content_hash != message.content_hash {
-        return Step::Refuse(reused());
+        return Step::Refuse(match record.state {
+            RecordState::Recorded => reused_before_confirmation(),
+            RecordState::Published | RecordState::Superseded => reused(),
+        });
     }
     match record.state {
         RecordState::Published => return Step::Duplicate,
@@ -210,6 +213,14 @@ pub(super) fn reused() -> Refusal {
                 "this message_id was already used with different content; a new timestamp counts as different. To retry, send the original bytes. Use a new id only for a new message, or consumers get it twice",
             )
             .at("/message_id")
+}
+
+/// `409 message_id.reused`, while nobody knows whether the first message has gone out.
+fn reused_before_confirmation() -> Refusal {
+    let why = "this message_id was already used with different content; a new timestamp counts as different. \
+        That publish has not finished, so consumers may lack it: send the original bytes again. \
+        If you no longer have them, ask an operator";
+    Refusal::policy(RefusalKind::Conflict, rule::MESSAGE_ID_REUSED, why).at("/message_id")
 }
 
 /// `409 message.superseded`.
