@@ -8,6 +8,7 @@ import pathlib
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.parse
 import urllib.request
@@ -48,7 +49,10 @@ def env(address=None):
     a new version of itself once a week; here it takes that as done."""
     settings = HOME / "sam"
     settings.mkdir(parents=True, exist_ok=True)
-    (settings / "metadata.json").write_text(json.dumps({"lastVersionCheck": time.time()}))
+    # Another SAM may read the file meanwhile.
+    with tempfile.NamedTemporaryFile("w", dir=settings, delete=False) as metadata:
+        json.dump({"lastVersionCheck": time.time()}, metadata)
+    os.replace(metadata.name, settings / "metadata.json")
     own = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "SAM_"))}
     own |= {"AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local", "AWS_REGION": REGION, "AWS_DEFAULT_REGION": REGION,
             "AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull, "AWS_EC2_METADATA_DISABLED": "true",

@@ -36,6 +36,7 @@ import pathlib
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from . import (
     catch_up,
@@ -60,6 +61,15 @@ from .stack import Stack, local
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "held", "replay"]
 DRILLS += ["recursion", "push", "catch-up", "health", "late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
+
+
+def run_drill(name: str, drill: Callable[[Stack], str], stack: Stack) -> None:
+    began = time.monotonic()
+    try:
+        result = drill(stack)
+    except Failure as failure:
+        sys.exit(f"{name}: FAILED: {failure}\nThe emulator's log is in {local.HOME}.")
+    print(f"{name}: {result} ({time.monotonic() - began:.0f} s)", flush=True)
 
 
 def main() -> None:
@@ -117,13 +127,16 @@ def main() -> None:
         # It moves the clock too, and the earlier drills compare the emulator's time with ours.
         order.remove("deployment")
         order.insert(order.index("late-retry"), "deployment")
-    for name in sorted(set(options.drills or DRILLS), key=order.index):
-        began = time.monotonic()
-        try:
-            result = drills[name](stack)
-        except Failure as failure:
-            sys.exit(f"{name}: FAILED: {failure}\nThe emulator's log is in {local.HOME}.")
-        print(f"{name}: {result} ({time.monotonic() - began:.0f} s)", flush=True)
+    with ThreadPoolExecutor() as pool:
+        background = None
+        for name in sorted(set(options.drills or DRILLS), key=order.index):
+            # It has its own emulator. Its long form uses boto3's session, which is not thread-safe.
+            if name == "denied" and not options.long:
+                background = pool.submit(run_drill, name, drills[name], stack)
+            else:
+                run_drill(name, drills[name], stack)
+        if background:
+            background.result()
 
 
 if __name__ == "__main__":
