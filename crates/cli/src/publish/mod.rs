@@ -352,7 +352,7 @@ mod tests {
         );
         assert!(
             text.contains("sequence_number.not_increasing at /payload/sequence_number: 1 after 3")
-                && text.contains("story has changed"),
+                && text.contains("if the story lacks your change"),
             "{text}"
         );
         let text = told(403, "policy", "producer.not_registered", r#""m""#);

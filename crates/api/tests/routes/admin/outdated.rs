@@ -207,7 +207,7 @@ fn the_query_may_repeat_the_default_of_a_flag() {
         Some(json!({"latest": true})),
     )
     .is_ok();
-    let range = json!({"from": "2020-01-01T00:00:00Z", "to": "2020-01-02T00:00:00Z"});
+    let range = json!({"from": "2026-09-10T00:00:00Z", "to": "2026-09-11T00:00:00Z"});
     post("replay-previews?latest=False", Some(range)).is_ok();
 
     post("dead-letter-deletions?reason=false", None).is_invalid_at(&["/reason"]);
