@@ -131,6 +131,10 @@ test-java: (ci "program")
 libraries-released COMMIT=released: (ci "program")
     clients/check target/quick/storybus --tests-of {{ COMMIT }}
 
+# Requests that Schemathesis makes from docs/openapi.json, also as an operator
+openapi: (ci "program")
+    tests/openapi/run target/quick/storybus
+
 # Clients that four public generators make from docs/openapi.json, against the bus; as root
 generated-clients: (ci "program" "clients")
 
