@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use http::HeaderMap;
+use http::header::CONNECTION;
+use http::{HeaderMap, HeaderValue};
 use reqwest::Url;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
@@ -62,6 +63,8 @@ pub struct Http {
     /// Whether it talks to a bus, whose authority has a setting of its own.
     is_for_bus: bool,
     answered: Arc<AtomicBool>,
+    /// Whether the last answer had a status of 500 or more.
+    is_failing: Arc<AtomicBool>,
 }
 
 /// An answer.
@@ -251,6 +254,7 @@ impl Http {
             clock,
             is_for_bus: false,
             answered: Arc::default(),
+            is_failing: Arc::default(),
         })
     }
 
@@ -262,7 +266,7 @@ impl Http {
 
     /// Sends the request and reads its answer, at most `most` bytes of the body.
     pub async fn exchange(&self, request: Request, most: usize) -> Result<Reply, NoReply> {
-        let mut response = self.client.execute(request).await.map_err(|error| {
+        let mut response = self.execute(request).await.map_err(|error| {
             let mut failed = no_reply(&error);
             if self.is_for_bus && failed.kind == NoReplyKind::Untrusted {
                 failed.detail += "; name its authority with --ca-file (in Rust: with_authorities)";
@@ -308,7 +312,7 @@ impl Http {
         timeout: Duration,
     ) -> Result<Reply, NoReply> {
         let began = self.clock.elapsed();
-        let Some(head) = within(self.clock(), timeout, self.client.execute(request)).await else {
+        let Some(head) = within(self.clock(), timeout, self.execute(request)).await else {
             let rounded = Duration::from_secs_f64(timeout.as_secs_f64().round());
             return Err(NoReply {
                 kind: NoReplyKind::Other,
@@ -330,6 +334,20 @@ impl Http {
         within(self.clock(), left.min(LATE_BODY), reading).await;
         let status = response.status().as_u16();
         Ok(Reply::new(status, response.headers().clone(), body, self.clock()))
+    }
+
+    /// While the server fails, each request closes its connection. The host's name may lead to another
+    /// server by now, and only a new connection looks it up.
+    async fn execute(&self, mut request: Request) -> reqwest::Result<reqwest::Response> {
+        if self.is_failing.load(Ordering::Relaxed) {
+            request
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        let response = self.client.execute(request).await?;
+        self.is_failing
+            .store(response.status().as_u16() >= 500, Ordering::Relaxed);
+        Ok(response)
     }
 
     /// Starts a request.

@@ -97,7 +97,10 @@ impl HttpEndpoints {
         // A secret that begins within the part that is kept must be found whole.
         let reply = client.exchange_for_status(request, ANSWER_KEPT + LONGEST_VALUE, timeout);
         let reply = reply.await.map_err(in_words)?;
-        lease.keep(peer, client);
+        // The name of a failing endpoint may lead to another server by now. A new connection looks it up.
+        if reply.status < 500 {
+            lease.keep(peer, client);
+        }
         Ok(Reply::Answered {
             status: reply.status,
             retry_after: reply.retry_after,

@@ -179,7 +179,7 @@ async fn a_silent_endpoint_times_out() {
 #[tokio::test]
 async fn a_connection_is_kept_when_the_body_comes_after_the_head() {
     let chunked = [
-        "HTTP/1.1 500 Oops\r\ntransfer-encoding: chunked\r\n\r\n",
+        "HTTP/1.1 422 Oops\r\ntransfer-encoding: chunked\r\n\r\n",
         "2\r\nno\r\n",
         "0\r\n\r\n",
     ];
@@ -194,6 +194,20 @@ async fn a_connection_is_kept_when_the_body_comes_after_the_head() {
         }
         assert_eq!(server.seen().len(), 20);
         assert!(server.connections.load(Ordering::Relaxed) <= 3);
+    }
+}
+
+#[tokio::test]
+async fn a_failing_endpoint_is_looked_up_for_each_push() {
+    for answer in [
+        "HTTP/1.1 500 Oops\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 503 Away\r\ncontent-length: 0\r\n\r\n",
+    ] {
+        let (server, endpoints) = (Server::start(answer).await, to_loopback());
+        for _ in 0..4 {
+            server.post(&endpoints, "cms.example", &[]).await;
+        }
+        assert_eq!(server.connections.load(Ordering::Relaxed), 4);
     }
 }
 

@@ -11,6 +11,7 @@ mod bus;
 mod call;
 mod cases;
 mod hostile;
+mod moved;
 mod proxy;
 mod rest;
 mod retry_after;

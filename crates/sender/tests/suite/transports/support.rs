@@ -30,6 +30,8 @@ pub(crate) fn closed_port() -> TcpSocket {
 /// A request as it came.
 #[derive(Debug, Clone)]
 pub(crate) struct Seen {
+    /// The number of its connection, from 0.
+    pub(crate) connection: usize,
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) headers: BTreeMap<String, String>,
@@ -128,9 +130,10 @@ impl Server {
         let silences = Arc::new(Semaphore::new(0));
         let falls_silent = Arc::clone(&silences);
         tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
+            let mut connections = 0..;
+            while let (Ok((stream, _)), Some(connection)) = (listener.accept().await, connections.next()) {
                 let (react, log) = (Arc::clone(&react), Arc::clone(&log));
-                tokio::spawn(serve(stream, react, log, Arc::clone(&falls_silent)));
+                tokio::spawn(serve(stream, connection, react, log, Arc::clone(&falls_silent)));
             }
         });
         Self {
@@ -164,9 +167,15 @@ impl Server {
     }
 }
 
-async fn serve(mut stream: TcpStream, react: React, log: Arc<Mutex<Vec<Seen>>>, silences: Arc<Semaphore>) {
+async fn serve(
+    mut stream: TcpStream,
+    connection: usize,
+    react: React,
+    log: Arc<Mutex<Vec<Seen>>>,
+    silences: Arc<Semaphore>,
+) {
     let mut buffer = Vec::new();
-    while let Some(seen) = read(&mut stream, &mut buffer).await {
+    while let Some(seen) = read(&mut stream, connection, &mut buffer).await {
         let reaction = {
             // Under the lock, so that the n-th reaction belongs to the n-th request.
             let mut log = log.lock().unwrap();
@@ -229,7 +238,7 @@ async fn play(stream: &mut TcpStream, reaction: Reaction, silences: &Semaphore) 
 }
 
 /// The next request; `None` at the connection's end.
-async fn read(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<Seen> {
+async fn read(stream: &mut TcpStream, connection: usize, buffer: &mut Vec<u8>) -> Option<Seen> {
     let end = loop {
         if let Some(end) = buffer.windows(4).position(|w| w == b"\r\n\r\n") {
             break end + 4;
@@ -249,6 +258,7 @@ async fn read(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Option<Seen> {
         fill(stream, buffer).await?;
     }
     Some(Seen {
+        connection,
         method,
         target,
         headers,
