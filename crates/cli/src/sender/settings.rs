@@ -124,9 +124,9 @@ impl OutboxArgs {
     }
 }
 
-/// Tells if a failover or a restore has put messages in doubt. Most failures are left to the command
-/// itself, which may only need to read.
-pub(super) async fn notice_failover(outbox: &Outbox, tell: impl Fn(&str)) -> Result<(), Failure> {
+/// Tells if a failover or a restore has put messages in doubt, or if the database hides messages. Most
+/// failures are left to the command itself, which may only need to read.
+pub(super) async fn check_database(outbox: &Outbox, tell: impl Fn(&str)) -> Result<(), Failure> {
     match outbox.notice_failover().await {
         Ok(marked @ 1..) => tell(&format!(
             "the database has failed over, or was restored or moved: {} may have arrived",
@@ -134,6 +134,9 @@ pub(super) async fn notice_failover(outbox: &Outbox, tell: impl Fn(&str)) -> Res
         )),
         Err(error @ OutboxError::Unreachable(_)) => return Err(failed(outbox, &error)),
         Ok(0) | Err(_) => {}
+    }
+    if let Ok(Some(warning)) = outbox.row_security_warning().await {
+        tell(&plain(&warning));
     }
     Ok(())
 }
@@ -163,6 +166,7 @@ pub(super) fn failed(outbox: &Outbox, error: &OutboxError) -> Failure {
             exit::UNUSABLE,
             ". Look whether that is a file of SQLite that this user may read and write, in a directory where files may be made, and whether its disk has room",
         ),
+        OutboxError::Unreachable(trouble) if trouble.is_tls() => (exit::FAILED, ""),
         OutboxError::Unreachable(_) => (
             exit::FAILED,
             ". Look whether it runs there, and whether user and password are right; what was enqueued is kept",

@@ -7,6 +7,7 @@ mod availability;
 mod edi;
 pub mod events;
 mod health;
+mod hidden_rows;
 mod metrics;
 mod monitoring;
 mod observer;
@@ -138,6 +139,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         owner = setup.relay.owner(),
         "relaying"
     );
+    // The first check comes before the relay, which may end at once over an outbox that looks empty.
+    let is_hidden = hidden_rows::check(&outbox, false).await;
     let file = outbox.file().and_then(OpenFile::of);
     let replaced = async {
         match file {
@@ -153,6 +156,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         health.set_unusable(&setup.unusable);
         let known = [setup.targets, setup.unusable].concat();
         watchers.spawn(unroutable::watch(outbox.clone(), known, clock));
+        watchers.spawn(hidden_rows::watch(outbox.clone(), is_hidden, clock));
         watchers.spawn(edi::watch(
             store.clone(),
             setup.partners,

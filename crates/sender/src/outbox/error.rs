@@ -8,6 +8,7 @@ use crate::message::{Invalid, Key, PayloadHash, Target};
 pub struct Trouble {
     code: Option<String>,
     text: String,
+    is_tls: bool,
 }
 
 impl Trouble {
@@ -15,7 +16,23 @@ impl Trouble {
         Self {
             code: None,
             text: text.into(),
+            is_tls: false,
         }
+    }
+
+    #[cfg(feature = "postgres")]
+    pub(crate) fn of_tls(text: String) -> Self {
+        Self {
+            is_tls: true,
+            ..Self::new(text)
+        }
+    }
+
+    /// Whether the connection has failed because of a certificate or a setting of TLS. The text then
+    /// says what to do.
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        self.is_tls
     }
 
     /// The database's own code for it: an `SQLSTATE`, or a result code of SQLite.
@@ -91,7 +108,10 @@ impl From<sqlx::Error> for Trouble {
                     Some(meaning) => format!("{} ({meaning})", said.message()),
                     None => said.message().to_owned(),
                 };
-                Self { code, text }
+                Self {
+                    code,
+                    ..Self::new(text)
+                }
             }
             other => Self::new(other.to_string()),
         }

@@ -30,9 +30,12 @@ mod place;
 #[cfg(test)]
 mod plans;
 pub(crate) mod resends;
+mod row_security;
 mod state;
 pub(crate) mod step;
 pub(crate) mod story_tables;
+#[cfg(feature = "postgres")]
+mod tls_failure;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;
@@ -182,6 +185,12 @@ impl Outbox {
     /// If not, the owner has to [`migrate`](Self::migrate) or to grant rights. Everything else works without that.
     pub async fn keeps_evidence(&self) -> Result<bool, OutboxError> {
         Ok(at_desk!(self, conn => evidence::is_usable(&mut { conn }))?)
+    }
+
+    /// A sentence for people if PostgreSQL's row-level security may hide messages from this role. No call
+    /// fails because of that: the outbox only looks empty.
+    pub async fn row_security_warning(&self) -> Result<Option<String>, OutboxError> {
+        Ok(at_desk!(self, conn => row_security::warning(conn))?)
     }
 
     /// If the outbox is on another server or in another file than before, does what

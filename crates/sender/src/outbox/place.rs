@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use sqlx::Connection as _;
 #[cfg(feature = "postgres")]
-use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::postgres::PgConnection;
 #[cfg(feature = "sqlite")]
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 use tokio::time::timeout;
 
 use super::conn::Conn;
 use super::error::{OutboxError, Trouble};
+#[cfg(feature = "postgres")]
+use super::{address::postgres, tls_failure};
 
 /// How long a connection may take to answer, before another is made.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -25,9 +27,10 @@ pub(crate) enum Place {
     Sqlite(Box<SqliteConnectOptions>),
     #[cfg(feature = "postgres")]
     Postgres {
-        options: Box<PgConnectOptions>,
-        /// How long connecting may take.
-        connect: Duration,
+        /// It may hold a password.
+        url: String,
+        /// The same for people, without the password.
+        name: String,
     },
 }
 
@@ -38,31 +41,35 @@ impl fmt::Debug for Place {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(options) => write!(f, "sqlite:{}", options.get_filename().display()),
             #[cfg(feature = "postgres")]
-            Self::Postgres { options, .. } => write!(
-                f,
-                "postgres://{}@{}:{}/{}",
-                options.get_username(),
-                options.get_host(),
-                options.get_port(),
-                options.get_database().unwrap_or_default()
-            ),
+            Self::Postgres { name, .. } => f.write_str(name),
         }
     }
 }
 
 impl Place {
     pub(crate) async fn connect(&self) -> Result<Own, OutboxError> {
-        let unreachable = |error: sqlx::Error| OutboxError::Unreachable(Trouble::from(error));
         Ok(match self {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(options) => Own::Sqlite(
                 SqliteConnection::connect_with(options)
                     .await
-                    .map_err(unreachable)?,
+                    .map_err(|error| OutboxError::Unreachable(Trouble::from(error)))?,
             ),
             #[cfg(feature = "postgres")]
-            Self::Postgres { options, connect } => {
-                let connected = timeout(*connect, PgConnection::connect_with(options)).await;
+            Self::Postgres { url, .. } => {
+                // sqlx's options keep the password file's entry and the certificates that they have
+                // read once. Both may have been rotated since the last connection.
+                let postgres::Settings {
+                    options,
+                    connect,
+                    tls_files,
+                    ..
+                } = postgres::parse(url)?;
+                let connected = timeout(connect, PgConnection::connect_with(&options)).await;
+                let unreachable = |error| {
+                    let explained = tls_failure::explain(&error, &tls_files);
+                    OutboxError::Unreachable(explained.map_or_else(|| Trouble::from(error), Trouble::of_tls))
+                };
                 let silent = |_| {
                     let text = format!("no connection within {} s", connect.as_secs());
                     OutboxError::Unreachable(Trouble::new(text))

@@ -143,3 +143,59 @@ async fn a_migration_and_the_printed_upgrade_end_with_the_same_tables_and_rights
     }
     admin.run(&format!("DROP ROLE {both}")).await;
 }
+
+#[tokio::test]
+async fn row_level_security_is_reported_unless_the_role_gets_every_row() {
+    let db = Db::postgres().await;
+    let role = format!("hidden_{}", std::process::id());
+    let outbox = as_role(&db, &role).await;
+    let mut owner = db.caller().await;
+    owner
+        .run(&format!(
+            "CREATE ROLE {role}_team ROLE {role}; GRANT ALL ON sender_log TO {role}"
+        ))
+        .await;
+    assert_eq!(outbox.row_security_warning().await, Ok(None));
+    owner
+        .run("ALTER TABLE sender_log ENABLE ROW LEVEL SECURITY")
+        .await;
+    assert_eq!(
+        db.outbox.row_security_warning().await,
+        Ok(None),
+        "the owner sees every row"
+    );
+    for (policies, is_reported) in [
+        (&[][..], true),
+        (&["USING (true)"], false),
+        (&["TO THIS USING (true)"], false),
+        (&["TO THIS_team USING (true)"], false),
+        (&["TO pg_monitor USING (true)"], true),
+        (&["USING (target = 'bus')"], true),
+        (&["USING (target = 'bus')", "USING (true)"], false),
+        (&["FOR SELECT USING (true)"], true),
+        (&["FOR UPDATE USING (true)"], true),
+        (&["FOR SELECT USING (true)", "FOR UPDATE USING (true)"], false),
+        (&["AS RESTRICTIVE USING (true)"], true),
+        (&["USING (true)", "AS RESTRICTIVE USING (target = 'bus')"], true),
+        (
+            &["USING (true)", "AS RESTRICTIVE TO pg_monitor USING (false)"],
+            false,
+        ),
+        (
+            &["USING (true)", "AS RESTRICTIVE FOR INSERT WITH CHECK (false)"],
+            false,
+        ),
+    ] {
+        for (number, policy) in policies.iter().enumerate() {
+            let policy = policy.replace("THIS", &role);
+            owner
+                .run(&format!("CREATE POLICY p{number} ON sender_log {policy}"))
+                .await;
+        }
+        let warning = outbox.row_security_warning().await.expect("read");
+        assert_eq!(warning.is_some(), is_reported, "{policies:?}");
+        owner
+            .run("DROP POLICY IF EXISTS p0 ON sender_log; DROP POLICY IF EXISTS p1 ON sender_log")
+            .await;
+    }
+}

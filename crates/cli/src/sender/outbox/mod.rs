@@ -187,7 +187,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         _ => noun.outbox.open().await?,
     };
     if !matches!(noun.verb, OutboxVerb::Migrate { .. } | OutboxVerb::Restored(_)) {
-        settings::notice_failover(&outbox, output::note).await?;
+        settings::check_database(&outbox, output::note).await?;
     }
     let carried = noun.outbox.carried();
     let code = match &noun.verb {

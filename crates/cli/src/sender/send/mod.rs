@@ -164,7 +164,7 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
     }
 
     // Before anything is enqueued, which would be in doubt too.
-    settings::notice_failover(&outbox, |text| printer.note(text)).await?;
+    settings::check_database(&outbox, |text| printer.note(text)).await?;
     if edi.is_some() {
         edi::prepare(&outbox, &store).await?;
     }

@@ -1,5 +1,7 @@
 //! The same verbs on PostgreSQL, where several nodes share an outbox.
 
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use serde_json::Value;
@@ -168,4 +170,82 @@ fn a_relay_that_starts_during_a_failover_waits_for_its_end() {
     wait_long("delivery", || consumed(&home, &bus).len() == 1);
     assert_eq!(get(&home, "/healthz").status, 200);
     assert_eq!(relay.stop(), 0);
+}
+
+#[test]
+fn messages_that_row_level_security_hides_are_sent_after_its_warning_is_followed() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let url = database();
+    assert_eq!(
+        told(
+            &bare(&home, &["outbox", "migrate", "--outbox", &url])
+                .output()
+                .unwrap()
+        )
+        .0,
+        0
+    );
+    let envelope = snapshot("s", 1);
+    let insert = format!(
+        "INSERT INTO sender_log (target, key, payload) VALUES ('bus', '{}', $${envelope}$$)",
+        id(&envelope)
+    );
+    let hide = "CREATE ROLE hidden LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO hidden;
+        ALTER TABLE sender_log ENABLE ROW LEVEL SECURITY";
+    sql(&url, &[&insert, hide]);
+    let run_both = || {
+        let relay = as_producer(&home, &["relay", "--no-listen", "--until-empty"]);
+        [relay, bare(&home, &["outbox", "list"])].map(|mut command| {
+            command.env("STORYBUS_OUTBOX", url.replace("storybus@", "hidden@"));
+            told(&command.output().unwrap()).2
+        })
+    };
+    let warnings = run_both();
+    assert!(
+        warnings.iter().all(|err| err.contains("row-level security")),
+        "{warnings:?}"
+    );
+    sql(&url, &[warnings[1].split('`').nth(1).unwrap()]);
+    let warnings = run_both();
+    assert!(!warnings.concat().contains("row-level security"), "{warnings:?}");
+    assert_eq!(consumed(&home, &bus), [id(&envelope)]);
+}
+
+/// Asks a client for its password in clear text, as PostgreSQL can, and then ends the connection.
+fn password_of_next_client(listener: &TcpListener) -> Vec<u8> {
+    let (mut client, _) = listener.accept().unwrap();
+    let read = |client: &mut TcpStream| {
+        let mut length = [0; 4];
+        client.read_exact(&mut length).unwrap();
+        let mut rest = vec![0; u32::from_be_bytes(length) as usize - 4];
+        client.read_exact(&mut rest).unwrap();
+        rest
+    };
+    read(&mut client);
+    client.write_all(b"R\0\0\0\x08\0\0\0\x03").unwrap();
+    client.read_exact(&mut [0]).unwrap();
+    read(&mut client)
+}
+
+#[test]
+fn a_relay_reads_the_password_file_for_each_connection() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!(
+        "postgres://relay@{}/desk?sslmode=disable",
+        listener.local_addr().unwrap()
+    );
+    let set_password = |password: &str| {
+        let mut file = tempfile::NamedTempFile::new_in(home.folder.path()).unwrap();
+        writeln!(file, "127.0.0.1:*:*:relay:{password}").unwrap();
+        file.persist(home.path("pgpass")).unwrap();
+    };
+    set_password("december");
+    let mut command = as_producer(&home, &["relay", "--no-listen", "--outbox", &address]);
+    command.env("PGPASSFILE", home.path("pgpass"));
+    let _relay = Running::start(&home, command);
+    assert_eq!(password_of_next_client(&listener), b"december\0");
+    set_password("january");
+    // Connections may have begun before the change.
+    assert!((0..4).any(|_| password_of_next_client(&listener) == b"january\0"));
 }

@@ -96,6 +96,38 @@ fn only_the_right_server_hears_of_the_outbox() {
             assert!(said.contains("desk") && said.contains("planning"), "{said:?}");
         }
         assert!(code == 1 && !err.contains("hunter2"), "{code} {err}");
+        let advice = if host == "localhost" {
+            "add sslrootcert=FILE"
+        } else {
+            "for another host"
+        };
+        assert_eq!(err.contains(advice), !trusts, "{err}");
+        assert_eq!(err.contains("user and password"), trusts, "{err}");
+    }
+}
+
+#[test]
+fn a_file_of_tls_that_cannot_be_used_is_named() {
+    let home = Home::new();
+    std::fs::write(home.path("ca.pem"), AUTHORITY).unwrap();
+    for (settings, variable, advice) in [
+        ("sslrootcert=gone.pem", "ca.pem", "cannot read gone.pem"),
+        ("", "gone.pem", "correct PGSSLROOTCERT"),
+        ("sslcert=ca.pem&sslkey=gone.key", "ca.pem", "correct sslkey"),
+        (
+            "sslcert=ca.pem&sslkey=ca.pem",
+            "ca.pem",
+            "name the right PEM files",
+        ),
+    ] {
+        let (port, _served) = server(postgres);
+        let address = format!("postgres://desk@localhost:{port}/planning?sslmode=verify-full&{settings}");
+        let mut command = bare(&home, &["outbox", "list", "--outbox", &address]);
+        let (code, _, err) = told(&command.env("PGSSLROOTCERT", variable).output().unwrap());
+        assert!(
+            code == 1 && err.contains(advice) && !err.contains("password"),
+            "{code} {err}"
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! The address of an outbox, and what is wrong with one.
 
 #[cfg(feature = "postgres")]
-mod postgres;
+pub(super) mod postgres;
 
 use super::error::OutboxError;
 use super::place::Place;
@@ -22,18 +22,27 @@ fn bad(reason: impl Into<String>) -> OutboxError {
 impl Address {
     /// `postgres://…`, `sqlite:PATH`, or a path. No error repeats the address: it may hold a password.
     pub(super) fn parse(address: &str) -> Result<Self, OutboxError> {
-        let (scheme, rest) = match address.split_once(':') {
+        let scheme = match address.split_once(':') {
             // One letter is a drive, and a name with a slash before the colon is a path.
-            Some((scheme, rest)) if scheme.len() > 1 && !scheme.contains(['/', '\\', '.']) => (scheme, rest),
-            _ => ("", address),
+            Some((scheme, _)) if scheme.len() > 1 && !scheme.contains(['/', '\\', '.']) => scheme,
+            _ => "",
         };
         match scheme {
             #[cfg(feature = "postgres")]
-            "postgres" | "postgresql" => postgres::parse(address, rest),
+            "postgres" | "postgresql" => {
+                let postgres::Settings {
+                    options, warnings, ..
+                } = postgres::parse(address)?;
+                let place = Place::Postgres {
+                    url: address.to_owned(),
+                    name: postgres::name(&options),
+                };
+                Ok(Self { place, warnings })
+            }
             #[cfg(not(feature = "postgres"))]
             "postgres" | "postgresql" => Err(bad("this program was built without PostgreSQL")),
             #[cfg(feature = "sqlite")]
-            "sqlite" | "" => sqlite(rest, !scheme.is_empty()),
+            "sqlite" | "" => sqlite(address),
             #[cfg(not(feature = "sqlite"))]
             "sqlite" | "" => Err(bad("this program was built without SQLite")),
             _ => Err(bad("it is neither on SQLite nor on PostgreSQL")),
@@ -42,7 +51,7 @@ impl Address {
 }
 
 #[cfg(feature = "sqlite")]
-fn sqlite(rest: &str, is_url: bool) -> Result<Address, OutboxError> {
+fn sqlite(address: &str) -> Result<Address, OutboxError> {
     use std::time::Duration;
 
     use sqlx::ConnectOptions as _;
@@ -51,16 +60,13 @@ fn sqlite(rest: &str, is_url: bool) -> Result<Address, OutboxError> {
     /// How long a write waits for another transaction.
     const BUSY: Duration = Duration::from_secs(10);
 
-    let path = if is_url {
-        rest.strip_prefix("//").unwrap_or(rest)
-    } else {
-        rest
-    };
+    let url = address.strip_prefix("sqlite:");
+    let path = url.map_or(address, |rest| rest.strip_prefix("//").unwrap_or(rest));
     if path.is_empty() || path.contains(":memory:") {
         return Err(bad("an outbox on SQLite needs a file"));
     }
     // Such a name can be a file's; a setting would be without effect.
-    if is_url && path.contains('?') && !std::path::Path::new(path).exists() {
+    if url.is_some() && path.contains('?') && !std::path::Path::new(path).exists() {
         return Err(bad(
             "an outbox on SQLite takes no settings after a ?: leave them out",
         ));

@@ -1,6 +1,7 @@
 //! The URL of a PostgreSQL database, with the settings that libpq knows.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::str::FromStr as _;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::Url;
 
-use super::{Address, OutboxError, Place, bad};
+use super::{OutboxError, bad};
 
 /// How long connecting to PostgreSQL may take, unless the address says otherwise.
 const CONNECT: Duration = Duration::from_secs(10);
@@ -38,9 +39,27 @@ const KNOWN: [&str; 17] = [
 /// What other programs call the schema. Ignored, it would put the table elsewhere.
 const SCHEMA: [&str; 4] = ["schema", "currentschema", "search_path", "searchpath"];
 
+/// The settings that name a file for TLS: their spellings in a URL, and their variable.
+const TLS_FILES: [(&[&str], &str); 3] = [
+    (ROOT, "PGSSLROOTCERT"),
+    (&["sslcert", "ssl-cert"], "PGSSLCERT"),
+    (&["sslkey", "ssl-key"], "PGSSLKEY"),
+];
+const ROOT: &[&str] = &["sslrootcert", "ssl-root-cert", "ssl-ca"];
+
+/// What a URL, the environment and the password file say at this moment.
+pub(in crate::outbox) struct Settings {
+    pub(in crate::outbox) options: PgConnectOptions,
+    /// How long connecting may take.
+    pub(in crate::outbox) connect: Duration,
+    /// The files for TLS, each with the setting or variable that names it.
+    pub(in crate::outbox) tls_files: Vec<(String, PathBuf)>,
+    pub(super) warnings: Vec<String>,
+}
+
 /// Reads the URL of a PostgreSQL database.
-pub(super) fn parse(address: &str, rest: &str) -> Result<Address, OutboxError> {
-    if !is_encoded(rest) {
+pub(in crate::outbox) fn parse(address: &str) -> Result<Settings, OutboxError> {
+    if !is_encoded(address.split_once(':').unwrap_or_default().1) {
         return Err(bad(
             "it has a second @, or a /, ? or # before the @: percent-encode the password (@ is %40, / is %2F, ? is %3F, # is %23)",
         ));
@@ -85,9 +104,7 @@ pub(super) fn parse(address: &str, rest: &str) -> Result<Address, OutboxError> {
     if let Some(address) = address_without_host(&url, &passed) {
         options = options.host(&address);
     }
-    let root = passed
-        .iter()
-        .any(|(name, _)| ["sslrootcert", "ssl-root-cert", "ssl-ca"].contains(&name.as_str()));
+    let root = passed.iter().any(|(name, _)| ROOT.contains(&name.as_str()));
     let of_environment = std::env::var_os("PGSSLROOTCERT").filter(|_| !root && !system_roots);
     system_roots |= of_environment.as_ref().is_some_and(|root| root == "system");
     if system_roots {
@@ -107,13 +124,38 @@ pub(super) fn parse(address: &str, rest: &str) -> Result<Address, OutboxError> {
         // PgBouncer refuses what it does not know, and nothing here reads a float.
         .extra_float_digits(None)
         .disable_statement_logging();
-    Ok(Address {
-        place: Place::Postgres {
-            options: Box::new(options),
-            connect,
-        },
+    Ok(Settings {
+        options,
+        connect,
+        tls_files: tls_files(&passed),
         warnings,
     })
+}
+
+/// The address with the user and without the password.
+pub(super) fn name(options: &PgConnectOptions) -> String {
+    format!(
+        "postgres://{}@{}:{}/{}",
+        options.get_username(),
+        options.get_host(),
+        options.get_port(),
+        options.get_database().unwrap_or_default()
+    )
+}
+
+fn tls_files(settings: &[(String, String)]) -> Vec<(String, PathBuf)> {
+    let named = TLS_FILES.iter().filter_map(|(names, variable)| {
+        let given = settings
+            .iter()
+            .rev()
+            .find(|(name, _)| names.contains(&name.as_str()));
+        given
+            .cloned()
+            .or_else(|| Some(((*variable).to_owned(), std::env::var(variable).ok()?)))
+    });
+    // sqlx also takes the PEM text itself, which may be a private key.
+    let files = named.filter(|(_, value)| value != "system" && !value.contains("-----"));
+    files.map(|(name, value)| (name, value.into())).collect()
 }
 
 /// The IP address that takes the place of a host, as in libpq. sqlx would go on to its default host, which is this machine.

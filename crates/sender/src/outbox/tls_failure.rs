@@ -1,0 +1,80 @@
+//! Says what to do when the TLS of a connection to PostgreSQL fails.
+//!
+//! sqlx passes the errors of rustls on inside others, and the program that uses this crate chooses the
+//! TLS library. So they are recognised by their text.
+
+use std::path::PathBuf;
+
+/// A part of an error's text, and the advice for it. The first one that matches counts.
+const ADVICE: [(&str, &str); 11] = [
+    (
+        "UnknownIssuer",
+        "no trusted authority has issued the server's certificate: add sslrootcert=FILE to the address, \
+         with the certificate of that authority",
+    ),
+    (
+        "BadSignature",
+        "the server's certificate is from another authority of the same name: put the present certificate \
+         of that authority into the file of sslrootcert",
+    ),
+    (
+        "UnsupportedCertVersion",
+        "a certificate has X.509 version 1, which psql takes and this program does not: issue it again with \
+         a subjectAltName, which makes it version 3",
+    ),
+    (
+        "CaUsedAsEndEntity",
+        "the server's certificate is marked as an authority, which psql takes and this program does not: \
+         issue it again with basicConstraints=CA:FALSE and a subjectAltName",
+    ),
+    (
+        "not valid for name",
+        "the server's certificate is for another host: use a name from its subjectAltName in the address, \
+         or issue it again with this name there",
+    ),
+    (
+        "certificate expired",
+        "the server's certificate has expired: renew it, or correct this machine's clock",
+    ),
+    (
+        "not valid yet",
+        "the server's certificate is not valid yet: correct the clock of this machine or of its authority",
+    ),
+    (
+        "invalid peer certificate",
+        "the server's certificate cannot be used: check it, and the authority in sslrootcert",
+    ),
+    (
+        "does not support TLS",
+        "sslmode demands TLS, and the server offers none: set ssl = on there",
+    ),
+    ("valid client certificate", CLIENT_CERTIFICATE),
+    ("received fatal alert", CLIENT_CERTIFICATE),
+];
+const CLIENT_CERTIFICATE: &str = "the server has refused the TLS connection: check that sslcert and sslkey \
+                                  name a certificate that it trusts, and read its log";
+const SETTINGS: &str =
+    "TLS cannot be set up: check that sslrootcert, sslcert and sslkey name the right PEM files";
+
+/// The failure with its advice, or `None` if TLS is not the cause. `files` has the settings that name a file.
+pub(super) fn explain(error: &sqlx::Error, files: &[(String, PathBuf)]) -> Option<String> {
+    if let sqlx::Error::Io(failed) = error {
+        for (setting, file) in files {
+            if std::fs::read(file).is_err_and(|why| why.kind() == failed.kind()) {
+                return Some(format!(
+                    "cannot read {}: {failed}; correct {setting}, or let this user read that file",
+                    file.display()
+                ));
+            }
+        }
+    }
+    let text = match error {
+        sqlx::Error::Database(said) => said.message().to_owned(),
+        other => other.to_string(),
+    };
+    match (ADVICE.iter().find(|(part, _)| text.contains(part)), error) {
+        (Some((_, advice)), _) => Some(format!("{advice} ({text})")),
+        (None, sqlx::Error::Tls(_) | sqlx::Error::Configuration(_)) => Some(format!("{SETTINGS} ({text})")),
+        (None, _) => None,
+    }
+}
