@@ -91,6 +91,17 @@ async fn after_its_patience_a_producer_says_whether_the_bus_may_have_the_message
         // 0, 0.5, 1.5 and 3 s after the first one.
         assert_eq!(server.seen().len(), 4);
     }
+    // The first attempt may have arrived. The later ones get no token, and so are not sent.
+    let turns = vec![Turn::Lose, refusal(401, "producer.unauthenticated", "expired")];
+    let logins = [vec![issued(TOKEN)], vec![Turn::Busy(1); 20]].concat();
+    let server = Server::with_logins(turns, logins).await;
+    let producer = client!(Producer, server).patience(Duration::from_secs(3));
+    let error = producer.publish(envelope()).await.unwrap_err();
+    assert!(
+        matches!(error, Error::Unavailable { sent: true, .. }),
+        "{error:?}"
+    );
+
     let mut server = Server::new(Vec::new()).await;
     // Bound without listening: a port that was closed could go to another test.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();

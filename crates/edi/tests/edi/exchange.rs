@@ -5,11 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use sqlx::Connection as _;
-use storybus_edi::receiver::Arrival;
+use storybus_edi::receiver::{Arrival, Inbox};
 use storybus_edi::{Wait, now, rule};
 use storybus_sender::Key;
 use storybus_sender::outbox::{Entry, State};
 use storybus_sender::ports::SystemClock;
+use tokio::net::TcpListener;
 
 use crate::fixture::Fixture;
 use crate::support::{
@@ -324,4 +325,93 @@ async fn an_asynchronous_mdn_is_due_only_after_its_message_is_processed() {
     assert_eq!(due().await, 1);
     inbox.posted(&reply).await.unwrap();
     assert_eq!(due().await, 0);
+}
+
+#[tokio::test]
+async fn an_mdn_is_posted_only_to_a_configured_origin() {
+    let as2 = format!("{ASYNC}\npartner_receipt_urls = ['https://hub.example/']");
+    let fixture = Fixture::new(Database::new(None).await, &as2).await;
+    let mut request = fixture.send("a", INVOICE).await;
+    for (number, (url, is_allowed)) in [
+        ("https://HUB.example:443/other", true),
+        ("http://hub.example/mdn", false),
+        ("http://hub.example:443/mdn", false),
+        ("https://hub.example:8443/mdn", false),
+        ("https://hub.example.net.example/mdn", false),
+        ("https://www.hub.example/mdn", false),
+        ("https://hub.example@other.example/mdn", false),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        request
+            .headers
+            .insert("receipt-delivery-option", url.parse().unwrap());
+        let message = fixture
+            .receiver
+            .open(&request.headers, request.body.clone())
+            .await
+            .unwrap();
+        // In a new inbox, because a repetition gets the first answer. The test posts no MDN.
+        let file = fixture.database.directory.path().join(format!("{number}.db"));
+        let (_, reply) = Inbox::open(&file)
+            .await
+            .unwrap()
+            .record(&message, "file")
+            .await
+            .unwrap();
+        assert_eq!(reply.is_asynchronous(), is_allowed, "{url}");
+    }
+}
+
+#[tokio::test]
+async fn the_partners_credentials_do_not_go_to_another_port_of_its_host() {
+    let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", other.local_addr().unwrap());
+    let as2 = format!("receipt = {{ url = '{url}', within = '6h' }}\npartner_receipt_urls = ['{url}']");
+    let general = "headers.X-Api-Key = 'for-the-partner'";
+    let fixture = Fixture::without_checks(Database::new(None).await, ("as2", &as2), general).await;
+    let request = fixture.send("a", INVOICE).await;
+    assert_eq!(request.headers["x-api-key"], "for-the-partner");
+    let message = fixture
+        .receiver
+        .open(&request.headers, request.body.clone())
+        .await
+        .unwrap();
+    let (_, reply) = fixture.inbox.record(&message, "file").await.unwrap();
+    tokio::spawn(async move { reply.post().await });
+    assert_eq!(Request::accept(&other).await.headers.get("x-api-key"), None);
+}
+
+#[tokio::test]
+async fn the_record_behind_a_receipt_is_synced() {
+    let fixture = Fixture::new(Database::new(None).await, "").await;
+    let file = fixture.database.directory.path().join("inbox.db");
+    let mut conn = sqlx::SqliteConnection::connect(file.to_str().unwrap())
+        .await
+        .unwrap();
+    let note = "CREATE TABLE syncs (mode INTEGER); CREATE TRIGGER note AFTER INSERT ON edi_inbox
+        BEGIN INSERT INTO syncs SELECT synchronous FROM pragma_synchronous; END";
+    sqlx::raw_sql(note).execute(&mut conn).await.unwrap();
+    fixture.receipt(&fixture.send("a", INVOICE).await).await;
+    let modes = sqlx::query_scalar::<_, i64>("SELECT mode FROM syncs").fetch_all(&mut conn);
+    // 2 is FULL. With NORMAL, a power cut can undo a commit in the write-ahead log.
+    assert_eq!(modes.await.unwrap(), [2]);
+}
+
+#[tokio::test]
+async fn a_rejection_by_a_gateway_does_not_erase_an_earlier_doubt() {
+    let as4 = "service = 'urn:example:billing'\naction = 'invoice'";
+    for table in [("as2", ""), ("as4", as4)] {
+        let fixture = Fixture::with(Database::new(None).await, table).await;
+        drop(fixture.send("a", INVOICE).await);
+        let doubtful = fixture.until("a", |entry| entry.last.outcome.is_some()).await;
+        assert!(doubtful.unsure_since.is_some());
+        fixture.database.outbox.advance(Duration::from_hours(2));
+        let mut rejection = Response::default();
+        *rejection.status_mut() = StatusCode::BAD_REQUEST;
+        Request::accept(&fixture.socket).await.answer(&rejection).await;
+        let entry = fixture.until("a", |entry| entry.last.status == Some(400)).await;
+        assert_eq!(entry.unsure_since, doubtful.unsure_since, "{table:?}");
+    }
 }

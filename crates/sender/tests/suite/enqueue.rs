@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use sqlx::postgres::{PgPool, PgPoolOptions};
-use storybus_sender::message::{MAX_BODY, Message, PayloadHash};
+use storybus_sender::message::{Key, Message, PayloadHash, Target};
 use storybus_sender::outbox::{EnqueueError, Enqueued, State, enqueue};
 
 use crate::support::{Caller, Db, message, of_group, on_both};
@@ -65,11 +65,27 @@ on_both! {
         assert_eq!(db.caller().await.int("SELECT count(*) FROM sender_log").await, 2);
     }
 
+    async fn the_longest_names_are_taken(db) {
+        let longest = Message {
+            target: Target::new("t".repeat(100)).expect("a target"),
+            key: Key::new("k".repeat(255)).expect("a key"),
+            content_type: Some("c".repeat(255)),
+            ..of_group(&"g".repeat(255), "a")
+        };
+        db.enqueue(&longest).await;
+        assert!(Target::new("t".repeat(101)).is_err() && Key::new("k".repeat(256)).is_err());
+        for (target, key) in [(101, 1), (1, 256)] {
+            let row = format!("('{}', '{}', 'x')", "t".repeat(target), "k".repeat(key));
+            let insert = format!("INSERT INTO sender_log (target, key, payload) VALUES {row}");
+            assert!(db.caller().await.try_run(&insert).await.is_err(), "{target} {key}");
+        }
+    }
+
     async fn what_is_too_large_is_refused_before_anything_is_written(db) {
-        let error = db.outbox.enqueue(&Message { body: vec![0; MAX_BODY + 1], ..message("a") }).await;
+        let error = db.outbox.enqueue(&Message { body: vec![0; 16_777_217], ..message("a") }).await;
         assert!(matches!(error, Err(EnqueueError::Invalid(_))), "{error:?}");
-        db.enqueue(&Message { body: vec![7; MAX_BODY], ..message("b") }).await;
-        assert_eq!(db.show("b").await.size, MAX_BODY as u64);
+        db.enqueue(&Message { body: vec![7; 16_777_216], ..message("b") }).await;
+        assert_eq!(db.show("b").await.size, 16_777_216);
     }
 
     async fn a_plain_insert_enqueues(db) {

@@ -135,3 +135,27 @@ on_both! {
         assert_eq!(db.caller().await.int("SELECT count(*) FROM effects").await, 1);
     }
 }
+
+/// The pool is the program's own. This is the setting that docs/rust.md gives it.
+#[tokio::test]
+async fn a_pool_that_checks_its_connections_leaves_a_former_primary() {
+    let db = Db::postgres().await;
+    let pool = sqlx::postgres::PgPoolOptions::new().before_acquire(|conn, _| {
+        let is_writable = "SELECT current_setting('transaction_read_only') = 'off'";
+        Box::pin(sqlx::query_scalar(is_writable).persistent(false).fetch_one(conn))
+    });
+    let pool = pool.max_connections(1).connect(&db.url).await.expect("a pool");
+    let mut conn = pool.acquire().await.expect("a connection");
+    Inbox::default()
+        .create_table(&mut *conn)
+        .await
+        .expect("the tables");
+    let demote = sqlx::raw_sql("SET default_transaction_read_only = on");
+    demote.execute(&mut *conn).await.expect("read-only");
+    drop(conn);
+
+    let mut conn = pool.acquire().await.expect("a connection");
+    let handler = async |_: &mut sqlx::PgConnection| Ok::<_, sqlx::Error>(());
+    let outcome = Inbox::default().handle(&mut *conn, &snapshot(1), handler).await;
+    assert_eq!(outcome.expect("stored"), Handled);
+}

@@ -1,10 +1,10 @@
-//! How an outbox's file on SQLite is kept is its owner's choice.
+//! The journal of an outbox's file is its owner's choice, and our own commits are synced.
 
 use storybus_sender::outbox::extension::{Session, Sql};
 use storybus_sender::outbox::{Filter, Migrated, Outbox, State};
 
 use crate::relay::Running;
-use crate::support::{Caller, Db, Partner, Recorder, message};
+use crate::support::{Caller, Db, Partner, Recorder, message, on_both};
 
 async fn mode(caller: &mut Caller) -> String {
     caller.texts("PRAGMA journal_mode").await.remove(0)
@@ -44,4 +44,37 @@ async fn a_commit_asks_macos_to_flush_the_drive() {
     let mut session = Session::open(&db.outbox).await.expect("connected");
     let rows = session.conn().rows(&Sql::new("PRAGMA fullfsync"), &[]).await;
     assert_eq!(rows.expect("a row")[0].int(0).expect("a number"), 1);
+}
+
+/// Triggers that note how the connection which writes a message syncs its commits.
+const NOTE_SYNC_ON_SQLITE: &str = "
+    CREATE TABLE syncs (mode TEXT);
+    CREATE TRIGGER on_insert AFTER INSERT ON sender_log
+        BEGIN INSERT INTO syncs SELECT 'insert ' || synchronous FROM pragma_synchronous; END;
+    CREATE TRIGGER on_update AFTER UPDATE ON sender_log
+        BEGIN INSERT INTO syncs SELECT 'update ' || synchronous FROM pragma_synchronous; END";
+/// An application may turn the sync off for its database. A lost claim would repeat a message.
+const NOTE_SYNC_ON_POSTGRES: &str = "
+    CREATE TABLE syncs (mode TEXT);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+        AS $$ BEGIN INSERT INTO syncs VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$;
+    CREATE TRIGGER on_update AFTER UPDATE ON sender_log FOR EACH ROW EXECUTE FUNCTION note();
+    DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET synchronous_commit = off', current_database()); END $$";
+
+on_both! {
+    async fn a_claim_and_its_result_are_synced(db) {
+        // 2 is FULL. With NORMAL, a power cut can undo a commit in the write-ahead log.
+        let (triggers, expected) = match db.is_postgres() {
+            true => (NOTE_SYNC_ON_POSTGRES, &["on"][..]),
+            false => (NOTE_SYNC_ON_SQLITE, &["insert 2", "update 2"][..]),
+        };
+        let mut caller = db.caller().await;
+        caller.run(triggers).await;
+        db.enqueue(&message("a")).await;
+        let (partner, recorder) = (Partner::new(), Recorder::new());
+        let relay = Running::start(db.relay(&partner, &recorder));
+        recorder.ended(1).await;
+        relay.stop().await;
+        assert_eq!(caller.texts("SELECT DISTINCT mode FROM syncs ORDER BY mode").await, expected);
+    }
 }

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use storybus_sender::answer::{Answer, Left};
+use storybus_sender::call::Limits;
 use storybus_sender::outbox::{Outbox, State};
 
 use crate::relay::Running;
-use crate::support::partner::{busy, cut_off, refused};
+use crate::support::partner::{busy, contention, cut_off, refused, sender_refused, unauthenticated};
 use crate::support::recorder::Told;
 use crate::support::{Db, HandClock, Partner, Recorder, message, of_group, on_both};
 
@@ -69,6 +71,16 @@ on_both! {
         assert_eq!(db.show("a").await.attempts, 1);
     }
 
+    async fn a_lease_takes_30_seconds_by_default(db) {
+        db.enqueue(&message("a")).await;
+        let partner = Partner::closed();
+        let relay = Running::start(db.relay(&partner, &Recorder::new()));
+        partner.has_got(1).await;
+        let lease = db.caller().await.int("SELECT lease_until - last_attempt_at FROM sender_log").await;
+        relay.kill().await;
+        assert_eq!(lease, 30_000);
+    }
+
     async fn a_relay_that_was_stopped_between_claim_and_attempt_does_not_send(db) {
         // Its step takes longer than its lease: a clock that jumps while it waits for the database.
         let (partner, recorder) = (Partner::new(), Recorder::new());
@@ -82,7 +94,8 @@ on_both! {
         let relay = Running::start(db.relay(&partner, &recorder));
         // It waits for the step, and for the time after which it would give it up.
         db.clock.has_slept(1).await;
-        db.clock.advance(LEASE);
+        // The lease has not ended, but it would before the attempt's 10 seconds.
+        db.clock.advance(LEASE - Duration::from_secs(10));
         caller.run("ROLLBACK").await;
         crate::relay::until(&db, "a", |entry| entry.last.detail.is_some()).await;
         assert!(partner.got().is_empty());
@@ -157,6 +170,37 @@ on_both! {
         assert_eq!(partner.keys().iter().filter(|key| *key == "unsure").count(), 1);
     }
 
+    async fn a_sure_failure_does_not_erase_an_earlier_doubt(db) {
+        for (number, sure) in [vec![busy()], vec![contention()], vec![sender_refused()], vec![unauthenticated(), busy()]].into_iter().enumerate() {
+            let (name, attempts) = (format!("m{number}"), 1 + sure.len() as u64);
+            db.enqueue(&message(&name)).await;
+            let (partner, recorder) = (Partner::new(), Recorder::new());
+            partner.says(&name, [cut_off()]);
+            partner.says(&name, sure);
+            // The message stays where each attempt has left it, until the test moves the time.
+            let limits = Limits { base_delay: DAY / 96, max_delay: DAY / 96, ..Limits::default() };
+            let relay = Running::start(db.relay(&partner, &recorder).limits(limits));
+            crate::relay::until_due(&db, &name).await;
+            relay.stop().await;
+            let since = db.show(&name).await.unsure_since;
+            assert!(since.is_some());
+
+            // Just before the partner forgets the key, the message is still sent.
+            db.outbox.advance(DAY * 7 - Duration::from_mins(10));
+            let relay = Running::start(db.relay(&partner, &recorder).limits(limits));
+            crate::relay::until(&db, &name, |entry| !entry.under_way && entry.attempts == attempts).await;
+            relay.stop().await;
+            assert_eq!(db.show(&name).await.unsure_since, since, "{number}");
+
+            db.outbox.advance(Duration::from_mins(20));
+            let relay = Running::start(db.relay(&partner, &recorder));
+            recorder.ended(1).await;
+            relay.stop().await;
+            assert_eq!(db.state(&name).await, State::Parked, "{number}");
+            assert_eq!(partner.got().len() as u64, attempts);
+        }
+    }
+
     async fn an_attempt_that_nobody_came_back_from_counts_as_one_that_may_have_arrived(db) {
         let (partner, recorder) = (Partner::closed(), Recorder::new());
         db.enqueue(&message("a")).await;
@@ -173,7 +217,7 @@ on_both! {
     }
 
     async fn a_message_during_which_relays_end_again_and_again_is_parked_at_last(db) {
-        let limits = storybus_sender::call::Limits { max_attempts: 2, ..Default::default() };
+        let limits = Limits { max_attempts: 2, ..Default::default() };
         db.enqueue(&message("poison")).await;
         for attempt in 1..=4 {
             let (partner, recorder) = (Partner::closed(), Recorder::new());
@@ -194,7 +238,7 @@ on_both! {
     }
     async fn a_claim_that_is_given_back_unsent_keeps_what_was_answered_before(db) {
         let (partner, recorder) = (Partner::new(), Recorder::new());
-        partner.says("a", [busy()]);
+        partner.says("a", [Answer { left: Left::Maybe, ..busy() }]);
         db.enqueue(&message("a")).await;
         let relay = Running::start(db.relay(&partner, &recorder));
         recorder.attempted(1).await;
@@ -217,5 +261,6 @@ on_both! {
         assert_eq!(partner.got().len(), 1);
         assert_eq!(db.show("a").await.last, answered);
         assert_eq!(answered.status, Some(503));
+        assert!(db.show("a").await.unsure_since.is_some(), "the first attempt may have arrived");
     }
 }

@@ -12,6 +12,8 @@ use crate::support::partner::{busy, cut_off, refused};
 use crate::support::{Db, Partner, Recorder, key, message, of_group, on_both, target};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The database's own time passes too, so the rest is longer than a test takes.
+const ALMOST_A_WEEK: Duration = Duration::from_mins(7 * 24 * 60 - 10);
 
 /// Sends until so many have ended, each with one attempt.
 async fn relay(db: &Db, partner: &std::sync::Arc<Partner>, ends: usize) {
@@ -82,14 +84,14 @@ on_both! {
         db.enqueue(&message("a")).await;
         relay(&db, &partner, 1).await;
         let since = db.show("a").await.unsure_since;
-        db.advance(DAY * 5);
+        db.advance(ALMOST_A_WEEK);
         db.outbox.resend(&target(), &key("a"), None).await.expect("resent");
         relay(&db, &partner, 1).await;
         assert_eq!(db.show("a").await.unsure_since, since, "the first that may have arrived counts");
-        db.advance(DAY * 3);
+        db.advance(Duration::from_mins(10));
         assert!(matches!(
             db.outbox.resend(&target(), &key("a"), None).await,
-            Err(OperatorError::MayRepeat { days: 8, .. })
+            Err(OperatorError::MayRepeat { days: 7, .. })
         ));
     }
 
@@ -180,9 +182,9 @@ on_both! {
         }
         relay(&db, &partner, 3).await;
         db.enqueue(&message("pending")).await;
-        db.advance(DAY * 6);
+        db.advance(ALMOST_A_WEEK);
         assert_eq!(db.outbox.purge(Duration::ZERO).await.expect("purged"), 0, "a week at least");
-        db.advance(DAY * 2);
+        db.advance(Duration::from_mins(11));
         assert_eq!(db.outbox.purge(DAY * 30).await.expect("purged"), 0);
         let last = db.enqueue(&message("young")).await;
         assert_eq!(db.outbox.purge(DAY * 7).await.expect("purged"), 2);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_sender::answer::{About, Left, Outcome, Retry};
+use storybus_sender::envelope::for_bus;
 use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::{BusConfig, BusTransport, Outgoing, Secret, Transport};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,6 +13,7 @@ use super::support::{
     AMPLE, ENVELOPE, ID, SECRET, Server, accepted, answer, answer_with, attempt, bus, closed_port, outgoing,
     refusal, transport,
 };
+use crate::support::target;
 
 #[tokio::test]
 async fn a_probe_fails_only_for_a_gateway() {
@@ -433,4 +435,21 @@ async fn a_connection_is_used_again() {
 async fn the_bus_remembers_for_seven_days() {
     let server = bus(vec![accepted()]).await;
     assert_eq!(transport(&server).memory(), Duration::from_secs(604_800));
+}
+
+#[tokio::test]
+async fn a_message_of_240_000_bytes_is_sent_as_it_is() {
+    let padded = |size: usize| format!("{ENVELOPE}{}", " ".repeat(size - ENVELOPE.len())).into_bytes();
+    assert!(for_bus(target(), padded(240_001)).is_err());
+    let message = for_bus(target(), padded(240_000)).unwrap();
+    let server = bus(vec![accepted()]).await;
+    let largest = Outgoing {
+        body: &message.body,
+        ..outgoing()
+    };
+    assert_eq!(
+        transport(&server).attempt(largest, AMPLE).await.outcome,
+        Outcome::Accepted
+    );
+    assert!(server.seen().pop().unwrap().body == padded(240_000));
 }

@@ -420,6 +420,12 @@ fn what_is_wrong_with_settings_is_told() {
             "{key} can stand in its path and its query alone",
         ),
         (
+            "url = \"https://a.example{key}/\"",
+            "{key} can stand in its path and its query alone",
+        ),
+        ("url = \"https://u@a.example/\"", "put them into a header"),
+        ("url = \"https://:hunter2@a.example/\"", "put them into a header"),
+        (
             "url = \"https://a.example/orders/{Key}\"",
             "only {key} stands for something",
         ),
