@@ -8,9 +8,9 @@ use crate::bus::Home;
 use crate::chaos::consumer;
 use crate::chaos::desk::Desk;
 use crate::chaos::dice::Dice;
-use crate::chaos::processes::{Bus, LEASE, Log, PATIENCE, RelaySetup};
+use crate::chaos::processes::{Bus, Log, PATIENCE, RelaySetup};
 use crate::chaos::proxy::{Fate, Mode, Proxy};
-use crate::chaos::{SOON, pause, until};
+use crate::chaos::{SOON, until};
 
 const STORIES: u32 = 12;
 
@@ -28,7 +28,13 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
         }
     }
     desk.run("COMMIT").await;
-    let stopped = RelaySetup::new(home, "stopped", url, proxy.url.clone(), &bus).start(Log::Kept);
+    let start = |name| {
+        let mut setup = RelaySetup::new(home, name, url, proxy.url.clone(), &bus);
+        // On a busy machine, a shorter attempt can end before the relay is stopped.
+        setup.timeout = Duration::from_mins(10);
+        setup.start(Log::Kept)
+    };
+    let stopped = start("stopped");
     proxy
         .until(|tally| {
             tally
@@ -38,17 +44,18 @@ pub(crate) async fn wakes_up_after_another_took_over(home: &Home, url: &str) {
         .await;
     stopped.signal(Signal::STOP);
     proxy.set(Mode::Fair);
-    let other = RelaySetup::new(home, "other", url, proxy.url.clone(), &bus).start(Log::Kept);
+    let end_leases = "UPDATE sender_log SET lease_until = last_attempt_at, due_at = last_attempt_at
+        WHERE state = 'pending' AND lease_owner IS NOT NULL";
+    desk.run(end_leases).await;
+    let other = start("other");
     let delivered = "SELECT count(*) FROM sender_log WHERE state = 'delivered'";
     let expected = i64::from(STORIES) * 3;
-    until("a delivery by the other", LEASE + SOON, async || {
+    until("a delivery by the other", SOON, async || {
         (desk.number(delivered).await == expected).then_some(())
     })
     .await;
     let rows = desk.rows().await;
-    // What was held reaches the bus, or the answers reach the connections of the relay, which has not woken up yet.
     proxy.let_go();
-    pause(Duration::from_millis(200)).await;
     stopped.signal(Signal::CONT);
     // It learns what became of its attempts, and wants to write that down before it ends.
     assert!(stopped.stop().await.success());

@@ -199,6 +199,8 @@ pub(crate) struct RelaySetup {
     client_id: String,
     client_secret: String,
     log: PathBuf,
+    /// So long an attempt may take.
+    pub(crate) timeout: Duration,
 }
 
 /// So long an attempt may take.
@@ -214,6 +216,7 @@ impl RelaySetup {
             client_id: bus.text("/producer/client_id").to_owned(),
             client_secret: bus.text("/producer/client_secret").to_owned(),
             log: home.path(&format!("{name}.log")),
+            timeout: PATIENCE,
         }
     }
 
@@ -223,7 +226,7 @@ impl RelaySetup {
             isolated_command(BINARY)
                 .args(["relay", "--outbox", &self.outbox, "--url", &self.url])
                 .args(["--client-id", &self.client_id])
-                .args(["--timeout-ms", &PATIENCE.as_millis().to_string()])
+                .args(["--timeout-ms", &self.timeout.as_millis().to_string()])
                 .args([
                     "--max-attempts",
                     "1000",
