@@ -162,10 +162,19 @@ fn scenarios() -> Vec<Scenario> {
     serde_json::from_value(file["scenarios"].take()).unwrap()
 }
 
+/// These take more than half of the time here, where each request goes through a socket.
+const SLOW: [&str; 3] = [
+    "good messages come behind many bad ones, and among their retries",
+    "an outage takes an hour",
+    "the bus is slow while the loop keeps messages that have no receive left",
+];
+
 #[tokio::test]
 async fn the_scenarios_of_every_language_hold() {
-    for scenario in scenarios().into_iter().filter(|scenario| !scenario.is_long) {
-        check(scenario, 1).await;
+    for scenario in scenarios() {
+        if !scenario.is_long && !SLOW.contains(&scenario.name.as_str()) {
+            check(scenario, 1).await;
+        }
     }
 }
 

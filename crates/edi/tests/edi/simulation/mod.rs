@@ -21,7 +21,9 @@ use self::gateway::{Books, PAGE};
 use self::hub::{CONCURRENCY, Hub};
 use self::scenario::{Failure, LARGE_BACKLOG, Scenario};
 
-const SEEDS: u64 = 30;
+/// Together they have each protocol with and without `dedupes`, and each kind of event.
+/// `just sender-simulation` runs the first 500.
+const QUICK_SEEDS: [u64; 12] = [1, 4, 5, 7, 13, 14, 16, 20, 21, 22, 24, 28];
 /// A run mostly waits for its database and its sockets.
 const THREADS: usize = 4;
 /// How long the relay has for what is left after the faults, in runs that outlast its longest pause.
@@ -35,11 +37,12 @@ type Violations = Vec<String>;
 #[test]
 fn no_seed_breaks_a_rule() {
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = match variable("STORYBUS_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..variable("STORYBUS_SEEDS").unwrap_or(SEEDS),
+    let seeds = match (variable("STORYBUS_SEED"), variable("STORYBUS_SEEDS")) {
+        (Some(seed), _) => vec![seed],
+        (None, Some(count)) => (0..count).collect(),
+        (None, None) => QUICK_SEEDS.to_vec(),
     };
-    let seeds = Mutex::new(seeds);
+    let seeds = Mutex::new(seeds.into_iter());
     let next_seed = || seeds.lock().unwrap().next();
     let failed = Mutex::new(Vec::new());
     let work = || {
