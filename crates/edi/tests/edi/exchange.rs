@@ -225,12 +225,9 @@ async fn different_keys_have_different_message_ids() {
         );
         assert_eq!(open[number].headers["message-id"], format!("<{id}@hub.example>"));
     }
-    assert!(
-        fixture
-            .acme
-            .message(Key::new("/".repeat(100)).ok(), INVOICE.into())
-            .is_err()
-    );
+    let takes = |key: String| fixture.acme.message(Key::new(key).ok(), INVOICE.into()).is_ok();
+    let room = 245 - "hub.example".len();
+    assert!(takes("k".repeat(room)) && !takes("k".repeat(room + 1)) && !takes("/".repeat(100)));
 }
 
 /// Counts only with `signed_receipt = false`.

@@ -250,3 +250,12 @@ def test_repetitions_held_files_and_their_origin(hub, peer):
 
     until(are_deleted)
     assert held.exists() and (origin / f"{held.name}.json").exists()
+
+
+def test_a_payload_may_have_16_mib(hub, peer):
+    hub.configure({"sign": "none", "encrypt": "none"})
+    hub.receiver()
+    peer.configure(sign=False, encrypt=False, compress=False)
+    for size, is_taken in [(16_777_217, False), (16_777_216, True)]:
+        mdn = request(f"http://{hub.inbound}/", peer.build(b"x", f"m{size}").headers, b"x" * size)[2]
+        assert (b"processed/error" not in mdn, len(hub.received())) == (is_taken, is_taken)

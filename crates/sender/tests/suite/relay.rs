@@ -82,6 +82,18 @@ on_both! {
         }
     }
 
+    async fn by_default_64_messages_are_in_flight_to_a_target(db) {
+        let (partner, recorder) = (Partner::closed(), Recorder::new());
+        let messages = Vec::from_iter((0..65).map(|n| message(&format!("m{n}"))));
+        db.outbox.enqueue_together(&messages).await.expect("enqueued");
+        let relay = Running::start(db.relay(&partner, &recorder));
+        partner.has_got(1).await;
+        // One transaction has claimed them all.
+        let claimed = db.caller().await.int("SELECT count(lease_owner) FROM sender_log").await;
+        relay.kill().await;
+        assert_eq!(claimed, 64);
+    }
+
     async fn a_line_is_sent_in_order_and_others_go_on(db) {
         let (partner, recorder) = (Partner::closed(), Recorder::new());
         for n in 0..5 {
