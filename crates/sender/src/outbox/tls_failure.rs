@@ -6,17 +6,10 @@
 use std::path::PathBuf;
 
 /// A part of an error's text, and the advice for it. The first one that matches counts.
-const ADVICE: [(&str, &str); 11] = [
-    (
-        "UnknownIssuer",
-        "no trusted authority has issued the server's certificate: add sslrootcert=FILE to the address, \
-         with the certificate of that authority",
-    ),
-    (
-        "BadSignature",
-        "the server's certificate is from another authority of the same name: put the present certificate \
-         of that authority into the file of sslrootcert",
-    ),
+const ADVICE: [(&str, &str); 12] = [
+    ("UnknownIssuer", AUTHORITY),
+    // Another trusted authority has the same name.
+    ("BadSignature", AUTHORITY),
     (
         "UnsupportedCertVersion",
         "a certificate has X.509 version 1, which psql takes and this program does not: issue it again with \
@@ -48,9 +41,16 @@ const ADVICE: [(&str, &str); 11] = [
         "does not support TLS",
         "sslmode demands TLS, and the server offers none: set ssl = on there",
     ),
+    (
+        ", no encryption",
+        "the server does not let this user in without TLS: add sslmode=verify-full to the address, or an \
+         entry to its pg_hba.conf",
+    ),
     ("valid client certificate", CLIENT_CERTIFICATE),
     ("received fatal alert", CLIENT_CERTIFICATE),
 ];
+const AUTHORITY: &str = "no trusted authority has issued the server's certificate: add sslrootcert=FILE to \
+                         the address, with the certificate of that authority";
 const CLIENT_CERTIFICATE: &str = "the server has refused the TLS connection: check that sslcert and sslkey \
                                   name a certificate that it trusts, and read its log";
 const SETTINGS: &str =

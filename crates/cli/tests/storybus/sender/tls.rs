@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ServerConfig, ServerConnection, Stream};
 
 use super::{as_producer, bare, files};
@@ -22,18 +23,27 @@ const KEY: &str = include_str!("tls/server.key");
 
 /// A server that takes one connection with TLS after this beginning: what the client says once it trusts it. `None`: it did not.
 fn server(begin: fn(&mut TcpStream) -> std::io::Result<()>) -> (u16, thread::JoinHandle<Option<String>>) {
+    server_with(CERTIFICATE, begin)
+}
+
+/// The same with another certificate of [`KEY`], which may be one that rustls cannot read.
+fn server_with(
+    certificate: &str,
+    begin: fn(&mut TcpStream) -> std::io::Result<()>,
+) -> (u16, thread::JoinHandle<Option<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).unwrap();
+    let identity = CertifiedKey::new(
+        vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
+        provider.key_provider.load_private_key(key).unwrap(),
+    );
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(
-            vec![CertificateDer::from_pem_slice(CERTIFICATE.as_bytes()).unwrap()],
-            PrivateKeyDer::from_pem_slice(KEY.as_bytes()).unwrap(),
-        )
-        .unwrap();
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     let served = thread::spawn(move || {
         let (mut client, _) = listener.accept().unwrap();
         client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -103,6 +113,29 @@ fn only_the_right_server_hears_of_the_outbox() {
         };
         assert_eq!(err.contains(advice), !trusts, "{err}");
         assert_eq!(err.contains("user and password"), trusts, "{err}");
+    }
+}
+
+#[test]
+fn a_certificate_that_only_psql_takes_has_its_own_advice() {
+    let home = Home::new();
+    for (certificate, mode, advice) in [
+        (include_str!("tls/version-1.pem"), "require", "X.509 version 1"),
+        (
+            include_str!("tls/self-signed-authority.pem"),
+            "verify-full",
+            "CA:FALSE",
+        ),
+    ] {
+        std::fs::write(home.path("own.pem"), certificate).unwrap();
+        let (port, served) = server_with(certificate, postgres);
+        let address = format!("postgres://desk@localhost:{port}/planning?sslmode={mode}&sslrootcert=own.pem");
+        let (_, _, err) = told(
+            &bare(&home, &["outbox", "list", "--outbox", &address])
+                .output()
+                .unwrap(),
+        );
+        assert!(served.join().unwrap().is_none() && err.contains(advice), "{err}");
     }
 }
 
