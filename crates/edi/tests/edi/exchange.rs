@@ -406,9 +406,9 @@ async fn a_rejection_by_a_gateway_does_not_erase_an_earlier_doubt() {
         assert!(doubtful.unsure_since.is_some());
         fixture.database.outbox.advance(Duration::from_hours(2));
         let mut rejection = Response::default();
-        *rejection.status_mut() = StatusCode::BAD_REQUEST;
+        *rejection.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
         Request::accept(&fixture.socket).await.answer(&rejection).await;
-        let entry = fixture.until("a", |entry| entry.last.status == Some(400)).await;
+        let entry = fixture.until("a", |entry| entry.last.status == Some(413)).await;
         assert_eq!(entry.unsure_since, doubtful.unsure_since, "{table:?}");
     }
 }
