@@ -30,6 +30,12 @@ def snapshots(count, story_id="harbour"):
     return messages
 
 
+def untidy(message):
+    """The same message in text that no JSON writer would give back."""
+    extensions = '{ "extensions": {"com.acme.fee": 1.50, "com.acme.place": "caf\\u00e9\\/1"},\t'
+    return Message(extensions + message.body.decode()[1:])
+
+
 def around_resets():
     """A story's number, its epoch, and whether an inbox takes that snapshot after those before."""
     first, second = "1790000000000", "1790000000001"

@@ -33,10 +33,11 @@ from support import (
     simulate,
     snapshots,
     story,
+    untidy,
 )
 
 SESSION = boto3.Session("local", "local", region_name="eu-west-1")
-A, B = snapshots(3, "a"), snapshots(2, "b")
+A, B = [untidy(it) for it in snapshots(3, "a")], snapshots(2, "b")
 
 
 def context(seconds_left):
@@ -70,6 +71,14 @@ def test_a_failure_returns_the_rest_of_its_story_and_no_other(is_async):
 
     assert returned(handle_async if is_async else handle, A + B) == ["a2", "a3"]
     assert seen == A[:2] + B and (seen[0].receive_count, seen[0].redelivery) == (2, "replay:j1")
+
+
+def test_a_handler_that_is_cancelled_from_inside_has_failed():
+    async def handle(message):
+        if label(message) == "a2":
+            raise asyncio.CancelledError
+
+    assert returned(handle, A + B) == ["a2", "a3"]
 
 
 def test_no_message_is_begun_without_the_time_for_it():
@@ -127,7 +136,28 @@ def test_a_publish_in_a_handler_knows_the_time_of_the_function(caplog):
 
 @pytest.fixture
 def client():
-    return SESSION.client("dynamodb", endpoint_url=os.environ["TEST_DYNAMODB"])
+    """The emulator answers whole and fresh, and AWS may not."""
+    faults = []
+
+    def check(params, model, **_):
+        if model.name in ("GetItem", "Query", "Scan") and not params.get("ConsistentRead"):
+            faults.append(f"a {model.name} may be stale")
+        if model.name in ("Query", "Scan"):
+            params["Limit"] = 2
+        for write in params.get("TransactItems", []):
+            expiry = write.get("Put", {}).get("Item", {}).get("expires_at")
+            if expiry and not 3600 < int(expiry["N"]) - time.time() < 365 * 86400:
+                faults.append(f"{expiry} is no time in seconds")
+
+    client = SESSION.client("dynamodb", endpoint_url=os.environ["TEST_DYNAMODB"])
+    client.meta.events.register("before-parameter-build.dynamodb", check)
+    yield client
+    assert faults == []
+
+
+def items(client, table):
+    pages = client.get_paginator("scan").paginate(TableName=table, ConsistentRead=True)
+    return [it for page in pages for it in page["Items"]]
 
 
 @pytest.fixture
@@ -185,8 +215,8 @@ def test_the_inbox_tells_a_duplicate_from_other_cancellations(client, table):
         inbox.reset_story("a") and inbox.commit(A[0], once(table, "0")) and inbox.commit(A[2], [])
     )
     assert DynamoInbox(table, name="other", client=client).commit(A[0], [])
-    own = [it for it in client.scan(TableName=table)["Items"] if it["pk"]["S"] != "effect"]
-    assert {round((int(it["expires_at"]["N"]) - time.time()) / 86400) for it in own} == {60}
+    own = [it for it in items(client, table) if it["pk"]["S"] != "effect"]
+    assert {round((int(it["expires_at"]["N"]) - time.time()) / 3600) for it in own} == {60 * 24}
 
 
 def test_relays_side_by_side_keep_the_order_and_what_is_refused(client, table, bus, capsys):
@@ -258,7 +288,8 @@ def test_messages_wait_without_an_expiry_while_they_cannot_be_sent(client, table
     unknown = role(lambda _: httpx.Response(403, json=refusal("producer.not_registered")))
     with pytest.raises(LoginError):
         outbox_handler(outbox, unknown)({}, None)
-    assert sum("expires_at" not in it for it in client.scan(TableName=table)["Items"]) == 3
+    assert sum("expires_at" not in it for it in items(client, table)) == 3
     assert late({}, None)["published"] == 3
+    assert outbox.items(A[0].body.ljust(262_144))
     with pytest.raises(InvalidMessage, match="bytes"):
-        outbox.commit(story(headline="x" * 300_000))
+        outbox.commit(A[0].body.ljust(262_145))

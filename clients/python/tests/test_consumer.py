@@ -115,17 +115,32 @@ Consumer().run(lambda _: (signal.raise_signal({int(number)}), print("finished"))
 @pytest.mark.parametrize(
     "start",
     [
-        "Consumer().run(handle, max_messages=10)",
-        "asyncio.run(AsyncConsumer().run(handle_async, max_messages=10))",
+        "Consumer(**login, transport=Bus()).run(handle, max_messages=10)",
+        "asyncio.run(AsyncConsumer(**login, transport=httpx.MockTransport(Bus().handle_request))"
+        ".run(handle_async, max_messages=10))",
     ],
     ids=["blocking", "asyncio"],
 )
-def test_an_exit_in_a_signal_handler_acknowledges_what_is_handled(bus, storybus_env, start):
-    storybus_env(bus.consumer)
-    publish(bus, messages := snapshots(8))
+def test_an_exit_in_a_signal_handler_acknowledges_what_is_handled(start):
+    """The bus is in the process: an exit waits only 2 seconds, and a busy bus can take longer."""
     script = f"""
-import asyncio, signal, sys
+import asyncio, json, os, signal, sys, httpx
 from storybus_client import AsyncConsumer, Consumer
+login = dict(url="http://127.0.0.1:1", client_id="c1", client_secret="secret")
+waiting = [
+    dict(receipt_handle=str(number), receive_count=1, envelope=json.loads(body))
+    for number, body in enumerate(sys.argv[1:], 1)
+]
+class Bus(httpx.BaseTransport):
+    def handle_request(self, request):
+        messages, verb = [], request.url.path.rpartition("/")[2]
+        if request.method == "GET":
+            most = int(request.url.params["max"])
+            messages, waiting[:] = waiting[:most], waiting[most:]
+        elif verb != "token":
+            for handle in json.loads(request.content)["receipt_handles"]:
+                os.write(1, f"{{verb}}:{{handle}} ".encode())
+        return httpx.Response(200, json=dict(access_token="token", messages=messages, ok=[]))
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 def handle(message):
     if message.payload["sequence_number"] == 6:
@@ -134,12 +149,11 @@ async def handle_async(message):
     handle(message)
 {start}
 """
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, timeout=50)
+    command = [sys.executable, "-c", script, *(it.body for it in snapshots(8))]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=50)
     assert done.returncode == 0, done.stderr
-    queue = json.loads(bus.consumer.run("queue", "--json"))
-    assert queue["visible"] + queue["in_flight"] == 3
-    # A busy bus can give the returned messages to a receive that the loop has just cancelled.
-    assert bus.consumer.pull() in ([it.envelope for it in messages[5:]], [])
+    settled = {f"{'ack' if number < 6 else 'nack'}:{number}" for number in range(1, 9)}
+    assert set(done.stdout.split()) == settled
 
 
 def test_an_async_handler_is_not_acknowledged_unrun(bus):

@@ -30,9 +30,9 @@ from storybus_client import (
     enqueue_async,
     verify_webhook,
 )
-from support import snapshots, story
+from support import snapshots, story, untidy
 
-FIRST, SECOND = snapshots(2)
+FIRST, SECOND = map(untidy, snapshots(2))
 CHANGED = Message({**FIRST.envelope, "topic": "som.changed"})
 
 
@@ -75,12 +75,13 @@ def test_rows_commit_and_roll_back_with_the_transaction(driver, request, bus):
         assert enqueue(db, story("rolled-back")) and inbox.record(db, FIRST)
         db.rollback()
         assert [enqueue(db, it) for it in (FIRST, FIRST, SECOND)] == [True, False, True]
-        with pytest.raises(KeyReused):
-            enqueue(db, CHANGED)
+        for changed in (CHANGED, FIRST.envelope):
+            with pytest.raises(KeyReused):
+                enqueue(db, changed)
         upper = Message({"message_id": FIRST.message_id.upper()})
         assert [inbox.record(db, it) for it in (FIRST, upper)] == [True, False]
         assert Inbox("other").record(db, FIRST)
-        assert [inbox.purge(db, timedelta(days=days)) for days in (1, -1)] == [0, 1]
+        assert [inbox.purge(db, timedelta(days=days)) for days in (0.001, -0.001)] == [0, 1]
         db.commit()
 
         setattr(db, *(("isolation_level", None) if driver == "sqlite3" else ("autocommit", True)))
@@ -197,14 +198,16 @@ def test_a_webhook_without_its_signature_is_refused():
         stamp = str(int(at.timestamp()))
         return {"Webhook-Id": "id", "Webhook-Timestamp": stamp, "Webhook-Signature": signature}
 
-    headers = {**signed(now), "Storybus-Redelivery": "replay:j1"}
+    headers = {**signed(now - timedelta(minutes=4)), "Storybus-Redelivery": "replay:j1"}
     assert verify_webhook(FIRST.body, headers, secret).redelivery == "replay:j1"
     for body, wrong in [
         (SECOND.body, headers),
         (b"\xff", headers),
         (FIRST.body, {}),
         (FIRST.body, {**headers, "Webhook-Signature": "é"}),
-        (FIRST.body, signed(now - timedelta(hours=1))),
+        (FIRST.body, signed(now - timedelta(minutes=6))),
+        (FIRST.body, signed(now + timedelta(minutes=6))),
+        (Message(FIRST.envelope).body, headers),
     ]:
         with pytest.raises(SignatureError):
             verify_webhook(body, wrong, secret)

@@ -71,3 +71,21 @@ TestCase.setUpClass()
 assert succeeds(handler) and succeeds(handler) and results == [True, False]
 """
     run(postgres, text)
+
+
+def test_a_connection_to_a_former_primary_is_replaced(postgres):
+    text = """
+Inbox().create_table(connection)
+handler = sqs_handler(lambda message: Inbox().handle(connection, message, print))
+connection.cursor().execute("SET default_transaction_read_only = on")
+assert [succeeds(handler), succeeds(handler)] == [False, True]
+
+# A persistent connection stays until it has reached its age.
+connection.close()
+connection.settings_dict["CONN_MAX_AGE"] = 60
+connection.cursor().execute("SET default_transaction_read_only = on")
+assert not succeeds(handler)
+connection.close_at -= 60
+assert [succeeds(handler), succeeds(handler)] == [False, True]
+"""
+    run(postgres, text)

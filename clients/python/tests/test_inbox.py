@@ -194,6 +194,62 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
     asyncio.run(work())
 
 
+def set_read_only(address, value):
+    """Sessions that begin while this is on stand for connections to a former primary."""
+    with psycopg.connect(address, autocommit=True) as db:
+        db.execute("SET default_transaction_read_only = off")
+        db.execute(f"ALTER DATABASE {db.info.dbname} SET default_transaction_read_only = {value}")
+
+
+POOLS = {
+    "Engine": lambda it: create_engine(url(it)),
+    "Engine on psycopg2": lambda it: create_engine(url(it, "psycopg2")),
+    **{name: SOURCES[name] for name in ("psycopg2 pool", "sessionmaker", "scoped_session")},
+    "asyncpg pool": lambda it: asyncpg.create_pool(it, min_size=1, max_size=1),
+    "async Engine": ASYNC_SOURCES["AsyncEngine"],
+    "async Session": ASYNC_SOURCES["AsyncSession"],
+    "async sessionmaker": ASYNC_SOURCES["async_sessionmaker"],
+}
+
+
+@pytest.mark.parametrize("name", POOLS)
+def test_a_pool_loses_a_read_only_connection_and_keeps_a_healthy_one(name, postgres):
+    async def done(result):
+        return await result if inspect.isawaitable(result) else result
+
+    def sessions():
+        others = "datname = current_database() AND application_name <> 'observer'"
+        query = f"SELECT max(backend_start) FROM pg_stat_activity WHERE {others}"
+        return observer.execute(query).fetchone()
+
+    async def work():
+        db = await done(POOLS[name](postgres))
+        own = AsyncInbox() if name.startswith("async") else inbox
+        with pytest.raises(Exception, match="read-only"):
+            await done(own.handle(db, FIRST, print))
+        set_read_only(postgres, "off")
+        assert await done(own.handle(db, FIRST, print))
+        before = sessions()
+        with pytest.raises(ZeroDivisionError):
+            await done(own.handle(db, SECOND, lambda *_: 1 / 0))
+        assert await done(own.handle(db, SECOND, print)) and sessions() == before
+
+    with psycopg.connect(postgres, autocommit=True, application_name="observer") as observer:
+        inbox.create_table(observer)
+        set_read_only(postgres, "on")
+        asyncio.run(work())
+
+
+def test_a_read_only_connection_of_the_program_stays_open(postgres):
+    inbox.create_table(lambda: psycopg.connect(postgres))
+    set_read_only(postgres, "on")
+    with psycopg.connect(postgres) as plain, create_engine(url(postgres)).connect() as connection:
+        for db in (plain, connection, orm.Session(connection)):
+            with pytest.raises(Exception, match="read-only"):
+                inbox.handle(db, FIRST, print)
+        assert not plain.closed and not connection.invalidated
+
+
 def test_what_is_not_committed_is_an_error(postgres):
     db = psycopg.connect(postgres)
     db.execute("CREATE TABLE once (n INT UNIQUE DEFERRABLE INITIALLY DEFERRED)")

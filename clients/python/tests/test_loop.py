@@ -406,6 +406,21 @@ def test_a_handler_that_returns_when_its_time_is_over_has_failed(caplog):
     assert queue.dead == ["0-1"]
 
 
+def test_a_handler_that_is_cancelled_from_inside_has_failed(caplog):
+    queue = Fifo(1, 2)
+
+    async def handler(message):
+        if label(message) == "0-1":
+            # As a call does whose pool is closed meanwhile.
+            call = asyncio.create_task(asyncio.sleep(1))
+            call.cancel()
+            await call
+
+    queue.drain(handler)
+    assert (queue.dead, queue.done) == (["0-1"], ["0-2"])
+    assert queue.requests[0].url.params["visibility"] == "60"
+
+
 def test_an_extension_also_covers_the_handled_messages_of_its_story():
     """Otherwise a late acknowledgment could fail for those, and succeed for later ones."""
     queue = Fifo(1, 11)

@@ -3,11 +3,24 @@ import json
 import pickle
 import subprocess
 import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
 from storybus_client import AsyncProducer, BatchError, Message, Producer, Refused, Unavailable
-from support import Scripted, accepted, label, now, refusal, simulate, snapshots, story
+from support import (
+    SYSTEM,
+    Scripted,
+    accepted,
+    label,
+    now,
+    refusal,
+    simulate,
+    snapshots,
+    story,
+    untidy,
+)
 
 
 def test_a_retry_is_a_duplicate_and_a_refusal_has_its_rules(bus):
@@ -130,11 +143,11 @@ async def answer_for_another(_):
 
 @pytest.mark.parametrize("answer", [frozen, trickling, login_page, no_backend, answer_for_another])
 def test_after_a_minute_without_a_final_answer_the_message_comes_back(answer):
-    bus, message = Scripted(answer), story()
+    bus, message = Scripted(answer), untidy(story())
 
     async def work():
         with pytest.raises(Unavailable) as error:
-            await AsyncProducer(**bus.options()).publish(message.envelope)
+            await AsyncProducer(**bus.options()).publish(message.body)
         assert 60 <= now() <= 90
         assert pickle.loads(pickle.dumps(error.value)).pending == message
 
@@ -143,7 +156,12 @@ def test_after_a_minute_without_a_final_answer_the_message_comes_back(answer):
 
 
 def test_no_message_overtakes_one_without_a_final_answer():
-    (first, *later), other, is_down = snapshots(4), story("other"), True
+    first, other, is_down = story(), story("other"), True
+    # One has only the story's id in common with the first, and one only its correlation id.
+    note = Message.create(
+        "desk.note", {}, system=SYSTEM, correlation_id=first.correlation_id.upper()
+    )
+    later = [story(sequence_number=2), note, first.next_snapshot({})]
 
     async def answer(request):
         if is_down and request.content == first.body:
@@ -199,7 +217,7 @@ def test_calls_share_a_token_and_renew_it_before_it_expires():
 
 
 def test_a_batch_repeats_only_its_open_lines_and_hands_them_back_in_order():
-    messages = snapshots(3)
+    messages = [untidy(it) for it in snapshots(3)]
 
     async def answer(request):
         busy = {"status": 429, "retry_after": 7, "body": refusal("rate.exceeded")}
@@ -212,6 +230,7 @@ def test_a_batch_repeats_only_its_open_lines_and_hands_them_back_in_order():
     with pytest.raises(BatchError, match="2 of 3") as error:
         simulate(AsyncProducer(**bus.options()).publish_all(messages))
     assert error.value.pending == messages[1:] and bus.times[:3] == [0, 7, 14]
+    assert bus.requests[1].content.splitlines() == [it.body for it in messages[1:]]
 
 
 def test_single_messages_pass_a_proxy_that_blocks_batches():
@@ -239,3 +258,56 @@ def test_many_calls_wait_for_a_slow_bus_but_not_for_a_frozen_one(seconds):
     results, end = simulate(work())
     failed = sum(isinstance(result, Unavailable) for result in results)
     assert (failed, end) == ((0, 50) if seconds == 5 else (160, 15))
+
+
+class MovedBus(BaseHTTPRequestHandler):
+    """The first connection leads to a gateway that fails. It never closes one itself."""
+
+    protocol_version = "HTTP/1.1"
+
+    def setup(self):
+        super().setup()
+        self.server.connections += 1
+        self.is_old = self.server.connections == 1
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"]))
+        status, answer = 200, {"access_token": "token"}
+        if self.path.endswith("/messages"):
+            status, answer = (500, {}) if self.is_old else (202, accepted(body))
+        if b"refused" in body:
+            status, answer = 422, refusal("a.rule")
+        text = json.dumps(answer).encode()
+        head = f"HTTP/1.1 {status} X\r\nretry-after: 0\r\ncontent-length: {len(text)}\r\n\r\n"
+        self.wfile.write(head.encode() + text)
+        self.close_connection = False
+
+
+@pytest.mark.parametrize("transport", [None, httpx.HTTPTransport, httpx.AsyncHTTPTransport])
+def test_a_producer_follows_a_bus_that_has_moved_and_then_keeps_its_connection(transport):
+    with ThreadingHTTPServer(("127.0.0.1", 0), MovedBus) as server:
+        server.connections = 0
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        login = {"url": f"http://127.0.0.1:{server.server_port}", "client_id": "p1"}
+        own = {"transport": transport()} if transport else {}
+        with Producer(**login, **own, client_secret="secret", max_attempts=1) as producer:
+            for _ in range(2):
+                with pytest.raises(Unavailable):
+                    producer.publish(story())
+            for _ in range(5):
+                producer.publish(story())
+                with pytest.raises(Refused):
+                    producer.publish(story("refused"))
+        server.shutdown()
+    assert server.connections == 3
+
+
+def test_a_transport_with_http2_gets_no_header_that_it_forbids():
+    async def answer(request):
+        assert request.headers.get("connection") != "close"
+        status = 503 if len(bus.requests) < 3 else 202
+        extensions = {"http_version": b"HTTP/2"}
+        return httpx.Response(status, json=accepted(request.content), extensions=extensions)
+
+    bus = Scripted(answer)
+    simulate(AsyncProducer(**bus.options()).publish(story()))

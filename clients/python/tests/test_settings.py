@@ -1,5 +1,6 @@
 import json
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,10 @@ def test_a_wrong_secret_says_so_and_a_new_one_is_read_from_its_file(bus):
         with pytest.raises(LoginError, match="secret is wrong") as error:
             producer.publish(story())
         assert "hunter2" not in str(error.value)
+        # The secret of another bus on the same host must not go to this one.
+        save("c.json", replace(bus.producer, url="http://127.0.0.1:1/v1/"))
+        with pytest.raises(LoginError):
+            producer.publish(story())
         save("c.json", bus.producer)
         assert not producer.publish(story()).duplicate
 

@@ -7,13 +7,17 @@ anything is written. `just libraries-newest` runs the rows that need Python 3.12
 import asyncio
 import contextlib
 import inspect
+import itertools
+import os
 import sqlite3
 import subprocess
 import sys
+import types
 from datetime import timedelta
 from functools import partial
 
 import aiosqlite
+import anyio
 import asyncpg
 import peewee
 import psycopg
@@ -28,6 +32,7 @@ from storybus_client import (
     AsyncStoryOutbox,
     DatabaseAdapter,
     Inbox,
+    Message,
     StoryOutbox,
     TransactionError,
     enqueue,
@@ -292,6 +297,88 @@ def test_one_effect_or_a_refusal(name, connect, transaction, refused, request, m
                 )
 
     asyncio.run(work())
+
+
+@types.coroutine
+def counting_waits(work, on_wait):
+    """Runs a coroutine, and calls `on_wait(number)` whenever it is about to wait."""
+    error = None
+    for number in itertools.count():
+        try:
+            awaited = work.throw(error) if error else work.send(None)
+        except StopIteration as end:
+            return end.value
+        on_wait(number)
+        try:
+            error = yield awaited
+        except BaseException as thrown:
+            error = thrown
+
+
+async def is_cancelled(work, at, how):
+    """Cancels the work at this wait. False if it has ended earlier."""
+    waits = []
+
+    def cancel(number):
+        waits.append(number)
+        if how == "anyio" and number == at:
+            scope.cancel()
+        elif (how == "once" and number == at) or (how == "repeatedly" and number >= at):
+            asyncio.get_running_loop().call_soon(task.cancel)
+
+    async def run():
+        with scope:
+            await counting_waits(work, cancel)
+
+    scope = anyio.CancelScope()
+    task = asyncio.create_task(run())
+    await asyncio.wait([task])
+    # A program's listener that fails in the rollback can replace the cancellation.
+    assert task.cancelled() or task.exception() is None or at in waits
+    return at in waits
+
+
+def cancelled_rows():
+    """SQLAlchemy waits very often, so only the long form has it in every mode."""
+    is_long = "TEST_SCALE" in os.environ
+    for it in [*sqlite_rows(), *postgres_rows()]:
+        is_short = it.id.startswith("async") or "READ COMMITTED" in it.id
+        if it.id.lower().startswith("async") and not it.values[3] and (is_short or is_long):
+            yield it
+
+
+@pytest.mark.parametrize("name, connect, transaction, refused", list(cancelled_rows()))
+def test_a_cancelled_handle_keeps_all_or_nothing(name, connect, transaction, refused, request):
+    address = prepare("desk.db" if "sqlite" in name else request.getfixturevalue("postgres"))
+    rows = "SELECT (SELECT count(*) FROM storybus_inbox), (SELECT count(*) FROM sender_log)"
+
+    async def store(tx, message):
+        await asyncio.sleep(0)
+        await enqueue_async(tx, message)
+
+    async def cancel_at_each_wait(observer, how):
+        db = await done(connect(address))
+        try:
+            for at in itertools.count():
+                [(before, _)] = observer.execute(rows).fetchall()
+                handle = AsyncInbox().handle(db, Message.create("a.b", {}, system=SYSTEM), store)
+                was_cancelled = await is_cancelled(handle, at, how)
+                # psycopg closes its connection if a query is cancelled twice.
+                if "async psycopg" in name and db.closed:
+                    db = await connect(address)
+                # The program goes on with its connection, and commits something else.
+                await (db.execute("COMMIT") if name == "asyncpg" else db.commit())
+                [(recorded, effects)] = observer.execute(rows).fetchall()
+                assert recorded == effects, (how, at)
+                if not was_cancelled:
+                    assert at > 3 and recorded == before + 1
+                    return
+        finally:
+            await db.close()
+
+    with second_connection(address) as observer:
+        for how in ("once", "repeatedly", "anyio"):
+            asyncio.run(cancel_at_each_wait(observer, how))
 
 
 @needs_autocommit

@@ -12,6 +12,7 @@ import { type Signal, Slots, within } from "./waiting.js";
 // such limit, because their waiting receives would hold up the acknowledgements.
 const MOST_REQUESTS = { producer: 16, consumer: Infinity };
 const UNTRUSTED = /^(UNABLE_TO_(GET|VERIFY)_|ERR_TLS_CERT_|CERT_)|SELF_SIGNED/;
+const FORBIDDEN_HEADER = /connection.*header|header.*connection/i;
 
 export interface Answer {
   status: number;
@@ -36,6 +37,8 @@ export class Endpoint {
   readonly #fetch: typeof fetch;
   readonly #slots: Slots;
   #answeredAt = -Infinity;
+  /** Whether the last answer had a status of 500 or more. */
+  #isFailing = false;
 
   constructor(
     kind: Kind,
@@ -68,7 +71,7 @@ export class Endpoint {
         const post = body !== undefined && { method: "POST", body };
         // A redirect would turn a POST into a GET.
         const init = { ...post, headers, signal, redirect: "manual" } as const;
-        const response = await this.#fetch.call(undefined, url + path, init);
+        const response = await this.#send(url + path, init);
         const text = await response.text();
         this.#answeredAt = performance.now();
         return {
@@ -86,9 +89,29 @@ export class Endpoint {
     }
   }
 
+  /**
+   * While the bus fails, each request closes its connection. Its name may lead to another server by
+   * now, and only a new connection looks it up.
+   */
+  async #send(url: string, init: RequestInit & { headers: Record<string, string> }) {
+    const fetch = this.#fetch;
+    const closes = this.#isFailing;
+    let response: Response;
+    try {
+      const headers = closes ? { ...init.headers, connection: "close" } : init.headers;
+      response = await fetch(url, { ...init, headers });
+    } catch (error) {
+      // The program's own fetch may use HTTP/2, which forbids that header.
+      this.#isFailing = false;
+      if (!closes || !FORBIDDEN_HEADER.test(reasonOf(causeOf(error)))) throw error;
+      response = await fetch(url, init);
+    }
+    this.#isFailing = response.status >= 500;
+    return response;
+  }
+
   #networkError(error: unknown): Error {
-    // The error of fetch itself only says "fetch failed".
-    const cause = (error as Error | undefined)?.cause ?? error;
+    const cause = causeOf(error);
     const code = String((cause as NodeJS.ErrnoException | undefined)?.code ?? "");
     const [url, reason] = [this.url, reasonOf(cause) || code];
     // At the first contact this is a missing setting. Later it may be a faulty renewal.
@@ -101,6 +124,11 @@ export class Endpoint {
     }
     return new Temporary(`${url} cannot be reached: ${reason}`);
   }
+}
+
+/** The error of fetch itself only says "fetch failed". */
+function causeOf(error: unknown): unknown {
+  return (error as Error | undefined)?.cause ?? error;
 }
 
 export function failureOf(answer: Answer): Error {

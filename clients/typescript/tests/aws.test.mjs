@@ -21,10 +21,11 @@ import {
   snapshots,
   startBus,
   story,
+  untidy,
   wait,
 } from "./support.mjs";
 
-const [a, b] = [snapshots(3, "a"), snapshots(2, "b")];
+const [a, b] = [snapshots(3, "a").map(untidy), snapshots(2, "b")];
 const credentials = { accessKeyId: "local", secretAccessKey: "local" };
 const aws = { region: "eu-west-1", endpoint: process.env.TEST_DYNAMODB, credentials };
 const tenSeconds = { getRemainingTimeInMillis: () => (10 - now()) * 1000 };
@@ -101,8 +102,30 @@ test("a role signs as the AWS SDK does", async () => {
   );
 });
 
-async function createTable() {
-  const [client, TableName] = [new DynamoDB(aws), newId()];
+/** The emulator answers whole and fresh, and AWS may not. */
+function strictClient(t) {
+  const [client, faults] = [new DynamoDB(aws), []];
+  const check =
+    (next, { commandName }) =>
+    (call) => {
+      const { input } = call;
+      if (/GetItem|Query|Scan/.test(commandName) && !input.ConsistentRead)
+        faults.push(`a ${commandName} may be stale`);
+      for (const { Put } of input.TransactItems ?? []) {
+        const left = Put?.Item.expires_at?.N - Date.now() / 1000;
+        if (left < 3600 || left > 365 * 86_400) faults.push(`an item expires in ${left} s`);
+      }
+      return next(
+        /Query|Scan/.test(commandName) ? { ...call, input: { ...input, Limit: 2 } } : call,
+      );
+    };
+  client.middlewareStack.add(check, { step: "initialize" });
+  t.after(() => assert.deepEqual(faults, []));
+  return client;
+}
+
+async function createTable(t) {
+  const [client, TableName] = [strictClient(t), newId()];
   const keys = Object.entries({ pk: "HASH", sk: "RANGE" });
   await client.createTable({
     TableName,
@@ -120,12 +143,12 @@ async function createTable() {
       { Put: { TableName, Item: { pk: { S: "effect" }, sk: { S } }, ConditionExpression } },
     ],
     lasting: async () =>
-      (await client.scan({ TableName })).Items.filter((it) => !it.expires_at).length,
+      (await new DynamoDB(aws).scan({ TableName })).Items.filter((it) => !it.expires_at).length,
   };
 }
 
 test("the inbox tells a duplicate from other cancellations", async (t) => {
-  const { client, inbox, once, lasting } = await createTable();
+  const { client, inbox, once, lasting } = await createTable(t);
   const CancellationReasons = [{ Code: "None" }, { Code: "TransactionConflict" }];
   t.mock.method(client, "send", () => Promise.reject({ CancellationReasons }), { times: 2 });
   const commit = (n) => inbox.commit(a[n], once(`${n}`));
@@ -133,10 +156,12 @@ test("the inbox tells a duplicate from other cancellations", async (t) => {
   await assert.rejects(inbox.commit(a[2], once("1")), /TransactionCanceled/);
   assert((await inbox.resetStory("a")) && (await commit(0)) && (await commit(2)));
   assert.equal(await lasting(), 3);
+  for (const { Put } of inbox.items(a[0]))
+    assert.equal(Math.round((Put.Item.expires_at.N - Date.now() / 1000) / 3600), 60 * 24);
 });
 
-test("the inbox follows a reset", async () => {
-  const [{ inbox }, taken] = [await createTable(), []];
+test("the inbox follows a reset", async (t) => {
+  const [{ inbox }, taken] = [await createTable(t), []];
   const handler = sqsHandler(async (message) => taken.push(await inbox.commit(message, [])));
   for (const [number, epoch] of AROUND_RESETS) {
     const body = JSON.stringify(story("b", { sequence_number: number }));
@@ -150,7 +175,7 @@ test("the inbox follows a reset", async () => {
 });
 
 test("relays side by side keep the order and what is refused", async (t) => {
-  const [{ outbox }, bus] = [await createTable(), await startBus(t)];
+  const [{ outbox }, bus] = [await createTable(t), await startBus(t)];
   const good = [story("large", { headline: "x".repeat(200_000) })];
   while (good.length < 8) good.push(good.at(-1).nextSnapshot({}));
   const bad = good[0].nextSnapshot({ story_type: "WRONG" });
@@ -166,7 +191,7 @@ test("relays side by side keep the order and what is refused", async (t) => {
 });
 
 test("a later run of the relay finishes an interrupted publish", async (t) => {
-  const { outbox } = await createTable();
+  const { outbox } = await createTable(t);
   const bus = await startBus(t, { inFlightSeconds: 10 });
   for (const message of a) await outbox.commit(message);
   await bus.interruptPublish();
@@ -180,7 +205,7 @@ test("a later run of the relay finishes an interrupted publish", async (t) => {
 });
 
 test("the order is that of the commits, whatever clock and stream say", async (t) => {
-  const [{ client, outbox, once }, sent] = [await createTable(), []];
+  const [{ client, outbox, once }, sent] = [await createTable(t), []];
   const spaced = JSON.stringify(a[2], null, 1);
   const overtaken = await outbox.items(spaced);
   const later = Date.now() + 60_000;
@@ -198,8 +223,8 @@ test("the order is that of the commits, whatever clock and stream say", async (t
   assert.deepEqual(bodies(sent), [a[0].body, a[1].body, spaced, b[0].body]);
 });
 
-test("messages wait without an expiry while they cannot be sent", async () => {
-  const { outbox, lasting } = await createTable();
+test("messages wait without an expiry while they cannot be sent", async (t) => {
+  const { outbox, lasting } = await createTable(t);
   await Promise.all(a.map((it) => outbox.commit(it)));
   const relay = (answer, context) =>
     outboxHandler(outbox, { producer: role(answer, { patienceMs: 0 }), logger })({}, context);
@@ -211,4 +236,7 @@ test("messages wait without an expiry while they cannot be sent", async () => {
     LoginError,
   );
   assert.deepEqual([await lasting(), (await relay(accept([]))).published], [3, 3]);
+  const sized = (bytes) => a[0].body + " ".repeat(bytes - Buffer.byteLength(a[0].body));
+  await outbox.items(sized(262_144));
+  await assert.rejects(outbox.items(sized(262_145)), /bytes/);
 });

@@ -18,13 +18,13 @@ import {
   verifyWebhook,
 } from "storybus-client";
 import { createOutbox } from "./databases.mjs";
-import { bodies, snapshots, startBus, story } from "./support.mjs";
+import { bodies, snapshots, startBus, story, untidy } from "./support.mjs";
 
-const [first, second] = snapshots(2);
+const [first, second] = snapshots(2).map(untidy);
 const changed = { ...first.envelope, topic: "som.changed" };
 const upper = new Message({ message_id: first.messageId.toUpperCase() });
 const inbox = new Inbox();
-const days = (count) => new Date(Date.now() + count * 86_400_000);
+const minutes = (count) => new Date(Date.now() + count * 60_000);
 
 async function checkRelayed(t, address) {
   const [bus, stop, seen] = [await startBus(t), new AbortController(), []];
@@ -51,11 +51,12 @@ test("rows commit and roll back with a transaction of better-sqlite3", async (t)
       [first, first, second].map((it) => enqueue(db, it)),
       [true, false, true],
     );
-    assert.throws(() => enqueue(db, changed), KeyReusedError);
+    for (const it of [changed, first.envelope])
+      assert.throws(() => enqueue(db, it), KeyReusedError);
     assert.deepEqual([inbox.record(db, first), inbox.record(db, upper)], [true, false]);
     assert(new Inbox("other").record(db, first));
   })();
-  assert.deepEqual([inbox.purge(db, days(-1)), inbox.purge(db, days(1))], [0, 1]);
+  assert.deepEqual([inbox.purge(db, minutes(-2)), inbox.purge(db, minutes(2))], [0, 1]);
   db.close();
   await checkRelayed(t, file);
 });
@@ -84,7 +85,10 @@ test("the same with pg, whose pool is no transaction", async (t) => {
   await other.query("COMMIT");
   assert.equal(atTheSameTime, false);
   await assert.rejects(inbox.record(older, second), /no open transaction/);
-  assert.deepEqual([await inbox.purge(pool, days(-1)), await inbox.purge(pool, days(1))], [0, 1]);
+  assert.deepEqual(
+    [await inbox.purge(pool, minutes(-2)), await inbox.purge(pool, minutes(2))],
+    [0, 1],
+  );
   await checkRelayed(t, connectionString);
 });
 
@@ -117,13 +121,15 @@ test("a webhook without its signature is refused", () => {
     "Webhook-Timestamp": `${Math.floor(at / 1000)}`,
     "Webhook-Signature": new Webhook(secret).sign("id", at, first.body),
   });
-  const headers = { ...signed(new Date()), "Storybus-Redelivery": "replay:j1" };
+  const headers = { ...signed(minutes(-4)), "Storybus-Redelivery": "replay:j1" };
   assert.equal(verifyWebhook(first.body, new Headers(headers), secret).redelivery, "replay:j1");
   for (const [body, wrong] of [
     [second.body, headers],
     [first.body, {}],
     [first.body, { ...headers, "Webhook-Signature": "é" }],
-    [first.body, signed(days(-1))],
+    [first.body, signed(minutes(-6))],
+    [first.body, signed(minutes(6))],
+    [JSON.stringify(first.envelope), headers],
   ]) {
     assert.throws(() => verifyWebhook(body, wrong, secret), SignatureError);
   }

@@ -15,7 +15,7 @@ import { enqueue, fromDrizzle, Inbox, Received, StoryOutbox, verifyWebhook } fro
 import { sqsHandler } from "storybus-client/aws";
 import { fromPostgresJs } from "../adapter.mjs";
 import { createOutbox, queryPostgres } from "./databases.mjs";
-import { AROUND_RESETS, logger, snapshots, story, system } from "./support.mjs";
+import { AROUND_RESETS, logger, snapshots, story, system, wait } from "./support.mjs";
 
 const [first, second, third] = snapshots(3, `it's ? \0${"é".repeat(5000)}`);
 const inbox = new Inbox("desk", { logger });
@@ -25,6 +25,8 @@ const client = async (address) => {
   await db.connect();
   return db;
 };
+const listening = (pool) =>
+  pool.on("error", () => {}).on("connect", (it) => it.on("error", () => {}));
 const ofDrizzle = (it) => fromDrizzle(it, sql);
 const query = (tx, text) => tx.query(text);
 
@@ -38,7 +40,7 @@ const SOURCES = {
   "a pool of pg": [pool, query],
   "a client of pg": [client, query],
   Knex: [(connection) => knex({ client: "pg", connection }), (tx, text) => tx.raw(text)],
-  Drizzle: [(it) => drizzle(pool(it)), (tx, text) => tx.execute(text), ofDrizzle],
+  Drizzle: [(it) => drizzle(listening(pool(it))), (tx, text) => tx.execute(text), ofDrizzle],
   "Drizzle on Postgres.js": [
     (it) => drizzleOnPostgresJs(it),
     (tx, text) => tx.execute(text),
@@ -215,6 +217,47 @@ test("a missing await, a hanging handler and a lost connection acknowledge nothi
   assert(!(await isAcknowledged((it) => inbox.handle(db, it, cut))));
   assert(await inbox.handle(db, first, () => {}));
 });
+
+test("with the listeners of the guide, Drizzle survives the end of a connection", async (t) => {
+  const { db, run } = await open(t, "Drizzle");
+  const cut = (tx) => run(tx, "SELECT pg_terminate_backend(pg_backend_pid())");
+  await assert.rejects(inbox.handle(db, first, cut));
+  assert(await inbox.handle(db, first, () => {}));
+});
+
+// The settings of the guide, with a shorter time.
+for (const [name, connect, adapt = (it) => it] of [
+  ["a pool of pg", pool],
+  [
+    "Knex",
+    (connection) => knex({ client: "pg", connection, pool: { maxConnectionLifetimeMillis: 200 } }),
+  ],
+  [
+    "Drizzle",
+    (connectionString) => drizzle(new pg.Pool({ connectionString, maxLifetimeSeconds: 0.2 })),
+    ofDrizzle,
+  ],
+  ["Postgres.js", (it) => postgres(it, { max_lifetime: 0.2 }), fromPostgresJs],
+]) {
+  test(`${name} leaves a former primary`, async (t) => {
+    const address = await createOutbox(t, { isSqlite: false });
+    const owner = await client(address);
+    await inbox.createTable(owner);
+    // Sessions that begin while this is on stand for connections to a former primary.
+    const readOnly = `ALTER DATABASE ${owner.database} SET default_transaction_read_only`;
+    await owner.query(`${readOnly} = on`);
+    const source = connect(address);
+    t.after(() => (source.$client ?? source).end?.() ?? source.destroy());
+    const handle = () => inbox.handle(adapt(source), first, () => {});
+    await assert.rejects(handle(), (error) => (error.cause ?? error).code === "25006");
+    await owner.query(`${readOnly} = off`).finally(() => owner.end());
+    // The pools' own timers take real time. Without a limit, a busy connection stays for ever.
+    for (let attempts = 1; !(await handle().catch(() => false)); attempts++) {
+      assert(attempts < 500);
+      await wait(0.02);
+    }
+  });
+}
 
 test("a database that is not supported is an error, and no duplicate", async () => {
   for (const db of [undefined, {}, { query: async () => [] }, drizzle.mock()]) {

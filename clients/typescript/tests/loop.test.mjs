@@ -277,6 +277,13 @@ test("a handler gets a warning, and then fails", async () => {
   assert.equal(queue.consumer.health().state, "stopped");
 });
 
+test("a handler that is aborted from inside has failed", async () => {
+  const queue = new Fifo(1, 2);
+  await queue.drain((it) => label(it) === "0-1" && AbortSignal.abort().throwIfAborted());
+  assert.deepEqual([queue.dead, queue.done], [["0-1"], ["0-2"]]);
+  assert.equal(queue.requests[0].url.searchParams.get("visibility"), "60");
+});
+
 test("the health follows the bus, and says why the loop has ended", async () => {
   const queue = new Fifo(0);
   const seen = [queue.consumer.health()];

@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
-import { getEventListeners } from "node:events";
+import { getEventListeners, once } from "node:events";
+import { createServer } from "node:http";
+import http2 from "node:http2";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { BatchError, Producer, RefusedError, UnavailableError } from "storybus-client";
+import { BatchError, Message, Producer, RefusedError, UnavailableError } from "storybus-client";
 import {
   accepted,
   bodies,
@@ -15,6 +18,8 @@ import {
   snapshots,
   startBus,
   story,
+  system,
+  untidy,
   wait,
 } from "./support.mjs";
 
@@ -85,8 +90,8 @@ for (const [name, answer] of Object.entries({
 })) {
   test(`after a minute of ${name} the message comes back`, () =>
     simulate(async () => {
-      const [bus, message] = [scripted(answer), story()];
-      const error = await failure(new Producer(bus.options).publish(message.envelope));
+      const [bus, message] = [scripted(answer), untidy(story())];
+      const error = await failure(new Producer(bus.options).publish(message.body));
       assert(error instanceof UnavailableError && now() >= 60 && now() <= 90);
       assert.deepEqual(new Set(bodies([error.pending, ...bus.requests])), new Set([message.body]));
     }));
@@ -94,7 +99,11 @@ for (const [name, answer] of Object.entries({
 
 test("no message overtakes one without a final answer", () =>
   simulate(async () => {
-    const [[first, ...later], other] = [snapshots(4), story("other")];
+    const [first, other] = [story(), story("other")];
+    // One has only the story's id in common with the first, and one only its correlation id.
+    const correlationId = first.correlationId.toUpperCase();
+    const note = Message.create("desk.note", {}, { system, correlationId });
+    const later = [story("harbour", { sequence_number: 2 }), note, first.nextSnapshot({})];
     let isDown = true;
     const bus = scripted((it) => (isDown && it.body === first.body ? reply(503) : accept(it)));
     const producer = new Producer(bus.options);
@@ -141,7 +150,7 @@ test("calls share a token, a signal and a few connections", () =>
 
 test("a batch repeats only its open lines, and hands them back in order", () =>
   simulate(async () => {
-    const messages = snapshots(3);
+    const messages = snapshots(3).map(untidy);
     const results = [
       { status: 202, body: accepted(messages[0].body) },
       { status: 429, retry_after: 7, body: refusal("rate.exceeded") },
@@ -152,6 +161,7 @@ test("a batch repeats only its open lines, and hands them back in order", () =>
     );
     const error = await failure(new Producer(bus.options).publishAll(messages));
     assert.deepEqual(bodies(error.pending), bodies(messages.slice(1)));
+    assert.equal(bus.requests[1].body, bodies(error.pending).join("\n"));
     assert.deepEqual(
       bus.requests.slice(0, 3).map((it) => it.at),
       [0, 7, 14],
@@ -200,4 +210,57 @@ test("the default retries outlast an interrupted publish and batch", async (t) =
   received.sort((one, other) => one[0].localeCompare(other[0]));
   assert.deepEqual(received, ["a1", "b1", "b2", "c1", "c2"]);
   assert.equal(bus.log().match(/interrupted a publish/g).length, 2);
+});
+
+/** The first connection leads to a gateway that fails. `failures` limits how often it does. */
+async function movedBus(t, create, failures = Infinity) {
+  const connections = [];
+  const server = create(async (request, response) => {
+    const body = await text(request);
+    const isOld = request.socket.remotePort === connections[0].remotePort;
+    let [status, answer] = [200, { access_token: "token" }];
+    if (request.url.endsWith("/messages"))
+      [status, answer] = isOld && failures-- > 0 ? [500, {}] : [202, accepted(body)];
+    if (body.includes("refused")) [status, answer] = [422, refusal("a.rule")];
+    response.writeHead(status).end(JSON.stringify(answer));
+  });
+  server.on("connection", (socket) => connections.push(socket));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close() && connections.map((it) => it.destroy()));
+  const url = `http://127.0.0.1:${server.address().port}`;
+  return { connections, login: { url, clientId: "p1", clientSecret: "s", maxAttempts: 1 } };
+}
+
+for (const [name, own] of Object.entries({ "Node's": undefined, "its own": fetch })) {
+  test(`a producer with ${name} fetch follows a bus that has moved`, async (t) => {
+    const { connections, login } = await movedBus(t, createServer);
+    const producer = new Producer({ ...login, fetch: own });
+    const failed = [];
+    for (let n = 0; n < 30; n++) {
+      // The connection is free again after a turn of the event loop.
+      await new Promise(setImmediate);
+      await producer.publish(story(n % 2 && n > 10 ? "refused" : "a")).catch((error) => {
+        if (error instanceof UnavailableError) failed.push(n);
+      });
+    }
+    assert(failed.length <= 2 && connections.length <= 4, `${failed}; ${connections.length}`);
+  });
+}
+
+test("a fetch with HTTP/2 loses no attempt to a header that it forbids", async (t) => {
+  const { login } = await movedBus(t, http2.createServer, 1);
+  const session = http2.connect(login.url).on("error", () => {});
+  t.after(() => session.destroy());
+  const own = async (url, { method, headers, body }) => {
+    const stream = session.request({
+      ...headers,
+      ":method": method,
+      ":path": new URL(url).pathname,
+    });
+    const [head] = await once(stream.end(body), "response");
+    return new Response(await text(stream), { status: head[":status"] });
+  };
+  const producer = new Producer({ ...login, fetch: own });
+  await assert.rejects(producer.publish(story()), UnavailableError);
+  await producer.publish(story());
 });

@@ -57,6 +57,9 @@ test("a wrong secret says so, and a new one is read from its file", async (t) =>
   const producer = new Producer({ credentialsFile: "c.json" });
   const error = await failure(producer.publish(story()));
   assert(error instanceof LoginError && /secret is wrong/.test(error) && !/hunter2/.test(error));
+  // The secret of another bus on the same host must not go to this one.
+  save("c.json", { login: { ...bus.producer.login, url: "http://127.0.0.1:1/v1/" } });
+  await assert.rejects(producer.publish(story()), LoginError);
   save("c.json", bus.producer);
   assert.equal((await producer.publish(story())).duplicate, false);
 });

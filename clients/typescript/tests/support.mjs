@@ -29,6 +29,13 @@ export function snapshots(count, storyId = "harbour") {
   return messages;
 }
 
+/** The same message in text that no JSON writer would give back. */
+export function untidy({ body }) {
+  const extensions =
+    '{ "extensions": {"com.acme.fee": 1.50, "com.acme.place": "caf\\u00e9\\/1"},\t';
+  return new Message(extensions + body.slice(1));
+}
+
 /** A story's number, its epoch, and whether an inbox takes that snapshot after those before. */
 export const AROUND_RESETS = [
   [200, undefined, true],

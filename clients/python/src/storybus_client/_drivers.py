@@ -6,18 +6,25 @@ They are told apart by their attributes, since tracers wrap them in classes of t
 import contextlib
 import inspect
 import itertools
+import math
 import re
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 from ._errors import ConfigError, TransactionError
-from ._runtime import Runtime
+from ._runtime import Runtime, uninterrupted
+
+T = TypeVar("T")
 
 # PQTRANS_IDLE and PQTRANS_UNKNOWN of libpq.
 _NO_TRANSACTION = (0, 4)
+# The SQLSTATE of a write on a standby.
+_READ_ONLY = "25006"
+# How long a cancellation waits for a server to begin or end a transaction. It may never answer.
+_CANCEL_SECONDS = 10
 _IS_ASYNC = (
     "the connection or the handler is async: use enqueue_async or AsyncInbox, or AsyncStoryOutbox"
 )
@@ -81,6 +88,18 @@ class Database(ABC):
     async def rollback(self) -> None:
         await self.query("ROLLBACK")
 
+    async def discard(self) -> None:
+        """Keeps a pool from lending this connection again."""
+        await self._done(self.connection.close())
+
+    async def uninterrupted(self, work: Coroutine[Any, Any, T]) -> T:
+        """For the begin and the end of a transaction.
+
+        If a cancellation skipped a rollback, the program's next commit would keep half of the work.
+        """
+        seconds = math.inf if self.is_sqlite else _CANCEL_SECONDS
+        return await uninterrupted(self.runtime, work, seconds)
+
     async def require_transaction(self) -> None:
         """A row that commits by itself would outlive a failure of the program's own work."""
         if not await self.is_transactional():
@@ -119,8 +138,16 @@ class Database(ABC):
     @asynccontextmanager
     async def _entered(self, block: Any) -> AsyncIterator[None]:
         if not self.runtime.is_blocking and hasattr(block, "__aenter__"):
-            async with block:
+            stack = contextlib.AsyncExitStack()
+            try:
+                await self.uninterrupted(stack.enter_async_context(block))
                 yield
+            except BaseException as error:
+                end = stack.__aexit__(type(error), error, error.__traceback__)
+                if not await self.uninterrupted(end):
+                    raise
+            else:
+                await self.uninterrupted(stack.aclose())
         elif hasattr(block, "__enter__"):
             with block:
                 yield
@@ -140,6 +167,10 @@ class _Adapted(Database):
 
     async def is_open(self) -> bool:
         return bool(await self._done(self.connection.in_transaction()))
+
+    async def uninterrupted(self, work: Coroutine[Any, Any, T]) -> T:
+        # A framework may keep its transaction in the present task or context.
+        return await work
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -190,13 +221,13 @@ class _Sqlite(Database):
             if not await self.is_open():
                 await self.query("BEGIN IMMEDIATE")
             yield
-            await self._end("commit")
+            await self.uninterrupted(self._end("commit"))
         except BaseException:
             await self.rollback()
             raise
 
     async def rollback(self) -> None:
-        await self._end("rollback")
+        await self.uninterrupted(self._end("rollback"))
 
     async def _end(self, verb: str) -> None:
         mode = await self.autocommit()
@@ -292,8 +323,7 @@ class _SqlAlchemy(Database):
 
     async def has_work(self) -> bool:
         # A session joins the transaction of the connection that it is bound to.
-        bind = self.connection.get_bind() if self._is_session else None
-        return await self.is_open() or bool(getattr(bind, "in_transaction", bool)())
+        return await self.is_open() or bool(getattr(self._bind(), "in_transaction", bool)())
 
     async def is_transactional(self) -> bool:
         """With the isolation level AUTOCOMMIT, SQLAlchemy's transactions do nothing."""
@@ -306,14 +336,32 @@ class _SqlAlchemy(Database):
         async with self._entered(self.connection.begin()):
             driver = await self._sqlite_driver() if self.is_sqlite else None
             relies_on_listener = driver is not None and await driver.autocommit()
-            yield
+            try:
+                yield
+            except Exception as error:
+                # A session returns its connection to the engine's pool with the rollback.
+                if _is_read_only(error) and hasattr(self._bind(), "pool"):
+                    with contextlib.suppress(Exception):
+                        await self.discard()
+                raise
         if driver and relies_on_listener and await _is_left_open(driver):
             raise TransactionError(_STILL_OPEN.format(_CANNOT_COMMIT.format("SQLAlchemy")))
 
-    async def _sync_connection(self) -> Any:
-        connection = self.connection
+    async def discard(self) -> None:
+        if not self._is_session or await self.is_open():
+            await self._done((await self._connection()).invalidate())
+
+    def _bind(self) -> Any:
+        """The engine or the connection of a session."""
+        return self.connection.get_bind() if self._is_session else None
+
+    async def _connection(self) -> Any:
         if self._is_session:
-            connection = await self._done(connection.connection())
+            return await self._done(self.connection.connection())
+        return self.connection
+
+    async def _sync_connection(self) -> Any:
+        connection = await self._connection()
         return getattr(connection, "sync_connection", connection)
 
     async def _sqlite_driver(self) -> _Sqlite:
@@ -405,15 +453,28 @@ async def connected(runtime: Runtime, source: Any) -> AsyncIterator[Database]:
         return
     take = _pool_method(source)
     connection = await awaited(runtime, getattr(source, take)())
-    try:
-        yield database_of(runtime, connection)
-    finally:
+    is_stale = False
+
+    async def give_back() -> None:
         # The transaction has ended, and a failure here must not hide how.
+        if database and is_stale:
+            with contextlib.suppress(Exception):
+                await database.discard()
         with contextlib.suppress(Exception):
             give = _POOLS[take]
             await awaited(
                 runtime, getattr(source, give)(connection) if give else connection.close()
             )
+
+    try:
+        database = database_of(runtime, connection)
+        yield database
+    except Exception as error:
+        # After a failover, only a new connection reaches the new primary.
+        is_stale = _is_read_only(error)
+        raise
+    finally:
+        await (database.uninterrupted(give_back()) if database else give_back())
 
 
 async def awaited(runtime: Runtime, result: Any) -> Any:
@@ -458,6 +519,12 @@ async def _is_left_open(driver: _Sqlite) -> bool:
     except Exception:
         # A session has returned the connection, and its pool has closed it.
         return False
+
+
+def _is_read_only(error: Exception) -> bool:
+    # SQLAlchemy has the driver's error in `orig`. psycopg2 calls the code `pgcode`.
+    of_driver = getattr(error, "orig", error)
+    return _READ_ONLY in (getattr(of_driver, name, None) for name in ("sqlstate", "pgcode"))
 
 
 def _pool_method(source: object) -> str:

@@ -28,6 +28,9 @@ class _Session:
     owner: object
     http: AsyncHttp | BlockingHttp
     answered_at: float = -math.inf
+    #: Whether the next request closes its connection. The name of a failing bus may lead to another
+    #: server by now, and only a new connection looks it up.
+    reconnects: bool = False
 
 
 class Endpoint:
@@ -80,6 +83,8 @@ class Endpoint:
                 # Waiting behind other requests is a failure only if they got no answer either.
                 if now() - max(began, session.answered_at) >= seconds:
                     raise TimeoutError
+                if session.reconnects:
+                    headers = {**headers, "connection": "close"}
                 answer = await session.http.send(
                     seconds, method=method, url=url + path, headers=headers, content=body
                 )
@@ -97,6 +102,8 @@ class Endpoint:
             reason = str(error).rstrip(".") or "the connection was cut"
             raise Temporary(f"{url} cannot be reached: {reason}") from None
         session.answered_at = now()
+        # HTTP/2 forbids the header, and the program's own transport may use it.
+        session.reconnects = answer.status_code >= 500 and answer.http_version == "HTTP/1.1"
         return answer
 
 

@@ -15,6 +15,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Coroutine, Iterator
 from typing import Any, TypeAlias, TypeVar
 
+import anyio
+
 T = TypeVar("T")
 
 Future: TypeAlias = asyncio.Future[T] | concurrent.futures.Future[T]
@@ -149,6 +151,28 @@ def complete(work: Coroutine[Any, Any, T]) -> T:
         return result
     work.close()
     raise RuntimeError("a blocking call has waited for an event loop")
+
+
+async def uninterrupted(runtime: Runtime, work: Coroutine[Any, Any, T], seconds: float) -> T:
+    """Lets a cancellation wait for the end of the work, but at most for this time.
+
+    A cancellation can come again at each `await`, as anyio's does. So the work has its own task.
+    """
+    if runtime.is_blocking:
+        return await work
+    task = runtime.spawn(work)
+    try:
+        await runtime.wait([task])
+    except asyncio.CancelledError:
+        # The caller needs the cancellation. Without this, asyncio would log the work's error.
+        task.add_done_callback(lambda it: it.cancelled() or it.exception())
+        end = runtime.now() + seconds
+        while not task.done() and runtime.now() < end:
+            with contextlib.suppress(asyncio.CancelledError), anyio.CancelScope(shield=True):
+                await runtime.wait([task], end - runtime.now())
+        task.cancel()
+        raise
+    return task.result()
 
 
 def resolve(future: Future[Any], result: object = None) -> None:

@@ -96,6 +96,9 @@ async def _finish(work: Awaitable[object], message: Received, seconds: float) ->
         return await asyncio.wait_for(call_handler(ASYNCIO, lambda _: work, message), limit)
     except asyncio.TimeoutError:
         return _timeout()
+    except asyncio.CancelledError:
+        # Only the handler can have done that. The batch's handled messages must not come again.
+        return InterruptedError("the handler was cancelled")
 
 
 def _timeout() -> HandlerTimeout:

@@ -63,6 +63,7 @@ class Relay {
     const named = Records.flatMap<Item>(
       (it) => (it.eventName !== "REMOVE" && it.dynamodb?.Keys) || [],
     );
+    let lastPage = new Set<string>();
     try {
       for await (const keys of Records.some((it) => it.dynamodb)
         ? [named]
@@ -70,7 +71,10 @@ class Relay {
         const pending = keys.filter(
           ({ pk, sk }) => pk?.S?.startsWith("outbox#") && sk?.S?.startsWith(PENDING),
         );
-        const stories = [...new Set(pending.map((it) => String(it.pk?.S)))];
+        const page = new Set(pending.map((it) => String(it.pk?.S)));
+        // A long story goes on in the next page of a scan, and has had its turn.
+        const stories = [...page].filter((it) => !lastPage.has(it));
+        lastPage = page;
         // Stories that are stuck must not always use up the time of the same others.
         const waiting = stories
           .splice(Math.random() * stories.length)

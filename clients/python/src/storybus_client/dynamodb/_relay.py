@@ -55,12 +55,14 @@ class _Relay:
         self._error: Exception | None = None
 
     def run(self, event: Mapping[str, Any] | None) -> dict[str, int]:
+        last_page: set[str] = set()
         try:
             with ThreadPoolExecutor(_STORIES_AT_ONCE) as threads:
                 for keys in self._pages(event):
-                    stories = list(
-                        {it["pk"]["S"] for it in keys if it["sk"]["S"].startswith(PENDING)}
-                    )
+                    page = {it["pk"]["S"] for it in keys if it["sk"]["S"].startswith(PENDING)}
+                    # A long story goes on in the next page of a scan, and has had its turn.
+                    stories = list(page - last_page)
+                    last_page = page
                     # Stories that are stuck must not always use up the time of the same others.
                     random.shuffle(stories)
                     list(threads.map(self._relay, stories))
