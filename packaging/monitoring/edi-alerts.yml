@@ -53,6 +53,17 @@ groups:
           summary: "{{ $value }} files of the receiver {{ $labels.instance }} wait for a decision"
           runbook: docs/edi.md#decide-on-a-held-file
 
+      # As StorybusRelayDown in sender-alerts.yml.
+      - alert: StorybusReceiverDown
+        expr: >-
+          up{job="storybus-receiver"} == 0
+          or (up == 0 and on (job, instance) last_over_time(storybus_receiver_held_files[7d]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The receiver {{ $labels.instance }} does not answer, so partners may not be able to deliver"
+          runbook: docs/edi.md#monitor
+
       - alert: StorybusReceiverFails
         expr: increase(storybus_receiver_messages_total{outcome="failed"}[15m]) > 0
         labels: {severity: critical}

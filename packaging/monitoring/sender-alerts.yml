@@ -2,6 +2,18 @@
 groups:
   - name: storybus-sender
     rules:
+      # All other rules need the relay's own metrics. In a job of another name, those that it had
+      # within a week show that a target is a relay.
+      - alert: StorybusRelayDown
+        expr: >-
+          up{job="storybus-relay"} == 0
+          or (up == 0 and on (job, instance) last_over_time(storybus_sender_healthy[7d]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The relay {{ $labels.instance }} does not answer, so its outbox may not be sent"
+          runbook: docs/sender.md#monitor-a-relay
+
       - alert: StorybusRelayUnhealthy
         expr: storybus_sender_healthy == 0
         for: 5m

@@ -18,7 +18,18 @@ def test_promtool():
     assert "SUCCESS" in run("promtool", "check", "rules", RULES)
     assert "SUCCESS" in run("promtool", "check", "rules", RULES.with_name("edi-alerts.yml"))
     assert "SUCCESS" in run("promtool", "check", "rules", RULES.with_name("sender-alerts.yml"))
-    assert "SUCCESS" in run("promtool", "test", "rules", ROOT / "packaging/tests/alerts.test.yml")
+    for tests in ("alerts.test.yml", "sender-alerts.test.yml"):
+        assert "SUCCESS" in run("promtool", "test", "rules", ROOT / "packaging/tests" / tests)
+
+
+def test_the_scrape_jobs_of_the_relay_and_the_receiver_fit_their_rules(tmp_path):
+    for page, rules in [("sender.md", "sender-alerts.yml"), ("edi.md", "edi-alerts.yml")]:
+        [config] = blocks(page, "yaml")
+        (tmp_path / "prometheus.yml").write_text(config)
+        shutil.copy(RULES.with_name(rules), tmp_path)
+        assert "SUCCESS" in run("promtool", "check", "config", tmp_path / "prometheus.yml")
+        [job] = re.findall(r"job_name: (\S+)", config)
+        assert f'up{{job="{job}"}}' in (tmp_path / rules).read_text()
 
 
 def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path, monkeypatch):
@@ -43,7 +54,7 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
         bus.operator.run("consumers", "create", "web", "--push", f"http://{instance}/hook")
         config = blocks("monitoring.md", "yaml")[0].replace("127.0.0.1:8787", instance)
         quick = "global: {scrape_interval: 1s, evaluation_interval: 1s}\n"
-        (tmp_path / "prometheus.yml").write_text(quick + config)
+        (tmp_path / "prometheus.yml").write_text(quick + config.replace("15s", "1s"))
         shutil.copy(RULES, tmp_path)
         bus.producer.publish(bus.example())
         bus.consumer.run("pull", "--reject", "a test")

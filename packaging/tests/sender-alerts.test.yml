@@ -1,0 +1,28 @@
+# For `promtool test rules`: a stopped relay or receiver raises an alert, and no other target does.
+rule_files: [../monitoring/sender-alerts.yml, ../monitoring/edi-alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="own",instance="relay"}', values: 1+0x9 0+0x200}
+      - {series: 'storybus_sender_healthy{job="own",instance="relay"}', values: 1+0x9 stale}
+      - {series: 'up{job="own",instance="receiver"}', values: 1+0x9 0+0x200}
+      - {series: 'storybus_receiver_held_files{job="own",instance="receiver"}', values: 0+0x9 stale}
+      # These have never answered.
+      - {series: 'up{job="storybus-relay",instance="new"}', values: 0+0x210}
+      - {series: 'up{job="storybus-receiver",instance="new"}', values: 0+0x210}
+      - {series: 'up{job="own",instance="another program"}', values: 1+0x9 0+0x200}
+      - {series: 'up{job="storybus-relay",instance="restarted"}', values: 1+0x9 0 0 0 1+0x200}
+      - {series: 'storybus_sender_healthy{job="storybus-relay",instance="restarted"}', values: 1+0x9 stale _ _ 1+0x200}
+      - {series: 'up{job="storybus-relay",instance="removed"}', values: 1+0x9 0 0 stale}
+      - {series: 'storybus_sender_healthy{job="storybus-relay",instance="removed"}', values: 1+0x9 stale}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (last_over_time(ALERTS{alertstate="firing"}[4h]))
+        eval_time: 200m
+        exp_samples: &stopped
+          - {labels: '{alertname="StorybusRelayDown",instance="relay"}', value: 1}
+          - {labels: '{alertname="StorybusRelayDown",instance="new"}', value: 1}
+          - {labels: '{alertname="StorybusReceiverDown",instance="receiver"}', value: 1}
+          - {labels: '{alertname="StorybusReceiverDown",instance="new"}', value: 1}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 200m
+        exp_samples: *stopped
