@@ -157,6 +157,11 @@ rest-interop *ARGS:
     cargo build --no-default-features
     tests/rest-interop/run target/debug/storybus {{ ARGS }}
 
+# Promotes a synchronous PostgreSQL standby under a relay and seven inboxes; needs Node.js
+failover:
+    cargo build --no-default-features
+    tests/failover/run target/debug/storybus
+
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
     STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi simulation -- --include-ignored
