@@ -65,7 +65,7 @@ pub struct Outcome {
     /// The client that called, if its credentials were valid; also when the request was then
     /// refused.
     pub connection: Option<ConnectionId>,
-    /// On the token route: the client that could not log in, if its id is well-formed. The id is
+    /// On the token route: the client that could not log in, unless its id may be a secret. The id is
     /// not proven.
     pub tried: Option<ConnectionId>,
     /// The message that was published, refused or asked for, if it had a well-formed id.

@@ -116,7 +116,7 @@ async fn grant(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<TokenAns
         base_url: base_url(&call.headers),
     };
     let token = bus.token_issue(&request).await;
-    note_client(outcome, &request.client_id, token.is_ok());
+    note_client(bus, outcome, &request.client_id, token.as_ref().err()).await;
     token.map_err(TokenError::from)
 }
 
@@ -131,9 +131,9 @@ async fn grant_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<
     let client_id = client_id.ok_or_else(|| TokenError::invalid_request("client_id is missing"))?;
     let base_url = base_url(&call.headers);
     let token = bus
-        .token_issue_by_role(client_id, signer, base_url.as_deref())
+        .token_issue_by_role(client_id, signer, &call.context.source, base_url.as_deref())
         .await;
-    note_client(outcome, client_id, token.is_ok());
+    note_client(bus, outcome, client_id, token.as_ref().err()).await;
     token.map_err(|refusal| match refusal {
         TokenRefusal::InvalidClient => TokenError::invalid_client(
             "the operator is unknown or disabled, or its role_arn is not the role that signed the request",
@@ -142,12 +142,10 @@ async fn grant_by_role(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<
     })
 }
 
-fn note_client(outcome: &mut Outcome, client_id: &str, logged_in: bool) {
-    let client = client_id.parse().ok();
-    if logged_in {
-        outcome.connection = client;
-    } else {
-        outcome.tried = client;
+async fn note_client(bus: &Bus, outcome: &mut Outcome, client_id: &str, refusal: Option<&TokenRefusal>) {
+    match refusal {
+        None => outcome.connection = client_id.parse().ok(),
+        Some(refusal) => outcome.tried = bus.refused_client(client_id, refusal).await,
     }
 }
 

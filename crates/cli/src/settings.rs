@@ -22,6 +22,7 @@ use self::sources::Origin;
 pub(crate) use self::sources::{Given, Sourced, Sources, given_by};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
+use crate::output::secret::shown_client_id;
 use crate::{private_file, text_file};
 
 /// Where `storybus serve` writes the credentials by default, relative to the directory that it was started in.
@@ -350,6 +351,7 @@ impl Sources {
                 Some(Origin::Profile) => "the profile",
                 Some(Origin::Variable) => "STORYBUS_CLIENT_ID",
             };
+            let client_id = shown_client_id(&client_id);
             bail!(
                 "the secret of {client_id} is missing (the client id is from {from}): set STORYBUS_CLIENT_SECRET or give --client-secret-file. A credentials file that was asked for holds secrets only from the start that made them"
             );

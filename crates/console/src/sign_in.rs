@@ -119,10 +119,14 @@ pub(crate) async fn begin_session(request: Request) -> Reply {
             "The client id or the secret is wrong, or the client is disabled.",
         ),
     };
+    let tried = match &session {
+        Ok(_) => None,
+        Err(refusal) => request.bus.refused_client(&credentials.client_id, refusal).await,
+    };
     let failed = |status, rule: &'static str, error: &str| {
         let outcome = Outcome {
             rule: Some(rule.into()),
-            tried: credentials.client_id.parse().ok(),
+            tried,
             ..Outcome::default()
         };
         page(&request, status, Some(error)).outcome(outcome)

@@ -14,6 +14,7 @@ mod pull;
 mod push;
 mod refused_by_host;
 mod restore;
+mod revocation;
 mod robustness;
 mod stores;
 mod stories;

@@ -46,7 +46,7 @@ Example:
     },
     /// Delete a secret; access tokens issued for it stay valid for up to an hour
     #[command(
-        after_help = "To block a client immediately, disable it: storybus consumers update ID --disable.\n\nExample:\n  storybus secrets delete c4fq0w9 s8d1k2x --yes"
+        after_help = "If the secret has leaked, first disable the client: storybus consumers update ID --disable.\nThe deletion then ends the secret's tokens, and you can enable the client again.\n\nExample:\n  storybus secrets delete c4fq0w9 s8d1k2x --yes"
     )]
     Delete {
         /// ID or name of a producer, consumer or operator

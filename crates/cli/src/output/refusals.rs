@@ -8,6 +8,7 @@ use storybus_client::{Error, Reason, Rejection};
 use storybus_protocol::rule;
 
 use super::json::{Document, plain};
+use super::secret::looks_like_secret;
 use crate::exit::{self, Failure};
 use crate::setting_flags;
 
@@ -174,6 +175,12 @@ const ADVICE: &[Advice] = &[
 pub(crate) fn failed(error: Error, client_id: &str, look: &str) -> Failure {
     match error {
         Error::Rejected(rejection) => rejected(rejection, client_id),
+        Error::Login(reason) if looks_like_secret(client_id) => refused(
+            rule::OPERATOR_UNAUTHENTICATED,
+            format!(
+                "{reason}\n  to do: the client id looks like a secret, so it is not shown; check that the id and the secret are not swapped"
+            ),
+        ),
         Error::Login(reason) => refused(
             // Only the operator's commands print the document.
             rule::OPERATOR_UNAUTHENTICATED,

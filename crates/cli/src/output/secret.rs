@@ -21,6 +21,19 @@ pub struct SecretFile {
     pub(crate) secret_file: Option<PathBuf>,
 }
 
+/// Whether a text that was given as a client id may be a secret. The bus generates ids of 21 characters, and secrets of 43.
+pub(crate) fn looks_like_secret(client_id: &str) -> bool {
+    client_id.len() >= 40
+}
+
+/// A client id for an error, which may end in a log.
+pub(crate) fn shown_client_id(client_id: &str) -> &str {
+    match looks_like_secret(client_id) {
+        true => "the client id (it looks like a secret)",
+        false => client_id,
+    }
+}
+
 /// Whether the file can take the secret, before there is one.
 pub(crate) fn check(file: Option<&Path>) -> Result<(), Failure> {
     let Some(file) = file else { return Ok(()) };

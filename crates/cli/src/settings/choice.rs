@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::{BusArgs, Given, SECRET, Settings, USUAL_FILE, Who, unusable, variable};
 use crate::exit::Failure;
+use crate::output::secret::shown_client_id;
 
 /// What to do with the client that the environment variables name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +39,8 @@ impl BusArgs {
         if let Some(who) = who {
             let settings = args.settings(who, secret).map_err(unusable)?;
             if !who.is_kind_of(&settings.client_id) {
-                let (id, kind) = (settings.client_id, who.name());
+                let id = shown_client_id(&settings.client_id);
+                let kind = who.name();
                 return Err(Failure::unusable(format!(
                     "{id} is no {kind}: leave out \"{kind}\", or give a --credentials-file that has the {kind}"
                 )));

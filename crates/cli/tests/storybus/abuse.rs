@@ -256,7 +256,7 @@ fn a_client_cannot_choose_the_address_that_its_log_ins_count_for() {
         ("203.0.113.9, _hidden, 10.0.0.1", "10.0.0.1"),
     ];
     for (n, (forwarded, _)) in cases.iter().enumerate() {
-        let form = format!("grant_type=client_credentials&client_id=pcase{n}&client_secret=wrong");
+        let form = format!("grant_type=client_credentials&client_id=pcase{n:016}&client_secret=wrong");
         let head =
             format!("content-type: application/x-www-form-urlencoded\r\nx-forwarded-for: {forwarded}\r\n");
         let answer = bus
@@ -267,7 +267,7 @@ fn a_client_cannot_choose_the_address_that_its_log_ins_count_for() {
     assert!(bus.stop().success());
     let log = home.read("err");
     for (n, (forwarded, source)) in cases.iter().enumerate() {
-        let tried = format!("\"tried\":\"pcase{n}\"");
+        let tried = format!("\"tried\":\"pcase{n:016}\"");
         let line = log.lines().find(|line| line.contains(&tried)).unwrap();
         assert!(
             line.contains(&format!("\"source\":\"{source}\"")),

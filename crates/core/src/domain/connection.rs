@@ -77,7 +77,8 @@ pub struct Connection {
     pub name: String,
     /// Whether its access is blocked.
     pub disabled: bool,
-    /// How often it was disabled. A session of the console ends when this changes.
+    /// How often it was disabled. A session of the console ends when this changes, and so does an access
+    /// token whose secret is gone.
     #[serde(default)]
     pub times_disabled: u32,
     /// When it was made.
@@ -169,6 +170,13 @@ impl Connection {
             Role::Consumer(consumer) => consumer.push.as_deref(),
             Role::Producer(_) | Role::Operator(_) => None,
         }
+    }
+
+    /// Whether it is a consumer whose queue a registered role may read. On AWS, a pause does not hold that role.
+    #[must_use]
+    pub fn has_direct_reader(&self) -> bool {
+        matches!(&self.role, Role::Consumer(it) if it.reader_role_arn.is_some() && it.push.is_none())
+            && !self.disabled
     }
 
     /// The systems that it publishes for, if it is a producer.

@@ -201,6 +201,11 @@ impl Bus {
             .await
             .map_err(|e| refused_by_store("connections.get", &e))?;
         match connection {
+            Some(c) if claims.is_revoked(&c) => Err(Refusal::policy(
+                RefusalKind::Unauthenticated,
+                rules.unauthenticated,
+                "the access token is revoked, because its client was disabled and has lost the secret or AWS role that it logged in with: get a new token with the present one",
+            )),
             Some(c) if !c.disabled && c.kind() == rules.kind && c.workspace == claims.tenant => Ok(c),
             _ => Err(rules.forbidden(
                 "this client is disabled or was deleted; an operator can enable it, or create a new one",

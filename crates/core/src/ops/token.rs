@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, SecretId};
 
+use super::admin::is_generated_id;
 use super::token_cache::{Checked, LoadedKeys, locked};
 pub use super::token_cache::{Claims, TokenCache};
 use crate::bus::Bus;
@@ -162,8 +163,7 @@ impl Bus {
     pub async fn token_issue(&self, request: &TokenRequest) -> Result<TokenAnswer, TokenRefusal> {
         let (connection, secret) = self.authenticate(request).await?;
         let scope = granted_scope(connection.kind(), request.scope.as_deref())?;
-        let credential =
-            (connection.kind() == ConnectionKind::Operator).then_some(Credential::Secret(secret));
+        let credential = Some(Credential::Secret(secret));
         self.token_sign(&connection, credential, scope, request.base_url.as_deref())
             .await
     }
@@ -177,9 +177,11 @@ impl Bus {
         let id: Option<ConnectionId> = request.client_id.parse().ok();
         // An ill-formed id is nobody's: all of them share one bucket, so that none is made for each.
         let name = id.as_ref().map_or("?", ConnectionId::as_str);
+        // AWS stores the name of a bucket, and a secret may have been given as the id.
+        let name = URL_SAFE_NO_PAD.encode(&Sha256::digest(name)[..16]);
         let of_client = format!("login:{}:{name}", request.source);
         let of_source = format!("login:{}", request.source);
-        let pair = (request.source.clone(), name.to_owned());
+        let pair = (request.source.clone(), name);
         let is_known = locked(&self.tokens.known).contains(&pair);
         // Each takes its places before it is checked, as if it had failed: of many at once no more are checked than may fail.
         let mut places = vec![self.place(of_client, limits.client).await?];
@@ -217,7 +219,23 @@ impl Bus {
             }
             known.insert(pair);
         }
+        tracing::info!(client = %connection.id, secret_id = %secret, source = request.source, "a client logged in");
         Ok((connection, secret))
+    }
+
+    /// The client of a refused login, for the log. `None` if the text may be a secret that was given as the id.
+    pub async fn refused_client(&self, client_id: &str, refusal: &TokenRefusal) -> Option<ConnectionId> {
+        let id: ConnectionId = client_id.parse().ok()?;
+        if is_generated_id(client_id) {
+            return Some(id);
+        }
+        // A flood of logins must not become a flood of reads.
+        if matches!(refusal, TokenRefusal::SlowDown(_)) {
+            return None;
+        }
+        // A definitions file may have chosen the id.
+        let known = self.ports.connections.get_shared(&id).await;
+        known.is_ok_and(|client| client.is_some()).then_some(id)
     }
 
     /// Makes an access token for an operator whose AWS role has signed the request. `signer` is the
@@ -231,6 +249,7 @@ impl Bus {
         &self,
         client_id: &str,
         signer: &str,
+        source: &str,
         base_url: Option<&str>,
     ) -> Result<TokenAnswer, TokenRefusal> {
         let id: ConnectionId = client_id.parse().map_err(|_| TokenRefusal::InvalidClient)?;
@@ -241,7 +260,7 @@ impl Bus {
             .filter(|c| !c.disabled && c.operator_role_arn().and_then(AwsRole::of_arn) == role)
             .ok_or(TokenRefusal::InvalidClient)?;
         // Many people can share a role. The session's name says who it was.
-        tracing::info!(operator = %id, session = signer, "an operator logged in with an AWS identity");
+        tracing::info!(operator = %id, session = signer, source, "an operator logged in with an AWS identity");
         let credential = operator
             .operator_role_arn()
             .map(|arn| Credential::AwsRole(arn.to_owned()));
@@ -344,6 +363,7 @@ impl Bus {
             kind: connection.kind(),
             tenant: connection.workspace.clone(),
             credential,
+            times_disabled: Some(connection.times_disabled),
         };
         let access_token = self.jwt_sign(ACCESS_TOKEN, &claims).await?;
         Ok(TokenAnswer {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Serialize};
 use storybus_protocol::id::{ConnectionId, ConnectionKind, WorkspaceId};
 
-use crate::domain::connection::Credential;
+use crate::domain::connection::{Connection, Credential};
 use crate::domain::time::Millis;
 use crate::ports::keys::SigningKey;
 
@@ -35,9 +35,28 @@ pub struct Claims {
     /// Its workspace, but for operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<WorkspaceId>,
-    /// What an operator logged in with, for its tickets. Tokens of earlier releases lack it.
+    /// What the client logged in with. Tokens of earlier releases may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credential: Option<Credential>,
+    /// How often the client had been disabled by then. Tokens up to release 0.10 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub times_disabled: Option<u32>,
+}
+
+impl Claims {
+    /// Whether the client has been disabled since the token was issued, and has lost what it logged in with.
+    /// Either alone ends no token: programs rotate their own secrets, and outlast a short suspension.
+    pub(super) fn is_revoked(&self, client: &Connection) -> bool {
+        // On AWS, `client` may come from a cache that is older than the token, and lack its secret.
+        let was_disabled = self
+            .times_disabled
+            .is_some_and(|then| client.times_disabled > then);
+        was_disabled
+            && self
+                .credential
+                .as_ref()
+                .is_some_and(|it| !client.has_credential(it))
+    }
 }
 
 /// One for each process; all clones of a bus share it.

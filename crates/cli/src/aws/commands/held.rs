@@ -1,7 +1,6 @@
 //! Tells the operator which clients a restore still holds back, and how to let them go on.
 
 use anyhow::Context;
-use storybus_core::domain::connection::{Connection, Role};
 
 use super::say;
 use super::stack::Stack;
@@ -48,7 +47,7 @@ pub(super) async fn print_paused_consumers(stack: &Stack) -> Result<bool, Failur
             ))?;
         }
     }
-    for consumer in paused.iter().filter(|consumer| is_read_by_role(consumer)) {
+    for consumer in paused.iter().filter(|consumer| consumer.has_direct_reader()) {
         say(&format!(
             "warning: a role reads the queue of {} ({}) directly, and a pause does not hold it: stop that reader, or disable the consumer",
             plain(&consumer.name),
@@ -56,11 +55,4 @@ pub(super) async fn print_paused_consumers(stack: &Stack) -> Result<bool, Failur
         ))?;
     }
     Ok(true)
-}
-
-fn is_read_by_role(client: &Connection) -> bool {
-    let Role::Consumer(consumer) = &client.role else {
-        return false;
-    };
-    consumer.reader_role_arn.is_some() && consumer.push.is_none() && !client.disabled
 }

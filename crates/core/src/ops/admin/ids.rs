@@ -22,6 +22,11 @@ pub(super) fn prefix(kind: ConnectionKind) -> char {
     }
 }
 
+/// Whether a text has the form of the ids that the bus generates. No generated secret has it.
+pub(crate) fn is_generated_id(text: &str) -> bool {
+    text.len() == 1 + ID_LEN && text.bytes().all(|byte| ALPHABET.contains(&byte))
+}
+
 impl Bus {
     /// An id that was never used, of `[a-z0-9]`: clients differ in how they encode anything else.
     pub(crate) fn fresh_id<T: std::str::FromStr>(&self, prefix: char) -> Result<T, Refusal> {

@@ -51,6 +51,7 @@ pub use audit::AuditPage;
 pub use connections::{ConnectionPath, Issued, NewSecret, settings_of};
 pub use consumers::Settling;
 pub use fixed::Fixed;
+pub(crate) use ids::is_generated_id;
 pub(crate) use page_builder::PageBuilder;
 pub use push::without_key;
 pub use queue::QueueStatus;
