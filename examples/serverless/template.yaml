@@ -236,6 +236,9 @@ Outputs:
   RelayRoleArn:
     Description: The role to register as a producer
     Value: !GetAtt RelayRole.Arn
+  ProjectRoleArn:
+    Description: The role to register as the consumer's reader
+    Value: !GetAtt ProjectRole.Arn
   OutboxTable:
     Value: !Ref Outbox
   CurrentTable:

@@ -12,6 +12,7 @@
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
   health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms
+  reader      disabling a consumer denies its role, even if that role's own policy allows a receive
   late-retry  a retry that the topic has forgotten is not delivered again
   retention   a receive lasts 12 hours at most, and messages and dead letters 14 days
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
@@ -48,6 +49,7 @@ from . import (
     held_restore,
     late_retry,
     push,
+    reader,
     rehearsal,
     replay,
     restore,
@@ -59,7 +61,8 @@ from .checks import Failure
 from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "held", "replay"]
-DRILLS += ["recursion", "push", "catch-up", "health", "late-retry", "retention", "teardown"]
+DRILLS += ["recursion", "push", "catch-up", "health", "reader"]
+DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
 
 
@@ -116,6 +119,7 @@ def main() -> None:
         "push": push.long if options.long else push.short,
         "catch-up": catch_up.run,
         "health": health.run,
+        "reader": reader.run,
         "late-retry": late_retry.run,
         "retention": retention.run,
         "teardown": teardown.run,

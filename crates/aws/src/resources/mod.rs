@@ -23,6 +23,7 @@ use storybus_core::ports::workspaces::RegistryError;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use crate::Aws;
+pub(crate) use policy::Reader;
 
 /// Why something was not made or changed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -90,7 +91,15 @@ impl Aws {
         let consumer = consumer_of(connection)?;
         let tags = tags::of_stack(self).await?.of_consumer(workspace, &connection.id);
         queue::make_undelivered(self, workspace, &connection.id, &tags).await?;
-        queue::make(self, workspace, &connection.id, consumer, &tags).await?;
+        queue::make(
+            self,
+            workspace,
+            &connection.id,
+            consumer,
+            Reader::of(connection),
+            &tags,
+        )
+        .await?;
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
         Ok(alarms::make(self, connection, &tags).await?)
     }
@@ -102,7 +111,15 @@ impl Aws {
         let workspace = workspace_of(connection)?;
         let tags = tags::of_stack(self).await?.of_consumer(workspace, &connection.id);
         queue::make_undelivered(self, workspace, &connection.id, &tags).await?;
-        queue::change(self, workspace, &connection.id, consumer, &tags).await?;
+        queue::change(
+            self,
+            workspace,
+            &connection.id,
+            consumer,
+            Reader::of(connection),
+            &tags,
+        )
+        .await?;
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await?;
         Ok(alarms::make(self, connection, &tags).await?)
     }
@@ -114,7 +131,15 @@ impl Aws {
         let workspace = workspace_of(connection)?;
         let tags = tags::of_stack(self).await?.of_consumer(workspace, &connection.id);
         queue::make_undelivered(self, workspace, &connection.id, &tags).await?;
-        queue::make_if_missing(self, workspace, &connection.id, consumer, &tags).await?;
+        queue::make_if_missing(
+            self,
+            workspace,
+            &connection.id,
+            consumer,
+            Reader::of(connection),
+            &tags,
+        )
+        .await?;
         subscription::of_consumer(self, workspace, &connection.id, &consumer.filter).await
     }
 

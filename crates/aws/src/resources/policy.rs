@@ -1,6 +1,7 @@
 //! Who may do what with a queue.
 
 use serde_json::{Value, json};
+use storybus_core::domain::connection::{Connection, Role};
 
 use crate::Config;
 
@@ -23,25 +24,65 @@ fn from_topic(config: &Config, queue_arn: &str, topic_arn: &str) -> Value {
     })
 }
 
-/// The policy of a consumer's queue: its topic sends; its reader's role, if it has one, receives, settles and looks, and cannot
-/// send, purge or change anything.
-pub(super) fn of_queue(config: &Config, queue_arn: &str, topic_arn: &str, reader: Option<&str>) -> String {
-    let mut statements = vec![from_topic(config, queue_arn, topic_arn)];
-    statements.extend(reader.map(|role| {
-        json!({
-            "Sid": "Reader",
-            "Effect": "Allow",
-            "Principal": {"AWS": role},
-            "Action": [
-                "sqs:ReceiveMessage",
-                "sqs:DeleteMessage",
-                "sqs:ChangeMessageVisibility",
-                "sqs:GetQueueAttributes",
-                "sqs:GetQueueUrl",
-            ],
-            "Resource": queue_arn,
+/// The role that is registered to read a consumer's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader<'a> {
+    /// It receives, settles and looks, and cannot send, purge or change anything.
+    Allowed(&'a str),
+    /// Its consumer is disabled. Within one account, the role's own policy would still let it receive.
+    Denied(&'a str),
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn of(connection: &'a Connection) -> Option<Self> {
+        let Role::Consumer(consumer) = &connection.role else {
+            return None;
+        };
+        let role = consumer.reader_role_arn.as_deref()?;
+        Some(match connection.disabled {
+            true => Self::Denied(role),
+            false => Self::Allowed(role),
         })
-    }));
+    }
+
+    /// Both kinds have one `Sid`, so that an older release replaces a denial too.
+    fn statement(self, queue_arn: &str) -> Value {
+        match self {
+            Self::Allowed(role) => json!({
+                "Sid": "Reader",
+                "Effect": "Allow",
+                "Principal": {"AWS": role},
+                "Action": [
+                    "sqs:ReceiveMessage",
+                    "sqs:DeleteMessage",
+                    "sqs:ChangeMessageVisibility",
+                    "sqs:GetQueueAttributes",
+                    "sqs:GetQueueUrl",
+                ],
+                "Resource": queue_arn,
+            }),
+            // Unlike a principal, a condition may name a deleted role, and holds when that is created again.
+            Self::Denied(role) => json!({
+                "Sid": "Reader",
+                "Effect": "Deny",
+                "Principal": {"AWS": "*"},
+                "Action": "sqs:ReceiveMessage",
+                "Resource": queue_arn,
+                "Condition": {"ArnEquals": {"aws:PrincipalArn": role}},
+            }),
+        }
+    }
+}
+
+/// The policy of a consumer's queue, for its topic and its reader.
+pub(super) fn of_queue(
+    config: &Config,
+    queue_arn: &str,
+    topic_arn: &str,
+    reader: Option<Reader<'_>>,
+) -> String {
+    let mut statements = vec![from_topic(config, queue_arn, topic_arn)];
+    statements.extend(reader.map(|reader| reader.statement(queue_arn)));
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 

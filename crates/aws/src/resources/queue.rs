@@ -10,6 +10,7 @@ use storybus_core::ports::StoreError;
 use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
+use super::policy::Reader;
 use super::tags::Tags;
 use super::topic::gone_is_done;
 use super::{ResourceError, policy};
@@ -61,10 +62,10 @@ fn variable(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
+    reader: Option<Reader<'_>>,
 ) -> HashMap<Name, String> {
     let config = &aws.config;
     let arn = config.queue_arn(&config.queue_name(id));
-    let reader = consumer.reader_role_arn.as_deref();
     let redrive = json!({
         "deadLetterTargetArn": config.queue_arn(&config.dead_letters_name()),
         "maxReceiveCount": consumer.max_receives,
@@ -92,10 +93,11 @@ pub(super) async fn make(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
+    reader: Option<Reader<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
-    waiting_for_role(|| make_with(aws, &name, variable(aws, workspace, id, consumer), tags)).await
+    waiting_for_role(|| make_with(aws, &name, variable(aws, workspace, id, consumer, reader), tags)).await
 }
 
 /// Makes a consumer's queue, and leaves one that is there as it is.
@@ -104,18 +106,15 @@ pub(super) async fn make_if_missing(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
+    reader: Option<Reader<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
-    let mut made = create(aws, &name, variable(aws, workspace, id, consumer), tags).await?;
+    let mut made = create(aws, &name, variable(aws, workspace, id, consumer, reader), tags).await?;
     if matches!(made, Made::NoSuchRole) {
         // One reader that is gone must not keep the topic of a whole workspace closed.
         tracing::error!(consumer = %id, "the reader's role does not exist; set it again when it does");
-        let consumer = Consumer {
-            reader_role_arn: None,
-            ..consumer.clone()
-        };
-        made = create(aws, &name, variable(aws, workspace, id, &consumer), tags).await?;
+        made = create(aws, &name, variable(aws, workspace, id, consumer, None), tags).await?;
     }
     match made {
         Made::Done | Made::Exists => Ok(()),
@@ -148,12 +147,13 @@ pub(super) async fn change(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
+    reader: Option<Reader<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
-    match waiting_for_role(|| set(aws, &name, variable(aws, workspace, id, consumer))).await? {
+    match waiting_for_role(|| set(aws, &name, variable(aws, workspace, id, consumer, reader))).await? {
         Changed::Done => Ok(()),
-        Changed::NoQueue => make(aws, workspace, id, consumer, tags).await,
+        Changed::NoQueue => make(aws, workspace, id, consumer, reader, tags).await,
     }
 }
 

@@ -52,6 +52,9 @@ struct Progress {
     /// Release 0.6 rang the alarm after five minutes, whatever the visibility timeout was.
     #[serde(default)]
     alarms_follow_visibility: bool,
+    /// Releases up to 0.10 did not deny the reader of a disabled consumer.
+    #[serde(default)]
+    denies_disabled_readers: bool,
 }
 
 impl Aws {
@@ -94,8 +97,10 @@ impl Aws {
             progress.alarm_topic != aws.config.alarm_topic,
             progress.kms_key != kms_key,
         );
-        let is_upgraded =
-            !progress.escapes_filters || !progress.has_quick_alarms || !progress.alarms_follow_visibility;
+        let is_upgraded = !progress.escapes_filters
+            || !progress.has_quick_alarms
+            || !progress.alarms_follow_visibility
+            || !progress.denies_disabled_readers;
         if tags != progress.tags || new_topic || new_key || is_upgraded {
             let former = progress.former.into_iter().chain(progress.tags.0.into_keys());
             progress = Progress {
@@ -107,6 +112,7 @@ impl Aws {
                 escapes_filters: true,
                 has_quick_alarms: true,
                 alarms_follow_visibility: true,
+                denies_disabled_readers: true,
                 stale_key: progress.stale_key || new_key,
                 ..Progress::default()
             };

@@ -57,6 +57,7 @@ Example:
     #[command(
         after_help = "A given list replaces the whole list; an empty value ('') removes the filter, so that everything passes.
 A paused consumer receives nothing, and its messages are kept. A disabled consumer cannot log in either.
+On AWS, a pause does not hold a role that reads the queue directly. Disabling does, if the role is registered.
 
 Examples:
   storybus consumers update rundown --pause
@@ -266,6 +267,12 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
                 resources::note_similar_name(&api, &*changed);
             }
             settings.check(&api, consumer);
+            if *pause && !changed.disabled && changed.reader_role_arn.is_some() && changed.push_url.is_none()
+            {
+                output::note(
+                    "on AWS, a pause does not hold the role that reads this queue directly: stop that reader, or give --disable",
+                );
+            }
             if settings.push_concurrency.is_some() {
                 push::note_concurrency_limit(&api, changed.tenant.as_str(), changed.id());
             }

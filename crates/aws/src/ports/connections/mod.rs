@@ -19,7 +19,7 @@ use crate::pending::{Doing, Pending, Whose};
 use crate::ports::workspaces::is_unknown;
 use crate::push_sources::PushSources;
 use crate::registry::{Plan, Token, internal};
-use crate::resources::ResourceError;
+use crate::resources::{Reader, ResourceError};
 
 /// How often a deletion that finds the connection changed looks again.
 const MOST_LOOKS: usize = 8;
@@ -31,7 +31,7 @@ const MOST_LOOKS: usize = 8;
 /// the settings that the registry has); what cannot be taken back, or whose outcome nobody knows, is the sweeper's. A deletion is
 /// done when the registry has done it: what cannot be removed in that call is the sweeper's, too.
 ///
-/// The resources of a consumer that is disabled do not know its reader's role.
+/// The queue of a disabled consumer denies its reader's role.
 #[derive(Clone)]
 pub struct DynamoConnections {
     aws: Aws,
@@ -55,11 +55,12 @@ fn read(item: &Item) -> Result<Connection, StoreError> {
     item.need_json("doc")
 }
 
-/// What its resources follow from: as if it had no reader, when it is disabled or its messages are pushed.
+/// What its resources follow from: as if it had no reader, while it is enabled and its messages are pushed.
 fn in_force(connection: &Connection) -> Connection {
     let mut connection = connection.clone();
     if let Role::Consumer(consumer) = &mut connection.role
-        && (connection.disabled || consumer.push.is_some())
+        && !connection.disabled
+        && consumer.push.is_some()
     {
         consumer.reader_role_arn = None;
     }
@@ -69,13 +70,15 @@ fn in_force(connection: &Connection) -> Connection {
 /// Whether resources of the one would not do for the other.
 fn resources_differ(one: &Connection, other: &Connection) -> bool {
     let (one, other) = (in_force(one), in_force(other));
+    if Reader::of(&one) != Reader::of(&other) {
+        return true;
+    }
     match (&one.role, &other.role) {
         (Role::Consumer(one), Role::Consumer(other)) => {
             (
                 &one.filter,
                 one.max_receives,
                 one.visibility_seconds,
-                &one.reader_role_arn,
                 one.reader_renewals,
                 one.push.is_some(),
                 one.push_ended_at.is_some(),
@@ -83,7 +86,6 @@ fn resources_differ(one: &Connection, other: &Connection) -> bool {
                 &other.filter,
                 other.max_receives,
                 other.visibility_seconds,
-                &other.reader_role_arn,
                 other.reader_renewals,
                 other.push.is_some(),
                 other.push_ended_at.is_some(),

@@ -1,5 +1,6 @@
 //! The policies of consumers' queues.
 
+use aws_sdk_dynamodb::types::AttributeValue;
 use aws_sdk_sqs::types::QueueAttributeName::Policy;
 use serde_json::{Value, json};
 use storybus_aws::{Aws, Config};
@@ -76,4 +77,66 @@ async fn a_new_role_is_waited_for_and_a_missing_one_is_refused() {
     registry.update(&read_by("new-two", 2), &audit).await.unwrap();
     let refused = registry.update(&read_by("missing-one", 3), &audit).await;
     assert!(matches!(refused, Err(RegistryError::NoSuchReader)), "{refused:?}");
+}
+
+/// Within one account a role's own policy is enough, so only a denial stops it.
+#[tokio::test]
+async fn the_reader_of_a_disabled_consumer_is_denied() {
+    const ROLE: &str = "arn:aws:iam::000000000000:role/desk/reader";
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    let registry = world.connections(&world.aws);
+    let audit = sample::audit("consumer.update", &[], world.clock.now());
+    let mut connection = world.consumer("1");
+    let config = world.aws.config();
+    let url = config.queue_url(&config.queue_name(&connection.id));
+    let sqs = aws_sdk_sqs::Client::new(&engine::shared());
+    let reader = async || {
+        let get = sqs.get_queue_attributes().queue_url(&url).attribute_names(Policy);
+        let policy: Value =
+            serde_json::from_str(&get.send().await.unwrap().attributes.unwrap()[&Policy]).unwrap();
+        let mut statements = policy["Statement"].as_array().unwrap().clone();
+        statements.retain(|it| it.to_string().contains(ROLE));
+        Vec::from_iter(statements.iter().map(|it| json!([it["Effect"], it["Condition"]])))
+    };
+    let allowed = [json!(["Allow", null])];
+    let denied = [json!(["Deny", {"ArnEquals": {"aws:PrincipalArn": ROLE}}])];
+    for (is_disabled, is_paused, expected) in [
+        (false, true, &allowed),
+        (true, false, &denied),
+        (false, false, &allowed),
+        (true, true, &denied),
+    ] {
+        if let Role::Consumer(consumer) = &mut connection.role {
+            consumer.reader_role_arn = Some(ROLE.to_owned());
+            consumer.paused = is_paused;
+        }
+        connection.disabled = is_disabled;
+        connection.version += 1;
+        registry.update(&connection, &audit).await.unwrap();
+        assert_eq!(reader().await, expected);
+    }
+
+    // As release 0.10 has left a disabled consumer, with the note that its sweeps were done.
+    while !world.aws.follow_stack(&registry).await.unwrap() {}
+    let set = sqs.set_queue_attributes().queue_url(&url);
+    set.attributes(Policy, r#"{"Statement": []}"#)
+        .send()
+        .await
+        .unwrap();
+    let dynamodb = aws_sdk_dynamodb::Client::new(&engine::shared());
+    let scan = dynamodb.scan().table_name(&config.table).consistent_read(true);
+    let items: Result<Vec<_>, _> = scan.into_paginator().items().send().collect().await;
+    for mut item in items.unwrap() {
+        if let Some(AttributeValue::S(note)) = item.get_mut("doc")
+            && note.contains("denies_disabled_readers")
+        {
+            *note = note.replace("denies_disabled_readers", "unknown");
+            let put = dynamodb.put_item().table_name(&config.table);
+            put.set_item(Some(item)).send().await.unwrap();
+        }
+    }
+    while !world.aws.follow_stack(&registry).await.unwrap() {}
+    assert_eq!(reader().await, denied);
 }
