@@ -99,6 +99,23 @@ def dead_letter(sandbox: Sandbox) -> None:
     check(rules == ["receipt_handle.invalid"], f"the old handle failed with {rules}")
 
 
+def time_of_move(sandbox: Sandbox) -> None:
+    """A move to a FIFO dead-letter queue resets SentTimestamp, by which a redrive keeps order."""
+    workspace = TrialWorkspace(sandbox, max_receives=1)
+    messages = workspace.publish_until_received()[:1]
+    time.sleep(3)
+    workspace.settle("nack", messages)
+
+    def letters() -> list[Json]:
+        workspace.receive()
+        return list(workspace.consumer.call("GET", "/dead-letters")["dead_letters"])
+
+    # Both times are a SentTimestamp, in RFC 3339.
+    sent = messages[0]["enqueued_at"]
+    moved = wait_for("the dead letter", letters)[0]["enqueued_at"]
+    check(moved > sent, f"it stays {sent}, so a redrive can reverse two messages of a story")
+
+
 def filters(sandbox: Sandbox) -> None:
     """A filter takes quotes, umlauts and emoji. It can be removed, and so can its consumer."""
     workspace = TrialWorkspace(sandbox, topic_prefixes=[ODD_TOPIC.partition("\t")[0]])
@@ -364,7 +381,7 @@ def deletion_policies(sandbox: Sandbox) -> None:
 
 
 ALL = (
-    *(challenge, first_message, dead_letter, filters, push, probe),
+    *(challenge, first_message, dead_letter, time_of_move, filters, push, probe),
     *(push_concurrency, failing_push, freed_story, refused_kill, own_rate, gateway_throttle),
     *(drop_metric, closed_topic, key_removal, own_key, protected_keys, deletion_policies),
 )

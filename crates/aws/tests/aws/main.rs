@@ -5,6 +5,7 @@ mod archive;
 mod conformance;
 mod counts;
 mod engine;
+mod late_letters;
 mod lossy;
 mod registry;
 mod rejection;

@@ -30,6 +30,8 @@ pub(crate) struct Letter {
     pub(crate) attributes: Attributes,
     pub(crate) receive_count: u32,
     pub(crate) enqueued_at: Millis,
+    /// When SQS moved it to the queue of dead letters. `None` if it is still in the consumer's queue.
+    pub(crate) moved_at: Option<Millis>,
     pub(crate) cause: Cause,
     pub(crate) redelivery: Option<String>,
 }
@@ -37,7 +39,9 @@ pub(crate) struct Letter {
 impl Letter {
     /// The item of one that dies now.
     pub(super) fn item(&self, queue: &QueueKey, now: Millis) -> Result<Item, StoreError> {
-        let position = position(now, &self.sequence_number, &self.sqs_message_id);
+        // The next message of its story may have been rejected before the mover stores this one.
+        let left_queue_at = self.moved_at.map_or(now, |at| at.min(now));
+        let position = position(left_queue_at, &self.sequence_number, &self.sqs_message_id);
         let list = keys::dead_letters_of_message(&queue.workspace, self.message_id);
         let body = zstd::bulk::compress(&self.body, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(unreadable)?;
         let mut item = key(keys::dead_letters(&queue.consumer), &position);

@@ -4,9 +4,12 @@
 //! rejection writes its dead letter directly. In both cases, the same transaction writes a mark with SQS's id of
 //! the message, so one message becomes at most one dead letter.
 //!
-//! The position is the time of death (13 digits, ms), SQS's sequence number and a part of its message id: letters are listed in the
-//! order in which they died, and those of one instant in that of their arrival. (A FIFO queue of dead letters does not tell when a
-//! message came into the queue it died in.)
+//! The position is the time at which the message left the consumer's queue (13 digits, ms), SQS's sequence number and a part of
+//! its message id. So letters are listed in the order in which they left, and those of one instant in that of their arrival. (A
+//! FIFO queue of dead letters does not tell when a message came into the queue it died in.)
+//!
+//! `dead_at` is the time at which the letter was stored, which is later for a moved one. A selection "until" compares that
+//! time, so it never takes a letter that an operator could not see. No walk may stop at the first letter that is too new.
 //!
 //! What a job holds has no `expires_at`: the job has still to deliver it.
 
@@ -314,8 +317,9 @@ impl DeadLetters for DynamoDeadLetters {
             .await?
             .pop();
         let kept = newest.filter(|item| !item::is_over(item, self.now_seconds()));
-        // Its position has the time too, so a damaged letter counts.
-        Ok(kept.and_then(|item| item.text("sk")?.split_once('-')?.0.parse().ok().map(Millis)))
+        // A letter that was stored late is new for the alarm. A damaged one counts by its position.
+        let by_position = |item: &Item| item.text("sk")?.split_once('-')?.0.parse().ok();
+        Ok(kept.and_then(|item| item.number("dead_at").or_else(|| by_position(&item)).map(Millis)))
     }
 
     async fn take(

@@ -125,6 +125,8 @@ impl Mover {
             attributes: message.message_attributes()?,
             receive_count: message.receive_count,
             enqueued_at: message.sent_at,
+            // SQS resets this time at a move to a FIFO queue, which deploy/rehearse checks.
+            moved_at: Some(message.sent_at),
             cause: Cause::MaxReceives,
             redelivery: message.redelivery().map(str::to_owned),
         };

@@ -134,6 +134,7 @@ pub(super) fn rejected_letter(handle: &Handle, body: Bytes, attributes: Attribut
         attributes,
         receive_count: handle.receive_count,
         enqueued_at: handle.enqueued_at,
+        moved_at: None,
         cause: Cause::Rejected(reason.to_owned()),
         redelivery: handle.redelivery.clone(),
     }
