@@ -5,8 +5,10 @@ Run this with SAM's Python. Its clock is fake, and no request leaves the process
 
 import json
 import pathlib
+import re
 import sys
 import tempfile
+import time
 import unittest
 from unittest import mock
 
@@ -29,7 +31,7 @@ class ReportedLogs(unittest.TestCase):
     def setUp(self):
         self.now = 0
         self.pages = lambda: [[]]
-        clock = mock.Mock(monotonic=lambda: self.now, sleep=self.sleep)
+        clock = mock.Mock(monotonic=lambda: self.now, time=time.time, sleep=self.sleep)
         self.enterContext(mock.patch.object(logs, "time", clock))
         self.enterContext(mock.patch.object(report, "say"))
         self.enterContext(mock.patch.dict("os.environ", local.env(), clear=True))
@@ -78,6 +80,27 @@ class ReportedLogs(unittest.TestCase):
         self.pages = lambda: [[]] * 100_000
         self.assertIn("admin: it is too long", self.fail_step())
         self.assertLess(self.now, 120)
+
+    def test_a_long_log_keeps_its_newest_lines(self):
+        now = time.time() * 1000
+
+        def answer(_operation, request):
+            self.now += 0.1
+            if request["startTime"] < now - 600_000:
+                return {"events": [{"message": line("old")}], "nextToken": str(self.now)}
+            has_newest = request.get("endTime", now) >= now
+            return {"events": [{"message": line("newest")}] if has_newest else []}
+
+        with mock.patch("botocore.client.BaseClient._make_api_call", staticmethod(answer)):
+            found = logs.FunctionLogs(self.sandbox.account, "bus").lines("admin", now / 1000 - 1800)
+            self.assertEqual({line("newest"), line("old")}, set(found))
+
+    def test_no_field_of_a_log_line_replaces_its_sentence(self):
+        field = re.compile(r'(?:error|warn|info|debug)!\((?:[^;"]*[\s,])?[%?]?message\s*[=,]')
+        folders = (local.ROOT / name for name in ("crates", "functions"))
+        sources = [file for folder in folders for file in folder.glob("*/src/**/*.rs")]
+        self.assertTrue(sources)
+        self.assertEqual([file for file in sources if field.search(file.read_text())], [])
 
     def test_a_log_that_cannot_be_read_is_named(self):
         denied = ClientError({"Error": {"Code": "AccessDeniedException"}}, "FilterLogEvents")

@@ -24,6 +24,9 @@ VARYING = re.compile(r"\b(?=[\w-]{6})[\w-]*\d[\w-]*")
 MOST_LINES = 30
 LONGEST_LINE = 700
 SECONDS_FOR_EACH_LOG = 10
+# CloudWatch gives the oldest lines first. So the log is read in parts that begin so many seconds
+# ago, and a long one loses its oldest part.
+PART_AGES = (30, 300)
 # A line reaches CloudWatch some seconds after it was written.
 PAUSE = 15
 MOST_PAUSES = 3
@@ -80,6 +83,16 @@ def most_telling_first(problems: list[Problem]) -> list[Problem]:
     return sorted(problems, key=ranks.__getitem__)
 
 
+def newest_periods_first(since: float) -> Iterator[dict[str, int]]:
+    """The first has no end, because our clock may be behind AWS's."""
+    now = time.time()
+    end: dict[str, int] = {}
+    for start in [*(now - age for age in PART_AGES if now - age > since), since]:
+        milliseconds = max(0, int(start * 1000))
+        yield {"startTime": milliseconds, **end}
+        end = {"endTime": milliseconds}
+
+
 class FunctionLogs:
     """Describes each problem once. A log that it cannot read is described too, and is no error."""
 
@@ -96,17 +109,18 @@ class FunctionLogs:
     def lines(self, function: str, since: float) -> Iterator[str]:
         """A page can be empty and still have a successor."""
         end = time.monotonic() + SECONDS_FOR_EACH_LOG
-        pages = self.client.get_paginator("filter_log_events").paginate(
-            logGroupName=f"/aws/lambda/{self.stack}-{function}",
-            startTime=max(0, int(since * 1000)),
-            filterPattern=PATTERN,
-        )
         try:
-            for page in pages:
-                yield from (event["message"] for event in page["events"])
-                if "nextToken" in page and time.monotonic() > end:
-                    self.unread[function] = "it is too long, so its newest lines are left out"
-                    return
+            for period in newest_periods_first(since):
+                pages = self.client.get_paginator("filter_log_events").paginate(
+                    logGroupName=f"/aws/lambda/{self.stack}-{function}",
+                    filterPattern=PATTERN,
+                    **period,
+                )
+                for page in pages:
+                    yield from (event["message"] for event in page["events"])
+                    if "nextToken" in page and time.monotonic() > end:
+                        self.unread[function] = "it is too long, so some lines are left out"
+                        return
         except AWS_ERRORS as error:
             self.unread[function] = str(error)
 

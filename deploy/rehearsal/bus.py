@@ -1,6 +1,8 @@
 """The sandbox's bus, as its clients use it."""
 
+import functools
 import json
+import ssl
 import time
 import urllib.error
 import urllib.parse
@@ -11,6 +13,12 @@ from typing import Any
 from .sandbox import Json, Sandbox, check, wait_for
 
 TRIES = 30
+
+
+@functools.cache
+def tls_context() -> ssl.SSLContext:
+    """Without one, Python loads the trusted certificates for each request, and we would time that."""
+    return ssl.create_default_context()
 
 
 class BusClient:
@@ -33,7 +41,7 @@ class BusClient:
         tries = 0
         while True:
             try:
-                with urllib.request.urlopen(request, timeout=35) as answer:
+                with urllib.request.urlopen(request, timeout=35, context=tls_context()) as answer:
                     return json.loads(answer.read() or "null")
             except urllib.error.HTTPError as error:
                 tries += 1

@@ -264,5 +264,5 @@ fn seconds(at: Millis) -> i64 {
 
 fn tell(message: &Arrived, error: &StoreError) {
     let (id, count) = (&message.deduplication_id, message.receive_count);
-    tracing::error!(message = %id, receive_count = count, %error, "a message was not archived and comes again");
+    tracing::error!(message_id = %id, receive_count = count, %error, "a message was not archived and comes again");
 }
