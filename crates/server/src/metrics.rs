@@ -17,12 +17,25 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_protocol::push::PushResult;
+use storybus_protocol::rule;
 
 use storybus_host::process::ProcessMetrics;
 
 /// From a quarter of a millisecond to ten seconds.
 const PUBLISH_BUCKETS: [f64; 16] = [
     0.000_25, 0.000_5, 0.001, 0.002, 0.003, 0.005, 0.007_5, 0.01, 0.02, 0.03, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0,
+];
+
+const PUBLISH_ROUTES: [&str; 2] = ["/tenants/{tenant}/messages", "/jwt/messages"];
+/// The answers to a publish that a shipped chart or alert selects, by status and rule.
+const WATCHED_ANSWERS: [(u16, &str); 7] = [
+    (202, ""),
+    (200, ""),
+    (409, rule::MESSAGE_SUPERSEDED),
+    (409, rule::MESSAGE_ID_REUSED),
+    (500, rule::BUS_INTERNAL_ERROR),
+    (503, rule::MESSAGE_IN_FLIGHT),
+    (503, rule::BUS_UNAVAILABLE),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -160,7 +173,7 @@ impl Default for Metrics {
         registry.register("push_requests", help, endpoint_requests.clone());
         let help = "Time spent in requests to a consumer's push endpoint, by result";
         registry.register("push_request_seconds", help, endpoint_seconds.clone());
-        let requests = Family::default();
+        let requests = Family::<RequestLabels, Counter>::default();
         registry.register(
             "requests",
             "Requests by route, method, status and first rule",
@@ -168,7 +181,18 @@ impl Default for Metrics {
         );
         let pushes = Family::<PushLabels, Counter>::default();
         registry.register("pushes", "Requests to push endpoints, by result", pushes.clone());
-        // A rate needs the series from the start.
+        // A rate cannot see the first count of a series, so these begin at 0.
+        for route in PUBLISH_ROUTES {
+            for (status, rule) in WATCHED_ANSWERS {
+                let labels = RequestLabels {
+                    route,
+                    method: "POST",
+                    status,
+                    rule: rule.to_owned(),
+                };
+                requests.get_or_create(&labels).inc_by(0);
+            }
+        }
         for result in PUSH_RESULTS.map(PushResult::as_str) {
             pushes.get_or_create(&PushLabels { result }).inc_by(0);
         }
@@ -229,7 +253,7 @@ impl Metrics {
         };
         self.requests.get_or_create(&labels).inc();
         match route {
-            Some("/tenants/{tenant}/messages" | "/jwt/messages") if method == Method::POST => {
+            Some(route) if method == Method::POST && PUBLISH_ROUTES.contains(&route) => {
                 self.publish_seconds.observe(took.as_secs_f64());
             }
             Some("/oauth/token")
@@ -334,6 +358,7 @@ mod tests {
         let text = metrics.render(&Registry::default()).unwrap();
         for line in [
             r#"storybus_requests_total{route="/tenants/{tenant}/messages",method="POST",status="202",rule=""} 1"#,
+            r#"storybus_requests_total{route="/jwt/messages",method="POST",status="200",rule=""} 0"#,
             r#"storybus_requests_total{route="none",method="other",status="404",rule="route.not_found"} 1"#,
             r#"storybus_publish_seconds_bucket{le="0.003"} 2"#,
             "storybus_publish_seconds_count 2",
