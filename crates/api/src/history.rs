@@ -121,7 +121,7 @@ fn delivery(stop: WayStop) -> Delivery {
         WayState::InFlight => (DeliveryState::InFlight, None),
         WayState::Delivered => (DeliveryState::Delivered, None),
         WayState::Acknowledged => (DeliveryState::Acknowledged, None),
-        WayState::Gone => (DeliveryState::Gone, None),
+        WayState::Gone | WayState::MaybePurged => (DeliveryState::Gone, None),
         WayState::NotRouted => (DeliveryState::NotRouted, None),
         WayState::DeadLettered(why) => {
             let (_, reason) = cause(why, stop.receive_count.unwrap_or_default());

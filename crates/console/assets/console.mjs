@@ -107,11 +107,21 @@ function keepUpToDate() {
 
 /** A button copies the text of the element that it names, or the exact bytes behind a link. */
 function enableCopying() {
+  /** @param {string} url */
+  const download = async (url) => {
+    const answer = await fetch(url, { redirect: "error" });
+    if (!answer.ok) throw new Error(`status ${answer.status}`);
+    return answer.text();
+  };
   /** @param {HTMLElement | null} source */
   const copy = async (source) => {
-    const answer = source instanceof HTMLAnchorElement ? await fetch(source.href, { redirect: "error" }) : null;
-    if (answer?.ok === false) throw new Error(`status ${answer.status}`);
-    await navigator.clipboard.writeText((await answer?.text()) ?? source?.textContent ?? "");
+    if (!(source instanceof HTMLAnchorElement)) return navigator.clipboard.writeText(source?.textContent ?? "");
+    const text = download(source.href);
+    // Firefox before version 127 has no ClipboardItem.
+    if (typeof ClipboardItem === "undefined") return navigator.clipboard.writeText(await text);
+    // WebKit lets a page write only during the click, so the item gets the download as a promise.
+    const blob = text.then((it) => new Blob([it], { type: "text/plain" }));
+    await Promise.all([blob, navigator.clipboard.write([new ClipboardItem({ "text/plain": blob })])]);
   };
   for (const button of all("[data-copy]")) {
     button.hidden = !navigator.clipboard;

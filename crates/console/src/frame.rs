@@ -114,7 +114,7 @@ fn notice(v: &Visit) -> Option<String> {
         "settling" => "Saved. SNS can take up to 15 minutes to apply a new filter.".to_owned(),
         "closed" => "The restore is closed.".to_owned(),
         "deleted" => "Deleted.".to_owned(),
-        "paused" => "Paused. Messages wait in the queue.".to_owned(),
+        "paused" => "Paused.".to_owned(),
         "resumed" => "Resumed.".to_owned(),
         "reset" => format!("Reset. {RESET_NOTE}"),
         "dismissed" => "The refusals are dismissed. The story has not changed.".to_owned(),

@@ -66,6 +66,7 @@ impl Aws {
             snapshots_lag: true,
             serves_all_stored: false,
             filter_settles_in: FILTER_SETTLES_IN,
+            purge_lasts: queue_control::PURGE_LASTS,
             role_arn_prefix: Some(format!("arn:{}:iam::{}:role/", config.partition, config.account)),
             max_workspaces: Some(MAX_WORKSPACES),
             max_consumers: Some(MAX_CONSUMERS),

@@ -20,7 +20,7 @@ pub use commands::{deploy_check, deploy_preflight, orphans, restore_stack, rotat
 use crate::exit::Failure;
 
 const MISSING: &str = "This build of storybus was made without the commands for AWS.
-Install one that has them, from a checkout: cargo install --path crates/cli";
+Install one that has them, from a checkout: cargo install --locked --path crates/cli";
 
 /// The help of a command, behind a hint where this build does not have it.
 fn help(text: &str) -> String {

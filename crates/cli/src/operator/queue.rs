@@ -45,7 +45,7 @@ pub(super) enum QueueVerb {
     },
     /// Delete all messages in a consumer's queue, but not its dead letters
     #[command(
-        after_help = "The messages stay in the archive: `storybus replay` delivers them again, even outdated snapshots.\n\nExample:\n  storybus queue purge rundown --yes"
+        after_help = "The messages stay in the archive: `storybus replay` delivers them again, even outdated snapshots.\nOn AWS, the purge may also delete what arrives in the next minute: wait a minute, and then replay that.\n\nExample:\n  storybus queue purge rundown --yes"
     )]
     Purge {
         /// Consumer ID or name
@@ -293,8 +293,14 @@ fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
 fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let found = api.named::<Consumer>(consumer)?;
     let (workspace, id) = (found.tenant.as_str(), found.id());
+    let queue = api.call(api.operator.queue(workspace, id))?;
+    let is_sqs = queue.queue_url.is_some();
+    if is_sqs {
+        output::note(
+            "on AWS, a purge may also delete what arrives in the next minute, even by a replay or a redrive: wait a minute, and then replay what was published meanwhile",
+        );
+    }
     if !yes {
-        let queue = api.call(api.operator.queue(workspace, id))?;
         let messages = output::count(queue.visible + queue.in_flight, "message", "messages");
         output::confirm(
             &format!("Delete {messages} from the queue of {}", found.label()),
@@ -302,7 +308,14 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
         )?;
     }
     let check = format!("storybus queue {id}{}", api.carried);
+    let began = output::times::now().to_rfc3339();
     let answer = api.call_once(api.operator.purge(workspace, id), &check)?;
+    if is_sqs {
+        output::note(&format!(
+            "in a minute, run: storybus replay {id} --from {began} --wait{}",
+            api.carried
+        ));
+    }
     if json {
         return output::answer(answer.json());
     }

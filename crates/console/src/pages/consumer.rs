@@ -6,11 +6,13 @@ use storybus_core::ops::admin::ConsumerMembers;
 use storybus_protocol::health::Problem;
 
 use super::clients::Details;
-use super::diagnosis::{DELIBERATE, Diagnosis};
+use super::diagnosis::{DELIBERATE, Diagnosis, READS_DESPITE_PAUSE, reads_despite_pause};
 use crate::form::Form;
 use crate::reply::{Answer, Content, Page, redirect};
 use crate::text;
 use crate::visit::Visit;
+
+const SLOW_PURGE: &str = "SQS may also delete what arrives in the next minute, even by a replay or a redrive. Wait a minute, and then replay what was published meanwhile.";
 
 #[derive(Template)]
 #[template(path = "consumer.html")]
@@ -26,7 +28,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let d = Diagnosis::of(
         v,
         v.principal.health_get(v.tenant(), v.id()).await?,
-        consumer.pause(),
+        Some(&consumer),
     );
     let is_paused = d.health.problems.contains(&Problem::Paused);
     let alert = (d.rank() < DELIBERATE).then(|| d.findings[0].label.to_owned());
@@ -66,9 +68,12 @@ async fn set_paused(v: &Visit, paused: bool) -> Answer {
 }
 
 pub(crate) async fn pause(v: &Visit) -> Answer {
-    let form = confirmation(v, "Pause")
-        .await?
-        .says("It gets no messages until you resume it. Messages wait for up to 14 days.");
+    let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
+    let effect = match reads_despite_pause(v, &consumer) {
+        true => READS_DESPITE_PAUSE,
+        false => "It gets no messages until you resume it. Messages wait for up to 14 days.",
+    };
+    let form = confirmation(v, "Pause").await?.says(effect);
     form.handle(v, set_paused(v, true)).await
 }
 
@@ -82,13 +87,16 @@ pub(crate) async fn resume(v: &Visit) -> Answer {
 pub(crate) async fn purge(v: &Visit) -> Answer {
     let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?;
     let messages = text::count(queue.visible + queue.in_flight, "message");
-    let form = confirmation(v, "Purge the queue of")
+    let mut form = confirmation(v, "Purge the queue of")
         .await?
         .dangerous()
         .says(format!(
             "This deletes the {messages} in the queue, and any that arrive before you confirm."
         ))
         .says("Dead letters stay. A replay can deliver the messages again from the archive.");
+    if !v.bus.ports().capabilities.purge_lasts.is_zero() {
+        form = form.says(SLOW_PURGE);
+    }
     let write = async {
         let purged = v.principal.consumer_purge(v.tenant(), v.id()).await?;
         redirect(v.about("consumer").with("done", "purged").with("count", purged))

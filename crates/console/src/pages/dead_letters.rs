@@ -4,10 +4,10 @@
 //! (`until`), optionally with one `reason`. With `outdated`, a deletion takes only the outdated snapshots.
 
 use askama::Template;
-use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead};
+use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead, Takedown};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::dead_letters::{Group, groups};
+use storybus_core::ops::dead_letters::{Group, TakedownCount, groups};
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_core::ops::rights::DeadLetterSummary;
 use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue};
@@ -33,6 +33,29 @@ fn reason(cause: &Cause) -> &str {
     cause
         .reason()
         .unwrap_or("Received too often, and never acknowledged")
+}
+
+fn takedown_name(row: &DeadLetterSummary) -> Option<&'static str> {
+    row.takedown.map(|takedown| match takedown {
+        Takedown::Kill => "Kill",
+        Takedown::Spike => "Spike",
+    })
+}
+
+fn takedown_warning(found: TakedownCount) -> Option<String> {
+    let amount = match (found.count, found.is_complete) {
+        (0, true) => return None,
+        (0, false) => "There are too many to check, and some may kill or spike a story".to_owned(),
+        (1, true) => "1 of them kills or spikes a story".to_owned(),
+        (count, true) => format!("{} of them kill or spike a story", text::number(count)),
+        (count, false) => format!(
+            "Kills and spikes are among them, at least {}",
+            text::number(count)
+        ),
+    };
+    Some(format!(
+        "{amount}. The consumer may go on showing such a story, and after the deletion no page warns of that. Redrive it, or have the producer kill the story again."
+    ))
 }
 
 /// The group that the address names.
@@ -276,12 +299,21 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
 
 pub(crate) async fn delete(v: &Visit) -> Answer {
     let mut selection = Selection::of(v).await?;
+    let mut warning = None;
     if v.query.get("outdated").is_some() {
         selection.narrow_to_outdated(v).await?;
+    } else if !v.is_post {
+        let found = v
+            .principal
+            .dead_letter_takedowns(v.tenant(), v.id(), &selection.members);
+        warning = takedown_warning(found.await?);
     }
-    let form = selection.confirmation(v, "Delete").dangerous().says(
+    let mut form = selection.confirmation(v, "Delete").dangerous().says(
         "The consumer will not get these messages. They stay in the archive, so a replay can deliver them.",
     );
+    if let Some(warning) = warning {
+        form = form.says(warning);
+    }
     let write = async {
         let deleted = v
             .principal

@@ -1,6 +1,6 @@
 //! A consumer's health in words, with the next step.
 
-use storybus_core::domain::connection::Pause;
+use storybus_core::domain::connection::Connection;
 use storybus_core::examples::{DEMO_CONSUMERS, DEMO_WORKSPACE};
 use storybus_protocol::health::{Health, Problem};
 
@@ -8,6 +8,8 @@ use crate::chart::Chart;
 use crate::link::Link;
 use crate::text;
 use crate::visit::Visit;
+
+pub(super) const READS_DESPITE_PAUSE: &str = "A pause does not hold its AWS role, which reads the queue directly. Stop that reader, or let an admin disable the consumer.";
 
 /// The rank of a consumer that an operator has paused or disabled.
 pub(super) const DELIBERATE: u8 = 3;
@@ -30,12 +32,12 @@ pub(super) struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// `paused` says who has paused the consumer.
-    pub(super) fn of(v: &Visit, health: Health, paused: Option<&Pause>) -> Self {
+    /// Only a paused consumer needs its `client`.
+    pub(super) fn of(v: &Visit, health: Health, client: Option<&Connection>) -> Self {
         let mut findings: Vec<_> = health
             .problems
             .iter()
-            .map(|problem| finding(v, &health, *problem, paused))
+            .map(|problem| finding(v, &health, *problem, client))
             .collect();
         findings.extend(health.queue.expired_dead_letters.map(|count| Finding {
             label: "Dead letters expired",
@@ -122,11 +124,16 @@ pub(super) fn is_demo_consumer(v: &Visit, workspace: &str, name: &str) -> bool {
     v.workspace_name(workspace) == DEMO_WORKSPACE && DEMO_CONSUMERS.contains(&name)
 }
 
+/// Whether the consumer's role reads SQS, where the bus cannot hold messages back.
+pub(super) fn reads_despite_pause(v: &Visit, client: &Connection) -> bool {
+    client.has_direct_reader() && v.bus.ports().capabilities.role_arn_prefix.is_some()
+}
+
 fn link(health: &Health, page: &str) -> Link {
     Link::to(page).with("w", &health.tenant).id(&health.client_id)
 }
 
-fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>) -> Finding {
+fn finding(v: &Visit, health: &Health, problem: Problem, client: Option<&Connection>) -> Finding {
     let Health { name, queue, .. } = health;
     let waiting = match queue.visible + queue.in_flight {
         0 => "no message waits".to_owned(),
@@ -157,11 +164,14 @@ fn finding(v: &Visit, health: &Health, problem: Problem, paused: Option<&Pause>)
         ),
         Problem::Paused => (
             "warn",
-            match paused {
+            match client.and_then(Connection::pause) {
                 Some(pause) => format!("was paused by {} at {}", pause.by, time(pause.at)),
                 None => "is paused".to_owned(),
             },
-            "It gets no messages until an operator resumes it.",
+            match client.is_some_and(|client| reads_despite_pause(v, client)) {
+                true => READS_DESPITE_PAUSE,
+                false => "It gets no messages until an operator resumes it.",
+            },
             step(v.may_operate(), "Resume", "resume"),
         ),
         Problem::NoSecret => (

@@ -98,7 +98,10 @@ impl Message<'_> {
                 delivery.excluded_by,
                 Some(NotRoutedBecause::JoinedLater | NotRoutedBecause::FormerFilter)
             ),
-            DeliveryState::Delivered | DeliveryState::Acknowledged | DeliveryState::Gone => true,
+            DeliveryState::Delivered
+            | DeliveryState::Acknowledged
+            | DeliveryState::Gone
+            | DeliveryState::MaybePurged => true,
         };
         self.v.may_redeliver() && self.trace.archived.is_some() && consumer.deliveries.iter().all(has_left)
     }
@@ -108,7 +111,7 @@ impl Message<'_> {
         let may_block = |delivery: &Delivery| match delivery.state {
             _ if delivery.waits_behind.is_some() => false,
             DeliveryState::Waiting | DeliveryState::InFlight => delivery.receive_count > Some(0),
-            DeliveryState::Delivered => true,
+            DeliveryState::Delivered | DeliveryState::MaybePurged => true,
             _ => false,
         };
         self.v.may_redeliver()

@@ -41,6 +41,7 @@ pub(super) fn delivery(state: &DeliveryState) -> (&'static str, &'static str) {
         DeliveryState::Delivered => ("Put in its queue", "info"),
         DeliveryState::Acknowledged => ("Acknowledged", "good"),
         DeliveryState::Gone => ("No longer queued", "plain"),
+        DeliveryState::MaybePurged => ("Not known, may be purged", "warn"),
         DeliveryState::NotRouted => ("Not routed", "plain"),
     }
 }

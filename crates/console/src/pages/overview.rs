@@ -139,11 +139,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 .await
                 .ok();
         }
-        all.push(Diagnosis::of(
-            v,
-            health,
-            client.as_ref().and_then(|client| client.pause()),
-        ));
+        all.push(Diagnosis::of(v, health, client.as_ref()));
     }
     all.sort_by_cached_key(|d| {
         (

@@ -15,6 +15,7 @@ pub(super) enum Status {
     Waiting,
     InFlight,
     Unknown,
+    MaybePurged,
     Gone,
     Queued,
     Acknowledged,
@@ -35,6 +36,7 @@ impl Status {
             _ if is_failing(delivery) => Self::Failing,
             DeliveryState::Waiting => Self::Waiting,
             DeliveryState::InFlight => Self::InFlight,
+            DeliveryState::MaybePurged => Self::MaybePurged,
             DeliveryState::Gone => Self::Gone,
             DeliveryState::Delivered => Self::Queued,
             DeliveryState::Acknowledged => Self::Acknowledged,
@@ -65,6 +67,7 @@ impl Status {
             Self::Waiting => ("Waiting", "warn"),
             Self::InFlight => ("In flight", "info"),
             Self::Unknown => ("Not known yet", "plain"),
+            Self::MaybePurged => ("Not known, may be purged", "warn"),
             Self::Gone => ("No longer queued", "plain"),
             Self::Queued => ("Put in the queue", "info"),
             Self::Acknowledged => ("Acknowledged", "good"),
@@ -115,7 +118,8 @@ impl<'a> Reach<'a> {
                 };
                 let worst = consumers.entry(&trace.consumer).or_insert_with(new);
                 // A message that was purged or has expired counts only until a later one has arrived.
-                let is_made_up_for = status == Status::Gone && worst.0 != Status::NotRouted;
+                let is_made_up_for =
+                    matches!(status, Status::Gone | Status::MaybePurged) && worst.0 != Status::NotRouted;
                 if status < worst.0 && !is_made_up_for {
                     *worst = new();
                 }
@@ -155,6 +159,7 @@ impl<'a> Reach<'a> {
                 Status::Waiting => format!("waiting for {consumers}"),
                 Status::InFlight => format!("in flight at {consumers}"),
                 Status::Unknown => format!("not known yet for {consumers}"),
+                Status::MaybePurged => format!("not known for {consumers}, because a purge was running"),
                 Status::Gone => format!("no longer queued for {consumers}"),
                 Status::Queued => format!("put in the queue for {consumers}"),
                 Status::Acknowledged | Status::NotRouted => format!("acknowledged by {consumers}"),

@@ -90,6 +90,31 @@ fn an_operator_deletes_only_the_outdated_dead_letters() {
 }
 
 #[test]
+fn a_dead_kill_or_spike_is_marked_and_its_deletion_warns() {
+    for (story_type, mark) in [("KILLED", "Kill"), ("SPIKED", "Spike"), ("ARCHIVED", "")] {
+        let world = World::new();
+        let room = world.room("desk");
+        let ordinary = world.dead_letter(&room, "first", "no");
+        let mut ending = world.snapshot(&room, "second");
+        ending["payload"]["story_type"] = json!(story_type);
+        world.publish(&room, ending);
+        world.settle_all(&room, &room.consumer, Some("no"));
+        let cookie = world.sign_in(&world.admin);
+        let letters = world.get(&cookie, &room.page("dead-letters"));
+        for name in ["Kill", "Spike"] {
+            let marks = letters.html.matches(&format!(">{name}<")).count();
+            assert_eq!(marks, usize::from(name == mark), "{story_type}");
+        }
+        let warns = |page: &str| world.get(&cookie, page).text().contains("kills or spikes");
+        assert_eq!(warns(&letters.link("Delete all")), !mark.is_empty());
+        assert!(!warns(&format!(
+            "{}&m={ordinary}",
+            room.page("dead-letters-delete")
+        )));
+    }
+}
+
+#[test]
 fn a_replay_s_preview_leads_to_the_last_snapshots_of_only_the_outdated_stories() {
     let world = World::new();
     let room = world.room("desk");

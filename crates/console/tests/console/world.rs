@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use http::{HeaderMap, Request};
 use serde_json::{Value, json};
-use storybus_api::{Api, Body, Context, Iam};
+use storybus_api::{Api, Body, Context, Iam, Outcome};
 use storybus_console::{Console, entrances};
 use storybus_core::ops::jobs::Stepped;
-use storybus_core::{Bus, Settings};
+use storybus_core::{Bus, Ports, Settings};
 use storybus_testkit::executor::run;
 use storybus_testkit::{FakeClock, Memory, MemoryRates, SeededRandom};
 
@@ -19,6 +19,8 @@ pub(crate) struct Page {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) html: String,
+    /// What the host writes into its log.
+    pub(crate) outcome: Option<Outcome>,
 }
 
 pub(crate) fn unescape(html: &str) -> String {
@@ -173,6 +175,10 @@ pub(crate) fn encoded(fields: &[(&str, &str)]) -> String {
 
 impl World {
     pub(crate) fn new() -> Self {
+        Self::with_ports(|_| ())
+    }
+
+    pub(crate) fn with_ports(change: impl FnOnce(&mut Ports)) -> Self {
         let clock = FakeClock::automatic();
         let engine = Arc::new(Memory::new(Arc::new(clock.clone())));
         let mut ports = storybus_testkit::ports(
@@ -181,6 +187,7 @@ impl World {
             Arc::new(SeededRandom::new(7)),
         );
         ports.rates = Arc::new(MemoryRates::default());
+        change(&mut ports);
         let bus = Bus::new(ports, Settings::default()).with_test_endpoints(Arc::new(crate::pushes::Quoting));
         let first = run(bus.as_host().operator_bootstrap("Ada", Default::default()))
             .unwrap()
@@ -224,6 +231,7 @@ impl World {
         .into_parts();
         Page {
             status: head.status.as_u16(),
+            outcome: head.extensions.get().cloned(),
             headers: head.headers,
             html: String::from_utf8(body.into()).unwrap(),
         }

@@ -67,7 +67,27 @@ pub struct DeadLetter {
     pub taken_by: Option<JobId>,
 }
 
+/// How a snapshot takes its story down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Takedown {
+    /// Its `story_type` is `KILLED`.
+    Kill,
+    /// Its `story_type` is `SPIKED`.
+    Spike,
+}
+
 impl DeadLetter {
+    /// Whether it is a snapshot that kills or spikes its story.
+    #[must_use]
+    pub fn takedown(&self) -> Option<Takedown> {
+        let snapshot = self.attributes.is_snapshot().then_some(&self.body)?;
+        match super::envelope::read_story_type(snapshot)?.as_str() {
+            "KILLED" => Some(Takedown::Kill),
+            "SPIKED" => Some(Takedown::Spike),
+            _ => None,
+        }
+    }
+
     /// The same without its message.
     #[must_use]
     pub fn head(&self) -> DeadLetterHead {

@@ -69,6 +69,15 @@ pub fn groups(letters: &[DeadLetterHead]) -> Vec<Group> {
     groups
 }
 
+/// How many of some dead letters kill or spike a story.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TakedownCount {
+    /// Those that were found.
+    pub count: usize,
+    /// Whether all dead letters were read.
+    pub is_complete: bool,
+}
+
 /// The result of a deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
@@ -155,6 +164,37 @@ impl Bus {
             preview.complete = !more;
         }
         Ok(preview)
+    }
+
+    /// Counts the kills and spikes among the selected dead letters, within the limits of a preview.
+    ///
+    /// # Errors
+    ///
+    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
+    pub(crate) async fn dead_letter_takedowns(
+        &self,
+        tenant: &str,
+        consumer: &str,
+        members: &RedriveMembers,
+    ) -> Result<TakedownCount, Refusal> {
+        let selected = selection(members, |_| ())?;
+        let queue = self.queue_key(tenant, consumer).await?;
+        let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
+        let mut found = TakedownCount::default();
+        let mut after = None;
+        let mut counted = 0;
+        while !found.is_complete && counted < PREVIEW_LETTERS && self.ports.clock.now() < deadline {
+            let listed = self.ports.dead_letters.list(&queue, None, after.as_ref(), PART);
+            let (letters, more) = listed
+                .await
+                .map_err(|e| refused_by_store("dead_letter_takedowns", &e))?;
+            counted += letters.len();
+            after = letters.last().map(|letter| letter.position.clone());
+            let is_counted = |letter: &&DeadLetter| selected(&letter.head()) && letter.takedown().is_some();
+            found.count += letters.iter().filter(is_counted).count();
+            found.is_complete = !more;
+        }
+        Ok(found)
     }
 
     /// The dead letters of one message.

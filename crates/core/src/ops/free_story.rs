@@ -42,7 +42,12 @@ fn may_be_routed(trace: &MessageTrace, queue: &QueueKey) -> bool {
     let own = trace.consumers.iter().filter(|it| it.consumer == queue.consumer);
     let mut states = own.flat_map(|it| &it.deliveries).map(|it| &it.state);
     trace.archived.is_none()
-        || states.any(|state| matches!(state, DeliveryState::Delivered | DeliveryState::Gone))
+        || states.any(|state| {
+            matches!(
+                state,
+                DeliveryState::Delivered | DeliveryState::Gone | DeliveryState::MaybePurged
+            )
+        })
 }
 
 impl Bus {

@@ -63,6 +63,8 @@ pub struct EngineCapabilities {
     pub serves_all_stored: bool,
     /// How long the former filter, or none, may still apply to new messages after a filter was written.
     pub filter_settles_in: Duration,
+    /// For how long after a purge it may still delete the messages that arrive.
+    pub purge_lasts: Duration,
     /// How the ARN of a connection's role must begin. `None` if roles are stored but not used.
     pub role_arn_prefix: Option<String>,
     /// The most workspaces, if there is a limit.

@@ -109,7 +109,7 @@ pub enum DeliveryState {
     Acknowledged,
     /// A dead letter.
     DeadLettered,
-    /// No longer in the queue, and the reason is unknown: purged, expired or settled long ago.
+    /// Not known: purged, expired, settled long ago, or on AWS published within a minute after a purge.
     Gone,
     /// The consumer's filter did not match, or the consumer is newer than the message.
     NotRouted,

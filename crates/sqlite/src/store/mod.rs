@@ -73,6 +73,7 @@ impl Store {
                 snapshots_lag: false,
                 serves_all_stored: true,
                 filter_settles_in: Duration::ZERO,
+                purge_lasts: Duration::ZERO,
                 role_arn_prefix: None,
                 max_workspaces: None,
                 max_consumers: None,

@@ -28,6 +28,9 @@ use crate::dynamodb::writes::Action;
 use crate::ports::dead_letters::DynamoDeadLetters;
 use crate::ports::{audit, queues};
 
+/// SQS may delete a message that arrives so long after a purge.
+/// <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_PurgeQueue.html>
+pub(crate) const PURGE_LASTS: Duration = Duration::from_secs(60);
 /// An older value of the metric says nothing about the queue now. CloudWatch is some minutes late.
 const AGE_LOOKBACK: Duration = Duration::from_secs(5 * 60);
 /// How long a page waits for the metric.

@@ -111,7 +111,7 @@ impl SnapshotOutcome {
     fn from_deliveries(deliveries: &[Delivery]) -> Self {
         let each = deliveries.iter().map(|delivery| match delivery.state {
             DeliveryState::NotRouted => Self::NotRouted,
-            DeliveryState::Gone => Self::Unknown,
+            DeliveryState::Gone | DeliveryState::MaybePurged => Self::Unknown,
             DeliveryState::Delivered => Self::Queued,
             DeliveryState::DeadLettered(_) => Self::DeadLetter,
             DeliveryState::Waiting | DeliveryState::InFlight => Self::Pending,

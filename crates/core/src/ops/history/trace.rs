@@ -111,6 +111,8 @@ pub enum DeliveryState {
     Acknowledged,
     /// No longer in the queue, and the reason is unknown: purged, deleted, expired, or so long ago that the filter of that time is not known.
     Gone,
+    /// It was put into the queue while a purge was running, which may have deleted it.
+    MaybePurged,
     /// The consumer's filter did not match, or the consumer is newer.
     NotRouted,
 }
@@ -439,12 +441,18 @@ impl Bus {
             kill_recipients,
         } = queues;
         let now = self.ports.clock.now();
+        let trace = traces.get(&consumer.id);
+        let purge_ends_at =
+            (trace.and_then(|trace| trace.purged_at)).map(|at| at.plus(self.ports.capabilities.purge_lasts));
+        let met_purge = head
+            .zip(purge_ends_at)
+            .is_some_and(|(head, end)| head.published_at < end);
         let left_as = match self.ports.capabilities.sees_waiting {
             _ if deleted.contains(&consumer.id) => DeliveryState::Gone,
+            _ if met_purge => DeliveryState::MaybePurged,
             true => DeliveryState::Acknowledged,
             false => DeliveryState::Delivered,
         };
-        let trace = traces.get(&consumer.id);
         let is_seen = trace.is_some_and(|trace| !trace.deliveries.is_empty());
         let routed = head.map(|head| match &consumer.role {
             Role::Consumer(_) if !is_seen && kill_recipients.contains(&consumer.id) => (head, Some(true)),

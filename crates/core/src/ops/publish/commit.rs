@@ -247,9 +247,8 @@ impl Bus {
         Ok(Published::Accepted(WithStoryEpoch::new(foreseen, None)))
     }
 
-    /// What the ledger knows, and the time that it is judged by: the one from before the read. Judged by a later one, a
-    /// snapshot that was in flight when it was read would count as past its window to an attempt that was held up since,
-    /// though it was taken back within it; and the message would be refused as stale against what no longer stands.
+    /// Takes the time before the read. With a later time, a snapshot that was rolled back meanwhile could look
+    /// final, and this one would be refused as stale.
     async fn read(&self, message: &Message<'_>) -> Result<(Reading, Millis), Refusal> {
         let story = message.snapshot.as_ref().map(|s| &s.story);
         let now = self.ports.clock.now();

@@ -9,11 +9,11 @@ use storybus_protocol::push::PushAttempt;
 
 use super::{Action, Principal};
 use crate::domain::archived::Archived;
-use crate::domain::dead_letter::{DeadLetter, DeadLetterHead};
+use crate::domain::dead_letter::{DeadLetter, DeadLetterHead, Takedown};
 use crate::domain::job::Job;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::{Page, QueueStatus};
-use crate::ops::dead_letters::Deleted;
+use crate::ops::dead_letters::{Deleted, TakedownCount};
 use crate::ops::health::Traffic;
 use crate::ops::history::{DeadLetterPage, Title};
 use crate::ops::jobs::{RedriveMembers, ReplayMembers, ReplayPreview};
@@ -31,6 +31,8 @@ pub struct DeadLetterSummary {
     pub is_moving: bool,
     /// Whether its story has accepted a newer snapshot.
     pub is_outdated: bool,
+    /// Whether it kills or spikes its story.
+    pub takedown: Option<Takedown>,
 }
 
 checked! {
@@ -62,6 +64,9 @@ checked! {
     /// Deletes the selected dead letters.
     fn dead_letter_delete(tenant: &str, id: &str, members: &RedriveMembers, after: Option<&str>) -> Deleted,
         needs ControlQueue in tenant, with actor;
+    /// Counts the kills and spikes among the selected dead letters.
+    fn dead_letter_takedowns(tenant: &str, id: &str, members: &RedriveMembers) -> TakedownCount,
+        needs ViewQueue in tenant for id;
     /// Counts what a redrive would find.
     fn redrive_preview(tenant: &str, id: &str, members: &RedriveMembers) -> RedrivePreview,
         needs ViewQueue in tenant for id;
@@ -129,6 +134,7 @@ impl Principal {
                 headline: document.and_then(|document| Title::of(document.root().get("payload")?).headline),
                 is_moving: whole.as_ref().is_some_and(|whole| whole.taken_by.is_some()),
                 is_outdated: outdated.contains(&true),
+                takedown: whole.as_ref().and_then(DeadLetter::takedown),
             })
         });
         try_join_all(summaries).await

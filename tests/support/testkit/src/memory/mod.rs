@@ -159,6 +159,7 @@ impl Memory {
                 snapshots_lag: self.lock().snapshot_lag.is_some(),
                 serves_all_stored: false,
                 filter_settles_in: Duration::ZERO,
+                purge_lasts: Duration::ZERO,
                 role_arn_prefix: None,
                 max_workspaces: None,
                 max_consumers: None,
