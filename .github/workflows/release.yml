@@ -36,9 +36,9 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with: {python-version: "3.11"}
       - run: pip install -r local-aws/requirements-sam.txt -r deploy/requirements-build.txt
       - run: rustup toolchain install --profile minimal "$RUSTUP_TOOLCHAIN"
@@ -46,7 +46,7 @@ jobs:
       - run: cargo build --locked --package storybus-cli
       # An artifact loses the permission to execute; a tar file keeps it.
       - run: tar -cf build.tar .aws-sam/build target/debug/storybus
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with: {name: build, path: build.tar, retention-days: 30}
 
   staging:
@@ -62,15 +62,15 @@ jobs:
       PARAMETERS: ${{ vars.PARAMETERS }}
       RELEASE: AllAtOnce
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with: {python-version: "3.11"}
       - run: pip install -r local-aws/requirements-sam.txt
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with: {name: build}
       - run: tar -xf build.tar
-      - uses: aws-actions/configure-aws-credentials@v6
+      - uses: aws-actions/configure-aws-credentials@e6de054238d6b7531b4efff3b6587d9aade6a06c # v6.2.3
         with:
           role-to-assume: ${{ vars.AWS_ROLE_ARN }}
           aws-region: ${{ vars.AWS_REGION }}
@@ -91,15 +91,15 @@ jobs:
       PARAMETERS: ${{ vars.PARAMETERS }}
       RELEASE: ${{ inputs.all-at-once && 'AllAtOnce' || vars.RELEASE || 'Canary10Percent10Minutes' }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: {persist-credentials: false}
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with: {python-version: "3.11"}
       - run: pip install -r local-aws/requirements-sam.txt
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with: {name: build}
       - run: tar -xf build.tar
-      - uses: aws-actions/configure-aws-credentials@v6
+      - uses: aws-actions/configure-aws-credentials@e6de054238d6b7531b4efff3b6587d9aade6a06c # v6.2.3
         with:
           role-to-assume: ${{ vars.AWS_ROLE_ARN }}
           aws-region: ${{ vars.AWS_REGION }}
