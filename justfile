@@ -43,7 +43,7 @@ test-keycloak VERSION="26.7.3":
 # The pictures in docs/images
 screenshots: (test-console "screenshots.mjs")
 
-# How long the console's pages take with a million messages
+# How long the console's pages take with a million messages; it fails above 300 ms
 bench-console:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     LOAD=$PWD/target/dist/peers-load tests/console/run target/dist/storybus speed.mjs
@@ -181,7 +181,7 @@ edi-gateways OPENAS2="" INVOICES="300":
 fuzz-edi SECONDS="3600":
     crates/edi/fuzz/run {{ SECONDS }}
 
-# The rate of AS2 from a relay to the receiver
+# The rate of AS2 from a relay to the receiver, with processor time and memory
 bench-edi MESSAGES="5000":
     cargo build --profile dist -p storybus-cli --no-default-features
     bench/edi.py target/dist/storybus {{ MESSAGES }}
@@ -200,7 +200,7 @@ bench-peers *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/run.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
-# The memory of `storybus message list` with 10,000 and 100,000 messages
+# The memory of `storybus message list` with 10,000 and 100,000 messages; it fails if that grows with the list
 bench-listing PROGRAM:
     bench/listing.py {{ PROGRAM }}
 
@@ -214,12 +214,12 @@ bench-large *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench-peers --no-default-features
     bench/peers/large.py target/dist/storybus target/dist/peers-load {{ ARGS }}
 
-# The sender: relays between an outbox and the bus, with the bars; takes a quarter of an hour and 10 GB
+# The time of an enqueue, and the rate and memory of a relay, also next to a stuck story or a backlog; takes a quarter of an hour and 10 GB
 bench-sender *ARGS:
     cargo build --profile dist -p storybus-cli -p storybus-bench --no-default-features
     target/dist/bench-sender --storybus target/dist/storybus {{ ARGS }}
 
-# How fast the libraries' loops catch up, next to those of a commit; takes eight minutes
+# How fast the libraries' loops catch up, and how long new stories wait after a bad release, next to those of a commit; takes eight minutes
 bench-loops COMMIT=released: (ci "program")
     clients/bench target/quick/storybus {{ COMMIT }} --catch-up
 

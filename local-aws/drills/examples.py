@@ -70,7 +70,8 @@ class Example:
         """The words of the guide's command that begins so."""
         lines = re.findall(f"(?m)^{beginning}.*", (self.bundle / "docs/releases.md").read_text())
         check(len(lines) == 1, f"docs/releases.md must have one `{beginning}`")
-        return shlex.split(lines[0].replace("BUCKET", self.stack.name), comments=True)
+        line = lines[0].replace("BUCKET", self.stack.name).replace("VERSION", self.release)
+        return shlex.split(line, comments=True)
 
     def run(self, *words: object, code: int = 0) -> str:
         done = subprocess.run(

@@ -5,7 +5,7 @@ variable "bucket" {
 
 variable "release" {
   type        = string
-  description = "The version in the name of the uploaded template, such as 0.11.0"
+  description = "The version in the name of the uploaded template, such as 1.2.0"
 }
 
 data "aws_s3_bucket" "code" {

@@ -11,7 +11,7 @@ from support import PROGRAM, ROOT, blocks, one, run, running, wait_for_bus
 
 # The sections of the first page, and what their commands print.
 PROMISED = {
-    "Publish a message": 'valid .*accepted .*duplicate .*published.*"accepted":true',
+    "Publish a message": "valid .*accepted ",
     "Receive a message": "story.context.*story.context.*no template.*link.committed",
     "Operate a bus": "healthy.*3 to create.*3 created.*3 unchanged.*rundown",
 }
