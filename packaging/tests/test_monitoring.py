@@ -78,9 +78,13 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
             duplicates = f"({lines['duplicates'].substitute(values)}) > 0"
             assert not has_data(duplicates)
             message = bus.example()
-            wait_for(lambda: bus.producer.publish(message) and has_data(duplicates))
+            # One retry, because a series that begins with it would rise only with the next.
+            for _ in range(2):
+                bus.producer.publish(message)
+            wait_for(lambda: has_data(duplicates))
 
             queries = [one["expr"] for panel in DASHBOARD["panels"] for one in panel["targets"]]
+            queries = [query.removesuffix(" or vector(0)") for query in queries]
             for variable in DASHBOARD["templating"]["list"][1:]:
                 queries += re.findall(r"label_values\((.*), \w+\)", variable["query"])
             queries += re.findall(r"storybus_\w+", RULES.read_text())

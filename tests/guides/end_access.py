@@ -153,7 +153,7 @@ def secret_leaks(room):
     duty = room.create("operators", "duty")
     ended = Access(room, duty)
     room.follow("end-secret", duty["secret_id"])
-    secret = (room.program.folder / "duty.secret").read_text().strip()
+    secret = (room.program.folder / "duty-new.secret").read_text().strip()
     Access(room, duty | {"client_secret": secret})
     return [ended]
 

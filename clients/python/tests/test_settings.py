@@ -46,6 +46,13 @@ def test_the_sources_count_in_the_order_of_the_command_line(bus, monkeypatch, st
         Consumer(client_id="c2")
 
 
+def test_a_secret_that_is_given_as_the_id_is_not_repeated(bus):
+    for first, secret in [("p", "p1"), ("p", None), ("x", "p1")]:
+        with pytest.raises((ConfigError, LoginError), match="looks like a secret") as raised:
+            publishes(url=bus.url, client_id=first + "S" * 42, client_secret=secret)
+        assert "SSS" not in str(raised.value)
+
+
 def test_a_wrong_secret_says_so_and_a_new_one_is_read_from_its_file(bus):
     save("c.json", bus.producer, client_secret="hunter2")
     with Producer(credentials_file="c.json") as producer:

@@ -4,7 +4,14 @@ import { type Answer, type Call, Endpoint, failureOf, isForeign } from "./endpoi
 import { ConfigError, LoginError, RefusedError } from "./errors.js";
 import { type Message, Received } from "./message.js";
 import { foreignAnswer, Temporary } from "./retry.js";
-import { type ClientOptions, check, findLogin, type Kind, type Login } from "./settings.js";
+import {
+  type ClientOptions,
+  check,
+  findLogin,
+  type Kind,
+  type Login,
+  shownClientId,
+} from "./settings.js";
 import { membersOf } from "./text.js";
 import { type Signal, unlessAborted } from "./waiting.js";
 
@@ -100,8 +107,8 @@ export class Connection extends Endpoint {
     const { url, clientId } = this.#login;
     if (error && (answer.status === 400 || answer.status === 401)) {
       throw new LoginError(
-        `${url} refused the login of ${clientId}: the client secret is wrong, or the client is ` +
-          "unknown or disabled. Ask the operator of the bus",
+        `${url} refused the login of ${shownClientId(clientId)}: the client secret is wrong, or ` +
+          "the client is unknown or disabled. Ask the operator of the bus",
       );
     }
     if (answer.status >= 300) {

@@ -99,7 +99,8 @@ export function findLogin(kind: Kind, options: ClientOptions): Login {
   }
   if (clientId[0] !== kind[0]) {
     throw new ConfigError(
-      `${clientId} is no ${kind}, whose id begins with "${kind[0]}": check STORYBUS_CLIENT_ID`,
+      `${shownClientId(clientId)} is no ${kind}, whose id begins with "${kind[0]}": ` +
+        "check STORYBUS_CLIENT_ID",
     );
   }
   // A secret stays with its client.
@@ -112,10 +113,16 @@ export function findLogin(kind: Kind, options: ClientOptions): Login {
     (fileGoesFirst ? (ofFile ?? ofVariable) : (ofVariable ?? ofFile));
   if (!secret) {
     throw new ConfigError(
-      `the secret of ${clientId} is missing: set STORYBUS_CLIENT_SECRET, or give clientSecretFile`,
+      `the secret of ${shownClientId(clientId)} is missing: set STORYBUS_CLIENT_SECRET, ` +
+        "or give clientSecretFile",
     );
   }
   return { url: baseUrl(url), clientId: clientId.trim(), clientSecret: secret.trim() };
+}
+
+/** For an error, which may end in a log. The bus's ids have 21 characters, and its secrets 43. */
+export function shownClientId(clientId: string): string {
+  return clientId.length >= 40 ? "the client id (it looks like a secret)" : clientId;
 }
 
 export function readText(path: string): string {

@@ -51,6 +51,14 @@ test("the sources count in the order of the command line", async (t) => {
   assert.throws(() => new Consumer({ clientId: "c2" }), /secret of c2 is missing/);
 });
 
+test("a secret that is given as the id is not repeated", async (t) => {
+  const { url } = await startBus(t);
+  for (const [first, clientSecret] of [["p", "p1"], ["p"], ["x", "p1"]]) {
+    const options = { url, clientId: first + "S".repeat(42), clientSecret };
+    await assert.rejects(async () => validate(options), /^(?!.*SSS).*looks like a secret/);
+  }
+});
+
 test("a wrong secret says so, and a new one is read from its file", async (t) => {
   const bus = await startBus(t);
   save("c.json", bus.producer, { secret: "hunter2" });

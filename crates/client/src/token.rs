@@ -497,7 +497,12 @@ fn not_given(reply: &Reply, log_in: &LogIn) -> NoToken {
     let error = oauth_error(&reply.body, log_in.secret.expose());
     let rule = error.clone().unwrap_or_else(|| format!("http.{}", reply.status));
     let said = error.map_or_else(String::new, |error| format!(" {error}"));
-    let (status, id) = (reply.status, &log_in.client_id);
+    let status = reply.status;
+    // The reason may end in a log. The bus generates ids of 21 characters, and secrets of 43.
+    let id = match log_in.client_id.len() {
+        40.. => "the client id (it looks like a secret)",
+        _ => &log_in.client_id,
+    };
     let (about, detail) = match status {
         200..=299 => return foreign(status),
         // Not in OAuth's form, so it is not the bus's own.

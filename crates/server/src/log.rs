@@ -74,8 +74,9 @@ impl RequestLog {
             if !self.refused.admit(more) {
                 return;
             }
-            if let Some(tried) = &outcome.tried {
-                let (tried, source) = (tried.as_str(), source.to_string());
+            if outcome.tried.is_some() || matches!(rule, "invalid_client" | "slow_down") {
+                let tried = outcome.tried.as_ref().map_or("-", |c| c.as_str());
+                let source = source.to_string();
                 tracing::info!(target: TARGET, method, route, status, rule, tried, source, ms, "refused");
             } else {
                 tracing::info!(target: TARGET, method, route, status, rule, client, message_id, ms, "refused");

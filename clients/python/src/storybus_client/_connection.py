@@ -113,8 +113,9 @@ class Connection(Endpoint):
             answer = await self._ask_for_token()
         body = json_object(answer.content)
         if answer.status_code in (400, 401) and "error" in body:
+            client = _settings.shown_client_id(self._login.client_id)
             raise LoginError(
-                f"{self._login.url} refused the login of {self._login.client_id}: the client secret"
+                f"{self._login.url} refused the login of {client}: the client secret"
                 " is wrong, or the client is unknown or disabled. Ask the operator of the bus"
             )
         if not answer.is_success:

@@ -97,17 +97,23 @@ def find_login(kind: Kind, options: Options) -> Login:
         )
     if not client_id.startswith(kind[0]):
         raise ConfigError(
-            f'{client_id} is no {kind}, whose id begins with "{kind[0]}": check STORYBUS_CLIENT_ID'
+            f'{shown_client_id(client_id)} is no {kind}, whose id begins with "{kind[0]}":'
+            " check STORYBUS_CLIENT_ID"
         )
     if secret_file := options.get("client_secret_file"):
         secrets.insert(0, _read_secret(Path(secret_file)))
     secret = options.get("client_secret") or next(filter(None, secrets), None)
     if not secret:
         raise ConfigError(
-            f"the secret of {client_id} is missing: set STORYBUS_CLIENT_SECRET,"
+            f"the secret of {shown_client_id(client_id)} is missing: set STORYBUS_CLIENT_SECRET,"
             " or give client_secret_file"
         )
     return Login(base_url(url), client_id.strip(), secret.strip())
+
+
+def shown_client_id(client_id: str) -> str:
+    """For an error, which may end in a log. The bus's ids have 21 characters, and its secrets 43."""
+    return "the client id (it looks like a secret)" if len(client_id) >= 40 else client_id
 
 
 def _read_secret(path: Path) -> str:

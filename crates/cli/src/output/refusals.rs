@@ -177,9 +177,7 @@ pub(crate) fn failed(error: Error, client_id: &str, look: &str) -> Failure {
         Error::Rejected(rejection) => rejected(rejection, client_id),
         Error::Login(reason) if looks_like_secret(client_id) => refused(
             rule::OPERATOR_UNAUTHENTICATED,
-            format!(
-                "{reason}\n  to do: the client id looks like a secret, so it is not shown; check that the id and the secret are not swapped"
-            ),
+            format!("{reason}\n  to do: check that the client id and the secret are not swapped"),
         ),
         Error::Login(reason) => refused(
             // Only the operator's commands print the document.

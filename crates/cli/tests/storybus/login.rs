@@ -119,6 +119,19 @@ fn the_bus_accepts_the_token_of_the_client_that_is_named() {
         &format!("{producer}; export STORYBUS_CLIENT_SECRET=wrong; storybus token"),
     );
     assert!(code == 3 && out.is_empty() && err.contains("secret"), "{err}");
+    let swapped = format!("export STORYBUS_CLIENT_ID=p{}", "S".repeat(42));
+    for command in [
+        "storybus token",
+        "storybus status --json",
+        "unset STORYBUS_CLIENT_SECRET; storybus token",
+    ] {
+        let (_, out, err) = shell(&home, &format!("{producer}; {swapped}; {command}"));
+        let said = out + &err;
+        assert!(
+            said.contains("looks like a secret") && !said.contains("SSS"),
+            "{said}"
+        );
+    }
     let _port = bus.kill_and_reserve_port();
     let (code, out, _) = shell(&home, &format!("{producer}; storybus token --patience 0"));
     assert_eq!((code, out.as_str()), (4, ""));
