@@ -8,8 +8,10 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from pathlib import Path
+from types import SimpleNamespace
 
 import aiosqlite
+import anyio
 import asyncpg
 import psycopg
 import psycopg2.extras
@@ -35,7 +37,7 @@ from storybus_client import (
     verify_webhook,
 )
 from storybus_client.aws import sqs_handler
-from support import SYSTEM, around_resets, snapshots, story
+from support import SYSTEM, around_resets, now, simulate, snapshots, story
 
 FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
 inbox = Inbox()
@@ -248,6 +250,34 @@ def test_a_read_only_connection_of_the_program_stays_open(postgres):
             with pytest.raises(Exception, match="read-only"):
                 inbox.handle(db, FIRST, print)
         assert not plain.closed and not connection.invalidated
+
+
+def test_a_cancelled_handle_returns_its_connection_to_the_pool(postgres):
+    async def work():
+        engine = create_async_engine(url(postgres))
+        await AsyncInbox().create_table(engine)
+        with anyio.CancelScope() as scope:
+            await AsyncInbox().handle(engine, FIRST, lambda *_: scope.cancel() or anyio.sleep(60))
+        assert scope.cancelled_caught and engine.pool.checkedin() == 1
+        assert await AsyncInbox().handle(engine, FIRST, print)
+
+    asyncio.run(work())
+
+
+def test_a_cancellation_waits_10_seconds_for_a_server_that_does_not_answer():
+    @contextlib.asynccontextmanager
+    async def transaction():
+        yield await asyncio.sleep(1000)
+
+    # It has the members by which the inbox knows asyncpg.
+    frozen = SimpleNamespace(is_closed=bool, is_in_transaction=bool, transaction=transaction)
+
+    async def work():
+        with anyio.move_on_after(1):
+            await AsyncInbox().handle(frozen, FIRST, print)
+        return now()
+
+    assert simulate(work()) == 11
 
 
 def test_what_is_not_committed_is_an_error(postgres):
