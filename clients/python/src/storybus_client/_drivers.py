@@ -258,6 +258,10 @@ class _Psycopg(Database):
     async def rollback(self) -> None:
         await self._done(self.connection.rollback())
 
+    async def discard(self) -> None:
+        # In a pool with `close_returns`, `close` would only return the connection.
+        self.connection.pgconn.finish()
+
 
 class _Psycopg2(_Psycopg):
     async def query(self, sql: str, *values: object) -> Any:
@@ -292,6 +296,9 @@ class _Psycopg2(_Psycopg):
         self.connection.rollback()
         if await self.is_open():
             await self.query("ROLLBACK")
+
+    async def discard(self) -> None:
+        self.connection.close()
 
 
 class _Asyncpg(Database):
