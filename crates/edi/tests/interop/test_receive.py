@@ -257,5 +257,6 @@ def test_a_payload_may_have_16_mib(hub, peer):
     hub.receiver()
     peer.configure(sign=False, encrypt=False, compress=False)
     for size, is_taken in [(16_777_217, False), (16_777_216, True)]:
-        mdn = request(f"http://{hub.inbound}/", peer.build(b"x", f"m{size}").headers, b"x" * size)[2]
+        headers = peer.build(b"x", f"m{size}").headers
+        mdn = request(f"http://{hub.inbound}/", headers, b"x" * size)[2]
         assert (b"processed/error" not in mdn, len(hub.received())) == (is_taken, is_taken)
