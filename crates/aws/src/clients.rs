@@ -35,7 +35,13 @@ impl Aws {
     /// The clients of a command, which may run far from the region and have slow credentials.
     #[must_use]
     pub fn for_command(shared: &SdkConfig, config: Config) -> Self {
-        Self::with_time_limits(shared, config, command_time_limits()).in_background()
+        Self::for_slow_calls(shared, config).in_background()
+    }
+
+    /// The clients of a function, with a command's time for one call. They retry no longer than a function does.
+    #[must_use]
+    pub fn for_slow_calls(shared: &SdkConfig, config: Config) -> Self {
+        Self::with_time_limits(shared, config, command_time_limits())
     }
 
     /// The same with the time limits of a command. AWS can take long for the first use of one of its own KMS keys.

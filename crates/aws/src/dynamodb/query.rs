@@ -1,4 +1,5 @@
-//! Reading the bus's table: one item, a range of a partition, many items at once. Every read sees all writes that were answered.
+//! Reading a table: one item, a range of a partition, many items at once. Every read sees all writes that were answered,
+//! except that of an index.
 
 use std::collections::HashMap;
 
@@ -15,14 +16,23 @@ use crate::dynamodb::writes::Action;
 const MOST_KEYS: usize = 100;
 /// The most items of one `BatchWriteItem`. <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchWriteItem.html>
 const MOST_WRITES: usize = 25;
-/// How often what a batch left undone is asked for again.
+/// How often the writes that a batch left undone are sent again.
 const MOST_ROUNDS: usize = 10;
+
+/// A global secondary index, with the names of its partition key and its sort key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Index {
+    pub(crate) name: &'static str,
+    pub(crate) pk: &'static str,
+    pub(crate) sk: &'static str,
+}
 
 /// A part of a partition, in the order of the sort key.
 #[derive(Debug, Clone)]
 pub(crate) struct Range {
     pk: String,
-    /// A condition on `sk` with `:sk`.
+    index: Option<Index>,
+    /// A comparison, and what the sort key is compared with.
     bound: Option<(&'static str, String)>,
     backwards: bool,
     limit: usize,
@@ -34,6 +44,7 @@ impl Range {
     pub(crate) fn of(pk: impl Into<String>) -> Self {
         Self {
             pk: pk.into(),
+            index: None,
             bound: None,
             backwards: false,
             limit: usize::MAX,
@@ -41,15 +52,21 @@ impl Range {
         }
     }
 
+    /// The partition is one of this index, which is eventually consistent.
+    pub(crate) fn in_index(mut self, index: Index) -> Self {
+        self.index = Some(index);
+        self
+    }
+
     /// What comes behind a sort key, known or not.
     pub(crate) fn after(mut self, sk: Option<impl Into<String>>) -> Self {
-        self.bound = sk.map(|sk| ("sk > :sk", sk.into()));
+        self.bound = sk.map(|sk| (">", sk.into()));
         self
     }
 
     /// What comes before a sort key, known or not, the last first.
     pub(crate) fn backwards(mut self, before: Option<impl Into<String>>) -> Self {
-        self.bound = before.map(|sk| ("sk < :sk", sk.into()));
+        self.bound = before.map(|sk| ("<", sk.into()));
         self.backwards = true;
         self
     }
@@ -91,6 +108,7 @@ impl Aws {
 
     /// The same of any table.
     pub(crate) async fn range_of(&self, table: &str, range: Range) -> Result<Vec<Item>, StoreError> {
+        let (pk_name, sk_name) = range.index.map_or(("pk", "sk"), |index| (index.pk, index.sk));
         let mut all = Vec::new();
         let mut start: Option<Item> = None;
         while all.len() < range.limit {
@@ -98,14 +116,15 @@ impl Aws {
             let page = self
                 .caller
                 .read(async || {
-                    let mut condition = "pk = :pk".to_owned();
+                    let mut condition = format!("{pk_name} = :pk");
                     let mut query = self
                         .dynamodb
                         .query()
                         .table_name(table)
+                        .set_index_name(range.index.map(|index| index.name.to_owned()))
                         .expression_attribute_values(":pk", s(&range.pk));
-                    if let Some((bound, sk)) = &range.bound {
-                        condition = format!("{condition} AND {bound}");
+                    if let Some((comparison, sk)) = &range.bound {
+                        condition = format!("{condition} AND {sk_name} {comparison} :sk");
                         query = query.expression_attribute_values(":sk", s(sk));
                     }
                     query
@@ -113,7 +132,7 @@ impl Aws {
                         .scan_index_forward(!range.backwards)
                         .set_limit((range.limit != usize::MAX).then_some(left))
                         .set_exclusive_start_key(start.clone())
-                        .consistent_read(true)
+                        .consistent_read(range.index.is_none())
                         .send()
                         .await
                         .map_err(Failed::from)
@@ -137,46 +156,57 @@ impl Aws {
     /// The same, with `None` for a key that has no item.
     pub(crate) async fn item_for_each(&self, keys: Vec<Item>) -> Result<Vec<Option<Item>>, StoreError> {
         let mut found: HashMap<String, Item> = HashMap::new();
-        for chunk in keys.chunks(MOST_KEYS) {
-            let mut wanted = chunk.to_vec();
-            for round in 0.. {
-                let (items, left) = self.batch(wanted).await?;
-                for item in items {
-                    found.insert(item.need_text("pk")?.to_owned(), item);
-                }
-                wanted = left;
-                if wanted.is_empty() {
-                    break;
-                }
-                crowded(round).await?;
-            }
+        for item in self.items_of(&self.config.table, &keys, None).await? {
+            found.insert(item.need_text("pk")?.to_owned(), item);
         }
         Ok(keys.iter().map(|key| found.remove(key.text("pk")?)).collect())
     }
 
-    async fn batch(&self, keys: Vec<Item>) -> Result<(Vec<Item>, Vec<Item>), StoreError> {
-        let table = &self.config.table;
+    /// Many items of any table, in any order. With a projection, they have only those attributes.
+    pub(crate) async fn items_of(
+        &self,
+        table: &str,
+        keys: &[Item],
+        projection: Option<&str>,
+    ) -> Result<Vec<Item>, StoreError> {
+        let mut found = Vec::new();
+        for chunk in keys.chunks(MOST_KEYS) {
+            let mut wanted = chunk.to_vec();
+            // Large items can take many answers, and each answer leaves fewer keys.
+            while !wanted.is_empty() {
+                let (items, unprocessed) = self.batch(table, wanted, projection).await?;
+                found.extend(items);
+                wanted = unprocessed;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads at least one of these keys. Returns the items, and the keys that DynamoDB left unprocessed.
+    async fn batch(
+        &self,
+        table: &str,
+        keys: Vec<Item>,
+        projection: Option<&str>,
+    ) -> Result<(Vec<Item>, Vec<Item>), StoreError> {
         let wanted = KeysAndAttributes::builder()
             .set_keys(Some(keys))
+            .set_projection_expression(projection.map(str::to_owned))
             .consistent_read(true)
             .build()
             .map_err(unreadable)?;
-        let got = self
-            .caller
-            .read(async || {
-                let get = self
-                    .dynamodb
-                    .batch_get_item()
-                    .request_items(table, wanted.clone());
-                get.send().await.map_err(Failed::from)
-            })
-            .await?;
-        let items = got.responses.and_then(|mut tables| tables.remove(table));
-        let left = got.unprocessed_keys.and_then(|mut tables| tables.remove(table));
-        Ok((
-            items.unwrap_or_default(),
-            left.map(|left| left.keys).unwrap_or_default(),
-        ))
+        let call = || async {
+            let get = self.dynamodb.batch_get_item();
+            let got = get.request_items(table, wanted.clone()).send().await?;
+            let items = got.responses.and_then(|mut tables| tables.remove(table));
+            let left = got.unprocessed_keys.and_then(|mut tables| tables.remove(table));
+            let left = left.map(|left| left.keys).unwrap_or_default();
+            if left.len() >= wanted.keys.len() {
+                return Err(Failed::new(Outcome::Throttled, "no key of a batch was processed"));
+            }
+            Ok((items.unwrap_or_default(), left))
+        };
+        self.caller.read(call).await
     }
 
     /// Deletes these items of a table. Only their keys count.

@@ -3,10 +3,7 @@
 //! The list is the sparse index `by_list`, which is eventually consistent: a story that has just begun may be missing for a moment.
 //! What it lists is read from the table itself.
 
-use std::collections::HashMap;
-
 use async_trait::async_trait;
-use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::record::{Story, StoryKey, Token};
 use storybus_core::domain::time::Millis;
@@ -17,15 +14,20 @@ use storybus_core::ports::{StoreError, Stories};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::Aws;
-use crate::call::{Failed, Outcome};
-use crate::dynamodb::item::{Attributes, Item, s, unreadable};
+use crate::dynamodb::item::{Attributes, Item, key};
 use crate::dynamodb::keys;
+use crate::dynamodb::query::{Index, Range};
 use crate::dynamodb::writes::{Committed, client_token};
 use crate::ports::ledger::story;
 
 /// How many items one request reads at most.
 /// <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchGetItem.html>
 const BATCH: usize = 100;
+const BY_LIST: Index = Index {
+    name: "by_list",
+    pk: "list_pk",
+    sk: "list_sk",
+};
 
 /// [`Stories`] on DynamoDB. A story's place is its `list_sk`.
 #[derive(Clone)]
@@ -62,10 +64,13 @@ impl Stories for DynamoStories {
                 break;
             };
             after = Some(last.need_text("list_sk")?.to_owned());
-            let mut found = self.get_all(&page).await?;
+            let mut wanted = Vec::new();
             for listed in &page {
+                wanted.push(key(listed.need_text("pk")?, listed.need_text("sk")?));
+            }
+            for (listed, item) in page.iter().zip(self.aws.item_for_each(wanted).await?) {
                 let place = listed.need_text("list_sk")?;
-                if let Some(item) = found.remove(listed.need_text("pk")?)
+                if let Some(item) = item
                     // begun again meanwhile: it has another place
                     && item.text("list_sk") == Some(place)
                     && item.text("list_pk") == Some(list.as_str())
@@ -78,20 +83,7 @@ impl Stories for DynamoStories {
     }
 
     async fn get(&self, key: &StoryKey) -> Result<Option<NamedStory>, StoreError> {
-        let item = self
-            .aws
-            .caller
-            .read(|| async {
-                let request = self
-                    .aws
-                    .dynamodb
-                    .get_item()
-                    .table_name(&self.aws.config.table)
-                    .set_key(Some(keys::story(key)))
-                    .consistent_read(true);
-                Ok(request.send().await?.item)
-            })
-            .await?;
+        let item = self.aws.item(keys::story(key)).await?;
         item.map(|item| {
             let place = item.need_text("list_sk")?.to_owned();
             named(&item, Position(place))
@@ -139,79 +131,8 @@ impl DynamoStories {
         after: Option<&str>,
         count: usize,
     ) -> Result<Vec<Item>, StoreError> {
-        let limit = i32::try_from(count).unwrap_or(i32::MAX);
-        self.aws
-            .caller
-            .read(|| async {
-                let mut request = self
-                    .aws
-                    .dynamodb
-                    .query()
-                    .table_name(&self.aws.config.table)
-                    .index_name("by_list")
-                    .scan_index_forward(false)
-                    .limit(limit)
-                    .expression_attribute_values(":list", s(list));
-                request = match after {
-                    None => request.key_condition_expression("list_pk = :list"),
-                    Some(place) => request
-                        .key_condition_expression("list_pk = :list AND list_sk < :place")
-                        .expression_attribute_values(":place", s(place)),
-                };
-                // Keys of 100 entries are far below the 1 MB at which an answer is cut.
-                Ok(request.send().await?.items.unwrap_or_default())
-            })
-            .await
-    }
-
-    /// The items that a page lists, by their partition key.
-    async fn get_all(&self, page: &[Item]) -> Result<HashMap<String, Item>, StoreError> {
-        let table = &self.aws.config.table;
-        let mut wanted: Vec<HashMap<String, AttributeValue>> = page
-            .iter()
-            .map(|listed| {
-                Ok(crate::dynamodb::item::key(
-                    listed.need_text("pk")?,
-                    listed.need_text("sk")?,
-                ))
-            })
-            .collect::<Result<_, StoreError>>()?;
-        let mut found = HashMap::new();
-        while !wanted.is_empty() {
-            let before = wanted.len();
-            let of_table = KeysAndAttributes::builder()
-                .set_keys(Some(wanted))
-                .consistent_read(true)
-                .build()
-                .map_err(unreadable)?;
-            let answer = self
-                .aws
-                .caller
-                .read(|| async {
-                    let request = self
-                        .aws
-                        .dynamodb
-                        .batch_get_item()
-                        .request_items(table, of_table.clone());
-                    let answer = request.send().await?;
-                    let left = answer
-                        .unprocessed_keys
-                        .and_then(|mut left| left.remove(table))
-                        .map_or_else(Vec::new, |left| left.keys);
-                    let items = answer.responses.and_then(|mut found| found.remove(table));
-                    // nothing at all: throttled, though the answer is one of success
-                    if left.len() == before {
-                        return Err(Failed::new(Outcome::Throttled, "no key was processed"));
-                    }
-                    Ok((items.unwrap_or_default(), left))
-                })
-                .await?;
-            for item in answer.0 {
-                found.insert(item.need_text("pk")?.to_owned(), item);
-            }
-            wanted = answer.1;
-        }
-        Ok(found)
+        let range = Range::of(list).in_index(BY_LIST).backwards(after);
+        self.aws.range(range.limit(count)).await
     }
 }
 

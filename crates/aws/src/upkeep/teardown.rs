@@ -86,6 +86,7 @@ impl Aws {
             match get
                 .clone()
                 .set_key(Some(keys::closing()))
+                .consistent_read(true)
                 .send()
                 .await
                 .map_err(Failed::from)

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use aws_sdk_dynamodb::types::KeysAndAttributes;
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Head, Order};
 use storybus_core::ports::StoreError;
@@ -10,13 +9,9 @@ use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
 use super::place::{Place, behind, sixteen, time};
 use super::{CORRELATION, DynamoArchive, MESSAGE, STORY, head_projection, item_body, item_head, item_place};
-use crate::call::{Failed, Outcome};
 use crate::dynamodb::item::{Item, key, s};
 use crate::dynamodb::keys;
 
-/// Keys of one request.
-/// <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchGetItem.html>
-const BATCH: usize = 100;
 /// No message id has so many publications: only a late retry adds one (docs/guarantees.md).
 const MANY: usize = 1000;
 
@@ -149,42 +144,8 @@ impl DynamoArchive {
 
     /// Some attributes of these items, in any order.
     pub(super) async fn projected(&self, keys: &[Item], projection: &str) -> Result<Vec<Item>, StoreError> {
-        let mut found = Vec::new();
-        for keys in keys.chunks(BATCH) {
-            let mut wanted = keys.to_vec();
-            while !wanted.is_empty() {
-                let (items, rest) = self.batch(&wanted, projection).await?;
-                found.extend(items);
-                wanted = rest;
-            }
-        }
-        Ok(found)
-    }
-
-    /// Some of these items, and the keys of the others.
-    async fn batch(&self, wanted: &[Item], projection: &str) -> Result<(Vec<Item>, Vec<Item>), StoreError> {
         let table = &self.aws.config.archive_table;
-        let call = || async {
-            let keys = KeysAndAttributes::builder()
-                .set_keys(Some(wanted.to_vec()))
-                .projection_expression(projection)
-                .consistent_read(true)
-                .build();
-            let keys = keys.map_err(|error| Failed::new(Outcome::NotSent, error.to_string()))?;
-            let request = self.aws.dynamodb.batch_get_item().request_items(table, keys);
-            let mut answer = request.send().await?;
-            let items = answer.responses.as_mut().and_then(|all| all.remove(table));
-            let rest = answer.unprocessed_keys.as_mut().and_then(|all| all.remove(table));
-            let (items, rest) = (
-                items.unwrap_or_default(),
-                rest.map(|rest| rest.keys).unwrap_or_default(),
-            );
-            if items.is_empty() && !rest.is_empty() {
-                return Err(Failed::new(Outcome::Throttled, "none of the keys was read"));
-            }
-            Ok((items, rest))
-        };
-        self.aws.caller.read(call).await
+        self.aws.items_of(table, keys, Some(projection)).await
     }
 
     /// The message at a place.

@@ -11,8 +11,15 @@ use storybus_protocol::id::WorkspaceId;
 use super::DynamoArchive;
 use super::place::Place;
 use super::snapshot_item::{self, SHARDS};
-use crate::dynamodb::item::{Attributes as _, Item, key, s};
+use crate::dynamodb::item::{Attributes as _, Item, key};
 use crate::dynamodb::keys;
+use crate::dynamodb::query::{Index, Range};
+
+const BY_CHANGE: Index = Index {
+    name: "by_change",
+    pk: "pk",
+    sk: "p",
+};
 
 impl DynamoArchive {
     pub(super) async fn changed(
@@ -56,20 +63,10 @@ impl DynamoArchive {
         Ok(snapshots)
     }
 
-    /// The keys of a shard's newest snapshots before a place. They are far below the 1 MB of an answer.
+    /// The keys of a shard's newest snapshots before a place.
     async fn changes_of(&self, shard: String, before: &str, limit: usize) -> Result<Vec<Item>, StoreError> {
-        let call = || async {
-            let request = self.aws.dynamodb.query();
-            let request = request
-                .table_name(&self.aws.config.archive_table)
-                .index_name("by_change")
-                .key_condition_expression("pk = :shard AND p < :before")
-                .scan_index_forward(false)
-                .expression_attribute_values(":shard", s(&shard))
-                .expression_attribute_values(":before", s(before))
-                .limit(i32::try_from(limit).unwrap_or(i32::MAX));
-            Ok(request.send().await?.items.unwrap_or_default())
-        };
-        self.aws.caller.read(call).await
+        let range = Range::of(shard).in_index(BY_CHANGE).backwards(Some(before));
+        let table = &self.aws.config.archive_table;
+        self.aws.range_of(table, range.limit(limit)).await
     }
 }

@@ -22,8 +22,9 @@ use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId}
 
 use crate::Aws;
 use crate::call::{Failed, Outcome};
-use crate::dynamodb::item::{Attributes as _, n, s};
+use crate::dynamodb::item::{Attributes as _, n};
 use crate::dynamodb::keys;
+use crate::dynamodb::query::Range;
 use crate::dynamodb::writes::Action;
 use crate::ports::dead_letters::DynamoDeadLetters;
 use crate::ports::{audit, queues};
@@ -208,24 +209,9 @@ impl SqsQueueControl {
         audit::write_with(&self.aws, vec![Action::put(item)], audit).await
     }
 
-    /// When the queues of a workspace were last purged: a workspace has 99 at most, which is one page.
+    /// When the queues of a workspace were last purged.
     async fn purges(&self, workspace: &WorkspaceId) -> Result<Vec<(ConnectionId, Millis)>, StoreError> {
-        let pk = keys::purges(workspace);
-        let page = self
-            .aws
-            .caller
-            .read(|| async {
-                let query = self.aws.dynamodb.query().table_name(&self.aws.config().table);
-                query
-                    .consistent_read(true)
-                    .key_condition_expression("pk = :pk")
-                    .expression_attribute_values(":pk", s(&pk))
-                    .send()
-                    .await
-                    .map_err(Failed::from)
-            })
-            .await?;
-        let items = page.items.unwrap_or_default();
+        let items = self.aws.range(Range::of(keys::purges(workspace))).await?;
         let entries = items.iter().map(|item| {
             let at = item.need_number("at").map(Millis)?;
             Ok((item.need_parsed("sk")?, at))

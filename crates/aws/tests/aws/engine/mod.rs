@@ -92,7 +92,7 @@ pub(crate) async fn ledger() -> Aws {
     };
     // The emulator answers all tests in one thread, so a function's time limits would measure the machine.
     // A test of those limits builds its own clients.
-    let aws = Aws::for_command(&shared(), config);
+    let aws = Aws::for_slow_calls(&shared(), config);
     tables::bus(&shared(), &aws.config().table).await;
     aws
 }
