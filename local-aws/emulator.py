@@ -21,6 +21,7 @@ from ministack.core import iam_actions, iam_evaluator
 from ministack.services import lambda_svc, sns, sqs
 
 import control_plane
+from control_plane import strict
 from control_plane.patching import original, wrap
 from control_plane.request import is_unlimited
 
@@ -454,6 +455,9 @@ def lambda_action(method: str, path: str) -> str | None:
 
 
 iam_actions._lambda_action = lambda_action
+
+# Last, because it wraps handlers that are replaced above.
+strict.install()
 
 
 if __name__ == "__main__":

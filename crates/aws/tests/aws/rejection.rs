@@ -68,6 +68,7 @@ async fn a_rejection_that_release_0_7_carried_out_can_be_repeated() {
     let query = dynamodb
         .query()
         .table_name(table)
+        .consistent_read(true)
         .key_condition_expression("pk = :pk");
     let marks = query.expression_attribute_values(":pk", partition).send().await;
     let mut mark = marks.unwrap().items.unwrap().remove(0);

@@ -4,7 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{ChildStdin, Command, Stdio};
 
-/// An emulator of AWS. It stops when this value is dropped or the process ends.
+/// An emulator of AWS that answers pages and batches only in part, and refuses reads that may be stale.
+/// It stops when this value is dropped or the process ends.
 #[derive(Debug)]
 pub struct Emulator {
     /// Its URL.
@@ -19,7 +20,7 @@ impl Emulator {
     pub fn start() -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../local-aws/ministack");
         let mut child = Command::new(script)
-            .arg("--until-eof")
+            .args(["--strict", "--until-eof"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
