@@ -95,7 +95,7 @@ async fn a_receive_is_repeated_until_one_was_acknowledged(world: &mut World) {
 async fn a_receive_is_repeated_until_one_was_released(world: &mut World) {
     let queue = filled(world, &[(1, 1), (2, 2)]).await;
     let first = world.receive_as(&queue, &named("a")).await;
-    world.release(&queue, &first[..1], SECOND).await;
+    world.release(&queue, &first[..1], VISIBILITY).await;
     assert!(world.receive_as(&queue, &named("a")).await.is_empty());
     let second = world.receive_as(&queue, &named("b")).await;
     assert!(second.is_empty());
