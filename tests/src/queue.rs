@@ -1,7 +1,7 @@
 //! What a queue holds, by receiving all of it.
 
 use aws_sdk_sqs::Client;
-use aws_sdk_sqs::types::MessageSystemAttributeName as System;
+use aws_sdk_sqs::types::{DeleteMessageBatchRequestEntry, MessageSystemAttributeName as System};
 use serde_json::{Value, json};
 use storybus_aws::Arrived;
 
@@ -17,11 +17,7 @@ impl Stack {
             if batch.is_empty() {
                 return all;
             }
-            for message in &batch {
-                let handle = message.receipt_handle.clone().unwrap();
-                let delete = client.delete_message().queue_url(&url).receipt_handle(handle);
-                delete.send().await.unwrap();
-            }
+            delete(&client, &url, &batch).await;
             all.extend(batch);
         }
     }
@@ -68,6 +64,22 @@ async fn receive(client: &Client, url: &str) -> Vec<Arrived> {
         .into_iter()
         .map(|message| Arrived::try_from(message).unwrap())
         .collect()
+}
+
+async fn delete(client: &Client, url: &str, messages: &[Arrived]) {
+    let entries = messages.iter().map(|message| {
+        let entry = DeleteMessageBatchRequestEntry::builder().id(&message.sqs_message_id);
+        entry
+            .set_receipt_handle(message.receipt_handle.clone())
+            .build()
+            .unwrap()
+    });
+    let delete = client.delete_message_batch().queue_url(url);
+    let delete = delete.set_entries(Some(entries.collect()));
+    // The strict emulator fails one entry of a queue's first batch.
+    if !delete.clone().send().await.unwrap().failed.is_empty() {
+        assert_eq!(delete.send().await.unwrap().failed, []);
+    }
 }
 
 /// The event by which Lambda hands a message of a queue to a function.

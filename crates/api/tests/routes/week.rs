@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::health::HealthAlerts;
 use storybus_testkit::executor::run;
+use storybus_testkit::simulation::by_length;
 use storybus_testkit::{FakeClock, SeededRandom};
 
 use crate::world::{Room, Who, World, ask, note, snapshot_of};
@@ -328,17 +329,13 @@ impl Week {
 }
 
 /// The hints of a week whose producer has a kill refused, is refused three times, and falls silent.
-fn hints_of_a_week(seed: u64, is_noisy: bool) -> Vec<(String, Value)> {
+/// It has a working day for each noise.
+fn hints_of_a_week(seed: u64, noises: &[Noise], is_noisy: bool) -> Vec<(String, Value)> {
     let mut week = Week::drawn(seed);
     let vendor = week.world.producer(&week.room.tenant, "noisy");
-    let mut noises = vec![
-        Noise::Import("ARCHIVED"),
-        Noise::Import("KILLED"),
-        Noise::Flood(6_000),
-        Noise::Flood(12_000),
-    ];
+    let mut noises = noises.to_vec();
     let mut hints = Vec::new();
-    for day in 0..4 {
+    for day in 0..noises.len() as u64 {
         let noise = noises.remove(week.below(noises.len() as u64) as usize);
         let noisy_minute = week.below(3);
         for _ in 0..10 {
@@ -368,16 +365,27 @@ fn hints_of_a_week(seed: u64, is_noisy: bool) -> Vec<(String, Value)> {
 
 #[test]
 fn a_noisy_vendor_changes_no_hint_of_another_client() {
-    // Each week has every noise, and the second is like AWS.
-    for seed in 0..2 {
-        let quiet = hints_of_a_week(seed, false);
+    let all = [
+        Noise::Import("ARCHIVED"),
+        Noise::Flood(6_000),
+        Noise::Import("KILLED"),
+        Noise::Flood(12_000),
+    ];
+    // The second week is like AWS. In the long form, each has every noise.
+    for (seed, half) in (0..).zip(all.chunks(2)) {
+        let noises = by_length(half, &all, &all);
+        let quiet = hints_of_a_week(seed, noises, false);
         for hint in ["silent", "is_alarmed"] {
             assert!(quiet.iter().any(|(_, it)| it[hint] == true), "{seed}: {hint}");
         }
         let (_, last) = quiet.last().expect("hints");
-        assert_eq!(last["kills"], json!(["story-4", "story-3", "story-2", "story-1"]));
-        assert!(quiet.iter().any(|(_, it)| it["alarmed_kills"] == 4), "{seed}");
-        for ((told, expected), (_, found)) in quiet.iter().zip(&hints_of_a_week(seed, true)) {
+        let kills = Vec::from_iter((1..=noises.len()).rev().map(|day| format!("story-{day}")));
+        assert_eq!(last["kills"], json!(kills));
+        assert!(
+            quiet.iter().any(|(_, it)| it["alarmed_kills"] == kills.len()),
+            "{seed}"
+        );
+        for ((told, expected), (_, found)) in quiet.iter().zip(&hints_of_a_week(seed, noises, true)) {
             assert_eq!(found, expected, "{told}");
         }
     }

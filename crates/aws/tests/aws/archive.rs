@@ -14,6 +14,7 @@ use storybus_core::ports::Archive;
 use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 use storybus_testkit::FakeClock;
+use storybus_testkit::simulation::by_length;
 
 const PLENTY: PartLimits = PartLimits {
     messages: 100_000,
@@ -210,19 +211,15 @@ fn sqs() -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::new(&engine::shared())
 }
 
-/// 180 messages of twelve groups over three hours, the last some seconds ago; what it stores of the newest hour comes first.
+/// Messages of twelve groups over three hours, two at each time. The later half is stored first.
 async fn filled(world: &World) -> Vec<Arrived> {
+    let count: u32 = by_length(36, 180, 180);
     let begin = world.now().minus(HOUR * 3);
-    let messages: Vec<Arrived> = (0..180)
-        .map(|n| {
-            arrived(
-                n,
-                n * 7 % 12,
-                begin.plus(SECOND * 59 * (u32::try_from(n).unwrap() / 2 * 2)),
-            )
-        })
+    let step = SECOND * 59 * 180 / count;
+    let messages: Vec<Arrived> = (0..count)
+        .map(|n| arrived(n.into(), (n * 7 % 12).into(), begin.plus(step * (n / 2 * 2))))
         .collect();
-    let (one, two) = messages.split_at(90);
+    let (one, two) = messages.split_at(messages.len() / 2);
     world.store(two).await;
     world.store(one).await;
     messages
@@ -245,14 +242,16 @@ async fn order_is_kept_over_shards_and_hours() {
             bytes,
         };
         let all = world.read(world.ever(), limits).await;
-        assert_eq!(all.len(), 180);
+        assert_eq!(all.len(), messages.len());
         assert!(all.is_sorted_by_key(|m| m.head.published_at));
         for group in 0..12 {
             let of = |m: &&Archived| m.head.attributes.correlation_id == correlation_id(group).to_string();
             let found: Vec<u64> = all.iter().filter(of).map(|m| number(m.head.message_id)).collect();
             assert_eq!(
                 found,
-                (0..180).filter(|n| n * 7 % 12 == group).collect::<Vec<_>>()
+                (0..messages.len() as u64)
+                    .filter(|n| n * 7 % 12 == group)
+                    .collect::<Vec<_>>()
             );
         }
         for message in &all {
@@ -406,7 +405,7 @@ async fn the_latest_are_read_backwards() {
             before = Some(last.position.clone());
             all.extend(page);
         }
-        assert_eq!(all.len(), 180);
+        assert_eq!(all.len(), messages.len());
         assert!(all.iter().rev().is_sorted_by_key(|head| head.published_at));
         let mut back: Vec<Head> = world.all().await.into_iter().map(|m| m.head).collect();
         back.reverse();

@@ -1,4 +1,4 @@
-//! Replays and redrives whose function is killed at every call of AWS that it makes, with hundreds of messages of twenty stories on the
+//! Replays and redrives whose function is killed at every call of AWS that it makes, with over a hundred messages of twenty stories on the
 //! way: none is lost, none doubled, the order is kept, the counts are exact.
 
 mod ground;
@@ -139,7 +139,7 @@ async fn ended(ground: &Ground, run: &Run) {
 /// How many messages there are: more than one step takes.
 fn messages() -> usize {
     match Length::of_run() {
-        Length::Short => 220,
+        Length::Short => 110,
         Length::Whole | Length::Deep => 500,
     }
 }

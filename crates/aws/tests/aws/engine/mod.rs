@@ -17,6 +17,7 @@ use storybus_aws::{Aws, Config};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::{Clock, Random};
 use storybus_testaws::{Emulator, tables};
+use storybus_testkit::simulation::by_length;
 use storybus_testkit::suite::{Ability, Engine, EngineStores, Factory, World};
 use storybus_testkit::{FakeClock, PlainHasher, SeededRandom};
 
@@ -206,9 +207,9 @@ impl Factory for AwsFactory {
         Millis(wall::now().0 / 1000 * 1000)
     }
 
-    /// The archive reads at most 1,000 at a time.
+    /// The archive reads at most 1,000 at a time. The strict emulator also ends smaller pages early.
     fn many(&self) -> u64 {
-        1100
+        by_length(220, 1100, 1100)
     }
 
     fn lacks(&self) -> &[Ability] {

@@ -81,11 +81,11 @@ fn at_random(faults: &'static [Fault], seeds: u64) -> Explored {
 
 #[test]
 fn many_attempts_at_random() {
-    println!("aws, many at random: {}", at_random(&[], by_length(4, 25, 25)));
+    println!("aws, many at random: {}", at_random(&[], by_length(1, 25, 25)));
 }
 
 #[test]
 fn many_attempts_whose_answers_are_lost() {
-    let all = at_random(&[Fault::AnswerLost, Fault::None, Fault::None], by_length(2, 5, 5));
+    let all = at_random(&[Fault::AnswerLost, Fault::None, Fault::None], by_length(1, 5, 5));
     println!("aws, many whose answers are lost: {all}");
 }

@@ -8,14 +8,10 @@ use storybus_aws::Aws;
 use storybus_core::domain::delivery::{QueueKey, Settled};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{Clock, Queues as _};
+use storybus_testkit::simulation::by_length;
 
 use super::gate::Gate;
 use super::{World, engine};
-
-/// More than one call deletes, and more than CloudWatch would delete one by one in a minute.
-const CONSUMERS: usize = 60;
-/// More than SNS lists at once.
-const WORKSPACES: usize = 100;
 
 impl World {
     /// The same deployment, with AWS's limits.
@@ -26,6 +22,22 @@ impl World {
             clock: self.clock.clone(),
             random: self.random.clone(),
         }
+    }
+
+    /// A deployment with one workspace and so many consumers.
+    async fn with_consumers(count: usize) -> Self {
+        let world = Self::new().await;
+        world.make_workspace(&world.aws, "1").await.unwrap();
+        let consumers = futures::stream::iter(0..count).map(|n| {
+            let world = &world;
+            async move {
+                let mut consumer = world.consumer("1");
+                consumer.id = format!("c{n}").parse().unwrap();
+                world.make(&consumer).await.unwrap();
+            }
+        });
+        consumers.buffer_unordered(8).collect::<()>().await;
+        world
     }
 
     pub(super) async fn alarms(&self) -> usize {
@@ -41,18 +53,10 @@ impl World {
 
 #[tokio::test]
 async fn a_deployment_with_many_consumers_can_be_removed() {
-    let world = World::new().await;
-    world.make_workspace(&world.aws, "1").await.unwrap();
-    let consumers = futures::stream::iter(0..CONSUMERS).map(|n| {
-        let world = &world;
-        async move {
-            let mut consumer = world.consumer("1");
-            consumer.id = format!("c{n}").parse().unwrap();
-            world.make(&consumer).await.unwrap();
-        }
-    });
-    consumers.buffer_unordered(8).collect::<()>().await;
-    assert_eq!(world.alarms().await, 100); // a page of them
+    // CloudWatch would not delete the alarms of 60 consumers one by one in a minute.
+    let consumers = by_length(10, 60, 60);
+    let world = World::with_consumers(consumers).await;
+    assert_eq!(world.alarms().await, (2 * consumers).min(100)); // a page of them
     world.limited().aws.teardown().await.unwrap();
     assert_eq!(world.alarms().await, 0);
     assert!(world.resources("c").await.is_empty());
@@ -76,17 +80,8 @@ async fn a_teardown_continues_after_a_topic_that_it_cannot_remove() {
 
 #[tokio::test]
 async fn a_teardown_continues_after_alarms_that_it_cannot_remove() {
-    let world = World::new().await;
-    world.make_workspace(&world.aws, "1").await.unwrap();
-    let consumers = futures::stream::iter(0..CONSUMERS).map(|n| {
-        let world = &world;
-        async move {
-            let mut consumer = world.consumer("1");
-            consumer.id = format!("c{n}").parse().unwrap();
-            world.make(&consumer).await.unwrap();
-        }
-    });
-    consumers.buffer_unordered(8).collect::<()>().await;
+    // One call lists or deletes 100 alarms, and a consumer has two.
+    let world = World::with_consumers(51).await;
     let gate = Gate::refusing(&world.aws.config().queue_endpoint, "DeleteAlarms").await;
     let error = world.gated(&gate).teardown().await.unwrap_err();
     assert!(error.to_string().contains("alarms of all consumers"), "{error}");
@@ -140,14 +135,16 @@ async fn a_teardown_leaves_the_alarms_of_others() {
 #[tokio::test]
 async fn a_sweep_looks_at_all_workspaces() {
     let world = World::new().await;
-    let workspaces = futures::stream::iter(0..WORKSPACES).map(|n| {
+    // More than a sweep looks at at once; in the long form, more than SNS allows in a second.
+    let count = by_length(10, 100, 100);
+    let workspaces = futures::stream::iter(0..count).map(|n| {
         let world = &world;
         async move { world.make_workspace(&world.aws, &n.to_string()).await.unwrap() }
     });
     workspaces.buffer_unordered(8).collect::<()>().await;
     world.clock.advance(Duration::from_secs(10 * 60));
     // The first, a middle one and the last, in the order of their ids.
-    let broken = Vec::from_iter(["w0", "w50", "w99"].map(|id| id.parse().unwrap()));
+    let broken = Vec::from_iter([0, count / 2, count - 1].map(|n| format!("w{n}").parse().unwrap()));
     for workspace in &broken {
         world.aws.remove_topic(workspace).await.unwrap();
     }

@@ -15,6 +15,7 @@ use storybus_core::ports::workspaces::RegistryError;
 use storybus_core::ports::{Connections as _, StoreError, Topic as _};
 use storybus_core::{Bus, Settings};
 use storybus_testkit::PlainHasher;
+use storybus_testkit::simulation::by_length;
 use storybus_testkit::suite::sample::{self, Letter};
 
 use super::gate::{Fate, Gate};
@@ -87,12 +88,9 @@ impl World {
         let (config, sns) = (self.aws.config(), aws_sdk_sns::Client::new(&engine::shared()));
         let topic = config.topic_arn(&format!("w{workspace}").parse().unwrap());
         let list = sns.list_subscriptions_by_topic().topic_arn(topic);
-        let list = list.send().await.unwrap();
+        let list = list.into_paginator().items().send().try_collect().await.unwrap();
         let queue = config.queue_arn(name);
-        let mut ours = list
-            .subscriptions()
-            .iter()
-            .filter(|it| it.endpoint() == Some(&queue));
+        let mut ours = list.iter().filter(|it| it.endpoint() == Some(&queue));
         let arn = ours.next().unwrap().subscription_arn().unwrap();
         sns.unsubscribe().subscription_arn(arn).send().await.unwrap();
     }
@@ -231,7 +229,8 @@ async fn nothing_is_published_to_a_topic_that_is_half_made() {
     let world = World::new().await;
     let mut number = 0;
     for fate in [Fate::Refused, Fate::DiesBefore, Fate::DiesAfter] {
-        for at in fate.calls() {
+        // A case takes four sweeps, so the short form tries every second call.
+        for at in fate.calls().map(|call| call * by_length(2, 1, 1)) {
             let n = format!("{}x{at}x", fate as u8);
             let what = format!("{fate:?} at call {at}");
             world.make_workspace(&world.aws, &n).await.unwrap();

@@ -25,14 +25,15 @@ behaviours_both_ways![
 /// How many of one instant.
 const AT_ONCE: u64 = 50;
 
+/// Few messages are of the story `rare`, but several even among 200.
+fn is_rare(n: u64) -> bool {
+    n.is_multiple_of(500) || n == 150
+}
+
 /// What a message of the many looks like.
 fn letter(n: u64) -> Letter {
     let letter = Letter::new(n, n % 7).of_size(usize::try_from(n * 37 % 900 + 1).unwrap());
-    if n.is_multiple_of(500) {
-        letter.about("rare")
-    } else {
-        letter
-    }
+    if is_rare(n) { letter.about("rare") } else { letter }
 }
 
 /// Sends them all; a moment passes now and then.
@@ -82,7 +83,9 @@ async fn thousands_of_messages_are_read_in_parts(world: &mut World) {
         .unwrap();
     assert_eq!(
         head_numbers(&latest),
-        (world.many - 300..world.many).rev().collect::<Vec<_>>()
+        (world.many.saturating_sub(300)..world.many)
+            .rev()
+            .collect::<Vec<_>>()
     );
 }
 
@@ -103,7 +106,7 @@ async fn a_moment_among_thousands_is_read(world: &mut World) {
 /// A selection finds its few among the many.
 async fn few_of_thousands_are_selected(world: &mut World) {
     let workspace = filled(world).await;
-    let rare = (0..world.many).step_by(500).collect::<Vec<_>>();
+    let rare = (0..world.many).filter(|n| is_rare(*n)).collect::<Vec<_>>();
     let selection = Selection {
         stories: vec![story_digest("rare")],
         ..Selection::default()
@@ -117,7 +120,14 @@ async fn few_of_thousands_are_selected(world: &mut World) {
     let query = HeadQuery::Story(story_digest("rare"), None, Order::OldestFirst, None);
     let about = world.archive().heads(&workspace, query, 100).await.unwrap();
     assert_eq!(head_numbers(&about), rare);
-    for n in [0, 1, 777, world.many / 2, world.many / 2 + 1, world.many - 1] {
+    for n in [
+        0,
+        1,
+        world.many / 3,
+        world.many / 2,
+        world.many / 2 + 1,
+        world.many - 1,
+    ] {
         let found = world
             .archive()
             .find(&workspace, sample::message_id(n))
