@@ -12,6 +12,7 @@ import fcntl
 import json
 import os
 import random
+import shutil
 import struct
 import subprocess
 import sys
@@ -56,6 +57,12 @@ def mounted(point, *source):
         subprocess.run(["umount", point], check=True)
 
 
+def cut_power(volume):
+    root = os.open(volume, os.O_RDONLY)
+    fcntl.ioctl(root, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
+    os.close(root)
+
+
 class MachineTest(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -98,9 +105,35 @@ class MachineTest(unittest.TestCase):
                     break
                 wanted = random.Random(cut).randint(5, 15 if cuts == 1 else 80)
                 until("publishes", lambda b=bus, n=wanted: metric(b, "publications_total") >= n)
-                root = os.open(volume, os.O_RDONLY)
-                fcntl.ioctl(root, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
-                os.close(root)
+                cut_power(volume)
+
+    def test_a_power_cut_follows_each_answer_that_something_is_stored(self):
+        image = self.folder / "disk"
+        subprocess.run(["mkfs.ext4", "-q", image, "512M"], check=True, capture_output=True)
+
+        def machine(name):
+            # Without these options, ext4 itself would soon write what the program has not synced.
+            return mounted(self.folder / name, "-o", "loop,noauto_da_alloc,commit=600", image)
+
+        with machine("first") as disk, self.program.serve(f"{disk}/data", "--demo") as bus:
+            demo, login = bus.credentials, bus.log_in(bus.credentials["operator"])
+            self.assertEqual(self.publish(bus, bus.log_in(demo["producer"])), 202)
+            workspace = bus.call(login, "admin/tenants", {"name": "last"})["tenant"]
+            cut_power(disk)
+        for verb, source, target in [
+            ("backup", "data", "backup"),
+            ("restore", "backup", "restored"),
+            ("repair", "restored", "repaired"),
+        ]:
+            with machine(verb) as disk:
+                # From another disk, because a sync in the source would write the target's entries too.
+                shutil.copytree(disk / source, self.folder / f"{verb}-source")
+                self.program.run(verb, f"{verb}-source", f"{disk}/{target}")
+                cut_power(disk)
+        with machine("last") as disk, self.program.serve(f"{disk}/repaired") as bus:
+            # The token is of the first start, so its signing key has survived too.
+            self.assertEqual(bus.call(login, f"admin/tenants/{workspace}")["name"], "last")
+            self.assertEqual(len(self.drain(bus, demo)), 1)
 
     def start_verify(self, bus, seconds):
         (self.folder / "admin.json").write_text(json.dumps(bus.credentials))
