@@ -82,9 +82,13 @@ async fn delete(client: &Client, url: &str, messages: &[Arrived]) {
     }
 }
 
-/// The event by which Lambda hands a message of a queue to a function.
+/// The event by which Lambda hands messages of a queue to a function.
 #[must_use]
-pub fn event(message: &Arrived) -> String {
+pub fn event(messages: &[Arrived]) -> String {
+    json!({ "Records": Vec::from_iter(messages.iter().map(record)) }).to_string()
+}
+
+fn record(message: &Arrived) -> Value {
     let attributes: serde_json::Map<String, Value> = message
         .attributes
         .iter()
@@ -93,7 +97,7 @@ pub fn event(message: &Arrived) -> String {
             (name.clone(), value)
         })
         .collect();
-    json!({ "Records": [{
+    let mut record = json!({
         "messageId": message.sqs_message_id,
         "receiptHandle": message.receipt_handle,
         "body": message.body,
@@ -109,8 +113,11 @@ pub fn event(message: &Arrived) -> String {
         "messageAttributes": attributes,
         "md5OfBody": "",
         "eventSource": "aws:sqs",
-        "eventSourceARN": "arn:aws:sqs:us-east-1:000000000000:proof.fifo",
+        "eventSourceARN": message.event_source.as_deref().unwrap_or("arn:aws:sqs:us-east-1:000000000000:proof.fifo"),
         "awsRegion": "us-east-1",
-    }] })
-    .to_string()
+    });
+    if let Some(queue) = &message.source_queue {
+        record["attributes"]["DeadLetterQueueSourceArn"] = json!(queue);
+    }
+    record
 }

@@ -249,7 +249,9 @@ async fn a_job(stack: &Stack) {
         (Plan::default(), 0),
     ] {
         let function = stack.function(binary, plan).await;
-        let Ended::Answered(answer) = function.invoke(queue::event(&one), Duration::from_secs(22)).await
+        let Ended::Answered(answer) = function
+            .invoke(queue::event(std::slice::from_ref(&one)), Duration::from_secs(22))
+            .await
         else {
             unreachable!("{}", function.log());
         };

@@ -13,3 +13,4 @@ mod profiles;
 mod publish;
 mod race;
 mod reads;
+mod workers;

@@ -153,7 +153,10 @@ impl Ground {
 
     /// Invokes a function with a message of its queue; whether it has done it.
     pub(crate) async fn invoke(&self, function: &Function, message: &Arrived, limit: Duration) -> bool {
-        match function.invoke(queue::event(message), limit).await {
+        match function
+            .invoke(queue::event(std::slice::from_ref(message)), limit)
+            .await
+        {
             Ended::Answered(answer) => {
                 let answer: Value = serde_json::from_str(&answer).unwrap();
                 answer["batchItemFailures"].as_array().unwrap().is_empty()

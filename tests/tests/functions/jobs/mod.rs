@@ -10,6 +10,8 @@ use storybus_core::domain::job::{Job, JobState};
 use storybus_core::ops::jobs::{RedriveMembers, ReplayMembers};
 use storybus_tests::{Fault, Freeze, Length, Plan, Where};
 
+use crate::workers::REFUSED;
+
 /// How long an invocation may take: long enough, or so short that it has to send itself a message.
 const LIMITS: [Duration; 2] = [Duration::from_secs(60), Duration::from_millis(20_050)];
 
@@ -117,7 +119,7 @@ async fn replay(ground: &Ground, script: &Script) -> Run {
     let job = begin_replay(ground).await;
     let run = work(ground, &job, script).await;
     assert_eq!(run.job.scanned, ground.count(), "{:?}", run.job);
-    ended(ground, &run).await;
+    ended(ground, &run.job).await;
     run
 }
 
@@ -125,14 +127,14 @@ async fn redrive(ground: &Ground, script: &Script) -> Run {
     let job = begin_redrive(ground).await;
     let run = work(ground, &job, script).await;
     assert_eq!(ground.dead().await, 0, "{:?}", run.job);
-    ended(ground, &run).await;
+    ended(ground, &run.job).await;
     run
 }
 
-async fn ended(ground: &Ground, run: &Run) {
-    assert_eq!(run.job.state, JobState::Done, "{:?}", run.job);
-    assert_eq!(run.job.moved, ground.count(), "{:?}", run.job);
-    let mark = format!("{}:{}", run.job.kind(), run.job.id);
+async fn ended(ground: &Ground, job: &Job) {
+    assert_eq!(job.state, JobState::Done, "{job:?}");
+    assert_eq!(job.moved, ground.count(), "{job:?}");
+    let mark = format!("{}:{}", job.kind(), job.id);
     ground.all_arrived_once_in_order(&mark).await;
 }
 
@@ -167,7 +169,7 @@ async fn a_replay_that_dies_anywhere() {
             "{call} {freeze:?}: {:?}",
             run.job
         );
-        ended(&ground, &run).await;
+        ended(&ground, &run.job).await;
     }
     if Length::of_run() != Length::Short {
         replay(&ground, &Script::Each { from: 1, step: 1 }).await;
@@ -203,13 +205,54 @@ async fn a_redrive_that_dies_anywhere() {
         let job = begin_redrive(&ground).await;
         let run = overtaken(&ground, &job, Where::Named(call), freeze).await;
         assert_eq!(ground.dead().await, 0, "{call} {freeze:?}: {:?}", run.job);
-        ended(&ground, &run).await;
+        ended(&ground, &run.job).await;
     }
     if Length::of_run() != Length::Short {
         redrive(&ground, &Script::Each { from: 1, step }).await;
         // a letter is taken and removed like the next: some of each
         let step = if Length::of_run() == Length::Deep { 13 } else { 101 };
         one_by_one(&ground, clean.calls.len(), step, false).await;
+    }
+}
+
+/// Lambda would delete the message of a job that did not report a failed call, or that took it for done.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_goes_on_whichever_call_is_refused() {
+    // With so little time, an invocation takes one step and does not wait for a failure to pass.
+    const LIMIT: Duration = Duration::from_secs(20);
+    let ground = Ground::new(2).await;
+    let stack = &ground.stack;
+    for (kind, binary) in [
+        ("replay", env!("CARGO_BIN_EXE_fn-replay")),
+        ("redrive", env!("CARGO_BIN_EXE_fn-redrive")),
+    ] {
+        let function = stack.function(binary, Plan::default()).await;
+        let queue = stack.aws.config().job_queue_name(kind);
+        for call in 0.. {
+            let job = match kind {
+                "replay" => begin_replay(&ground).await,
+                _ => begin_redrive(&ground).await,
+            };
+            function.plan(Plan::at(Where::Call(call), REFUSED));
+            while let Some(message) = stack.take_one(&queue).await {
+                if ground.invoke(&function, &message, LIMIT).await {
+                    stack.done(&queue, &message).await;
+                } else {
+                    stack.again(&queue, &message).await;
+                }
+                assert!(
+                    function.calls().len() < 1_000,
+                    "{kind} does not end: {}",
+                    function.log()
+                );
+            }
+            ended(&ground, &ground.job(&job.id).await).await;
+            assert_eq!(ground.dead().await, 0, "{kind}, call {call}");
+            if !*function.struck().borrow() {
+                assert!(call > 5, "{kind}: {call} calls");
+                break;
+            }
+        }
     }
 }
 
