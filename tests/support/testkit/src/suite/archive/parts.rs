@@ -7,6 +7,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::PartLimits;
 
 use super::{PLENTY, archived, ever, everything, numbers, part, read, send};
+use crate::simulation::by_length;
 use crate::suite::behaviours_both_ways;
 use crate::suite::sample::Letter;
 use crate::suite::world::World;
@@ -195,13 +196,17 @@ async fn no_limits_skip_or_repeat_anything(world: &mut World) {
         types: vec!["telling.*".parse().unwrap()],
         ..Selection::default()
     };
-    for (selection, expected) in [
-        (Selection::default(), (0..9).collect::<Vec<u64>>()),
-        (telling, vec![0, 2, 3, 4, 6, 7, 8]),
+    for (turn, selection, expected) in [
+        (0, Selection::default(), (0..9).collect::<Vec<u64>>()),
+        (1, telling, vec![0, 2, 3, 4, 6, 7, 8]),
     ] {
         // A Latin square: each value of a limit meets each value of the other two.
         for (row, messages) in [1, 2, 3, 7, 9, 10].into_iter().enumerate() {
             for (column, scanned) in [1, 2, 4, 9, 10].into_iter().enumerate() {
+                // In the short form, the two selections share the square.
+                if (row + column + turn) % by_length(2, 1, 1) != 0 {
+                    continue;
+                }
                 let limits = PartLimits {
                     messages,
                     scanned,
