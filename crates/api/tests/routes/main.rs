@@ -3,8 +3,10 @@
 
 mod admin;
 mod batch;
+mod commit;
 mod documents;
 mod jwks;
+mod limits;
 mod messages;
 mod one_message;
 mod own_queue;

@@ -1,8 +1,11 @@
 //! A consumer looks after its own queue.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use storybus_testkit::executor::run;
+use storybus_testkit::faulty::{Call, Faulty, Plan};
 
 use crate::world::{Answer, Room, World, ask, snapshot_of};
 
@@ -147,6 +150,21 @@ fn a_range_begins_at_the_consumers_creation() {
         2,
         "an operator has no such limit"
     );
+}
+
+#[test]
+fn of_two_jobs_that_it_starts_at_once_one_begins() {
+    let (world, plan) = (World::new(), Plan::new());
+    let (room, creation) = (world.room(), plan.hold(Call::JobCreate));
+    let api = world.with(|ports| ports.jobs = Arc::new(Faulty::new(ports.jobs.clone(), Arc::new(plan))));
+    let start = || world.answer(&api, ask("POST", room.pull("redrives")).of(&room.consumer));
+    let meanwhile = async {
+        creation.reached().await;
+        start().await.is_refused(409, "job.limit");
+        creation.release();
+    };
+    let (first, ()) = run(futures::future::join(start(), meanwhile));
+    assert_eq!(first.status, 202);
 }
 
 #[test]

@@ -142,6 +142,30 @@ fn a_resent_snapshot_keeps_its_epoch() {
 }
 
 #[test]
+fn a_resend_of_an_earlier_epoch_counts_as_outdated_only_after_the_restore_is_closed() {
+    let world = World::new();
+    let room = world.room();
+    let restore = note_restore(&world, &room, HOUR);
+    assert_eq!(
+        publish(&world, &room, restore, restore - 500, &snapshot(1, 1)).status,
+        202
+    );
+    let is_outdated = || {
+        let resent = publish(&world, &room, restore, restore - 501, &snapshot(2, 2));
+        resent.is_refused(409, "sequence_number.not_increasing");
+        let (log, workspace) = (
+            world.memory.stores().activity,
+            room.tenant.parse().expect("an id"),
+        );
+        let newest = run(log.list(&workspace, Millis(0), None, 1)).expect("a list");
+        newest[0].1.is_outdated
+    };
+    assert!(!is_outdated());
+    close(&world, &room);
+    assert!(is_outdated());
+}
+
+#[test]
 fn a_duplicate_has_the_epoch_of_its_first_publish() {
     let world = World::new();
     let room = world.room();

@@ -1,6 +1,7 @@
 //! The archive on DynamoDB, fed as the function `archive` feeds it.
 
 mod damage;
+mod late;
 
 use crate::engine;
 use std::sync::Arc;

@@ -11,4 +11,5 @@ mod registry;
 mod rejection;
 mod retention;
 mod snapshot_upkeep;
+mod time_to_live;
 mod wire;

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use storybus_api::Api;
+use storybus_console::Console;
+use storybus_core::{Bus, Settings};
 
 use crate::world::{Page, World};
 
@@ -107,6 +110,39 @@ fn no_page_takes_a_write_from_another_site() {
         }
     }
     assert_eq!(world.audit(), before);
+}
+
+#[test]
+fn a_site_whose_name_is_nearly_ours_is_another_site() {
+    let mut world = World::new();
+    let settings = Settings {
+        issuer: Some("https://bus.example/v1/".to_owned()),
+        ..Settings::default()
+    };
+    let bus = Bus::new(world.api.bus().ports().clone(), settings);
+    world.api = Api::new(bus.clone()).with(Console::new(bus, None).sign_in());
+    for (origin, site, is_ours) in [
+        ("https://bus.example", "", true),
+        ("https://inner.example", "", true),
+        ("https://bus.exam", "", false),
+        ("https://bus.example.org", "", false),
+        ("https://bus.example:8443", "", false),
+        ("http://bus.example", "", false),
+        ("https://inner.exam", "", false),
+        ("https://inner.example.org", "", false),
+        ("https://winner.example", "", false),
+        ("https://bus.example", "same-site", false),
+        ("https://inner.example", "none", false),
+    ] {
+        let headers = [
+            ("host", "inner.example"),
+            ("origin", origin),
+            ("sec-fetch-site", site),
+        ];
+        let answer = world.send("POST", "/console/session", &headers, "name=x");
+        let is_refused = answer.html.contains("did not come from the console");
+        assert_eq!(is_refused, !is_ours, "{origin} {site}");
+    }
 }
 
 /// Follows every link from the first page.

@@ -1,6 +1,8 @@
 //! A form writes only what was edited, and acts once. The audit says what it replaced.
 
 use serde_json::{Value, json};
+use storybus_core::ops::submission::Submission;
+use storybus_testkit::executor::run;
 
 use crate::world::World;
 
@@ -119,6 +121,13 @@ fn a_form_that_is_sent_twice_acts_once() {
         );
         assert_eq!(second.header("location"), first.header("location"), "{page}");
     }
+}
+
+#[test]
+fn a_form_whose_first_request_never_ends_does_not_act_again() {
+    let world = World::new();
+    let begin = || run(world.api.bus().submission_begin("form")).unwrap();
+    assert_eq!([begin(), begin()], [Submission::First, Submission::Unknown]);
 }
 
 #[test]

@@ -175,6 +175,8 @@ fn plain_http_signs_in_only_on_this_machine() {
         ("https://bus.example", true),
         ("http://bus.example", false),
         ("http://localhost.example", false),
+        ("http://notlocalhost", false),
+        ("http://127.0.0.1.example", false),
         ("http://192.0.2.7:8787", false),
     ] {
         let (scheme, host) = origin.split_once("://").unwrap();

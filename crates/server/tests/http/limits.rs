@@ -15,6 +15,34 @@ async fn stays_served(bus: &Running) {
     assert_eq!(client.post("/echo", b"well").await.unwrap().body, "well");
 }
 
+/// The other tests shorten these, so they would not notice a wrong default.
+#[test]
+fn the_defaults_are_the_documented_limits() {
+    let (listener, requests) = (Limits::default(), RequestLimits::default());
+    let times = [
+        listener.head_time,
+        listener.idle_time,
+        listener.write_stall,
+        listener.write_time,
+        requests.body_time,
+        requests.answer_stall,
+    ];
+    assert_eq!(times, [10, 75, 30, 120, 30, 10].map(Duration::from_secs));
+    let sizes = [
+        listener.head_bytes,
+        requests.body_bytes,
+        requests.bodies_bytes,
+        requests.answers_bytes,
+    ];
+    assert_eq!(sizes, [16 << 10, 262_144, 32 << 20, 64 << 20]);
+    let counts = [
+        listener.connections,
+        requests.receives,
+        requests.receives_of_consumer,
+    ];
+    assert_eq!(counts, [1_024, 512, 16]);
+}
+
 #[tokio::test]
 async fn a_slow_head_is_given_up() {
     let bus = Running::start(short()).await;

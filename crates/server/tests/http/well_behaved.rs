@@ -140,6 +140,12 @@ async fn only_a_known_proxy_is_believed() {
         "what the client itself says comes first and does not count"
     );
     assert_eq!(client.get("/source").await.unwrap().body, "127.0.0.1");
+    client.send(ask.replace("198.51.100.7", "unknown")).await;
+    assert_eq!(
+        client.answer().await.unwrap().body,
+        "127.0.0.1",
+        "the search ends at an entry that is no address"
+    );
     for (networks, source) in [
         ("127.0.0.0/8,198.51.100.0/24", "203.0.113.9"),
         ("::ffff:127.0.0.1", "198.51.100.7"),

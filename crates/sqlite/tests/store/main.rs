@@ -12,6 +12,7 @@ mod clock_gap;
 mod conformance;
 mod damage;
 #[cfg(target_os = "linux")]
+mod deadline;
 mod disk_errors;
 mod durability;
 mod engine;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_testkit::executor::run;
+use storybus_testkit::faulty::{Call, Fault, Faulty, Plan};
 
 use crate::messages::Mute;
 use crate::world::{Room, Who, World, note, snapshot_of};
@@ -287,6 +288,20 @@ fn a_late_copy_of_a_kill_does_not_mark_the_story_after_its_archiving() {
     assert!(it.send(1, 1, ending("KILLED")) && it.send(1, 2, ending("ARCHIVED")));
     assert!(!it.send(1, 1, stale(ending("KILLED"))));
     assert_eq!(it.mark(), "");
+}
+
+#[test]
+fn a_late_kill_is_not_taken_for_a_copy_while_the_archive_fails() {
+    let mut it = Newsroom::new(0);
+    assert!(it.send(1, 1, json!({})) && it.send(1, 2, ending("ARCHIVED")));
+    let plan = Arc::new(Plan::new().always(Call::ArchiveHeads, Fault::Before));
+    let failing = it
+        .world
+        .with(|ports| ports.archive = Arc::new(Faulty::new(ports.archive.clone(), plan)));
+    let working = std::mem::replace(&mut it.world.api, failing);
+    assert!(!it.send(1, 1, stale(ending("KILLED"))));
+    it.world.api = working;
+    assert_eq!(it.mark(), "KILLED");
 }
 
 #[test]

@@ -79,7 +79,11 @@ impl World {
 
     /// The seed decides the ids, the secrets and the jitter of the bus.
     pub(crate) fn seeded(clock: FakeClock, seed: u64) -> Self {
-        let memory = Memory::new(Arc::new(clock.clone()));
+        Self::on(Memory::new(Arc::new(clock.clone())), clock, seed)
+    }
+
+    /// The same on this engine, which has this clock.
+    pub(crate) fn on(memory: Memory, clock: FakeClock, seed: u64) -> Self {
         let ports = Ports {
             clock: Arc::new(clock.clone()),
             random: Arc::new(SeededRandom::new(seed)),

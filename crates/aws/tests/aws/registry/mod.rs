@@ -6,6 +6,7 @@ mod limits;
 mod mended;
 mod orphans;
 mod policies;
+mod receives;
 mod tags;
 
 use crate::engine;
@@ -17,7 +18,6 @@ use aws_sdk_sqs::types::QueueAttributeName;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use storybus_aws::Aws;
-use storybus_aws::registry::{MAX_CONSUMERS, MAX_WORKSPACES};
 use storybus_core::domain::connection::{Connection, Role, Workspace};
 use storybus_core::domain::filter::Filter;
 use storybus_core::ports::workspaces::RegistryError;
@@ -277,17 +277,14 @@ async fn a_workspace_has_99_consumers() {
         let workspace: WorkspaceId = "w1".parse().unwrap();
         sample::consumer(&format!("c{n}"), &workspace, Filter::default(), world.clock.now())
     };
-    for n in 0..MAX_CONSUMERS {
+    for n in 0..99 {
         connections.create(&consumer(n), &audit).await.unwrap();
     }
-    let answer = connections.create(&consumer(MAX_CONSUMERS), &audit).await;
+    let answer = connections.create(&consumer(99), &audit).await;
     assert!(matches!(answer, Err(RegistryError::ConsumerLimit)), "{answer:?}");
-    assert!(world.resources(&format!("c{MAX_CONSUMERS}")).await.is_empty());
+    assert!(world.resources("c99").await.is_empty());
     connections.delete(&consumer(0).id, &audit).await.unwrap();
-    connections
-        .create(&consumer(MAX_CONSUMERS), &audit)
-        .await
-        .unwrap();
+    connections.create(&consumer(99), &audit).await.unwrap();
 }
 
 #[tokio::test]
@@ -304,7 +301,7 @@ async fn a_deployment_has_1000_workspaces() {
         .condition_expression("#count = :one")
         .expression_attribute_names("#count", "count")
         .expression_attribute_values(":one", AttributeValue::N("1".to_owned()))
-        .expression_attribute_values(":most", AttributeValue::N((MAX_WORKSPACES - 1).to_string()));
+        .expression_attribute_values(":most", AttributeValue::N("999".to_owned()));
     update.send().await.unwrap();
     world.make_workspace(&world.aws, "2").await.unwrap();
     for _ in 0..2 {

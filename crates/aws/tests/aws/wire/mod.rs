@@ -8,6 +8,7 @@ mod foreign;
 mod forged;
 mod giving_up;
 mod gone;
+mod jobs;
 mod rates;
 mod repeated;
 mod requests;

@@ -6,9 +6,9 @@ use storybus_core::domain::activity::RefusedPublish;
 use storybus_core::domain::archived::{Position, TimeRange};
 use storybus_core::domain::refusal::RefusalKind;
 use storybus_core::domain::time::Millis;
-use storybus_core::ports::activity::ACTIVITY_RETENTION;
 use storybus_protocol::id::WorkspaceId;
 
+use super::promised::ACTIVITY_RETENTION;
 use super::sample;
 use super::world::World;
 
@@ -31,7 +31,9 @@ super::behaviours![
 
 const MS: Duration = Duration::from_millis(1);
 
-fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish {
+/// Refusal `n` of the producer `p1`.
+#[must_use]
+pub fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish {
     RefusedPublish {
         paths: Vec::new(),
         violations: Vec::new(),

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use storybus_core::domain::archived::Position;
 use storybus_core::domain::delivery::QueueKey;
-use storybus_core::domain::job::{ChosenMessages, JOB_RETENTION, Job, JobError, JobState, Work};
+use storybus_core::domain::job::{ChosenMessages, Job, JobError, JobState, Work};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::HeadQuery;
 use storybus_core::ports::ledger::Written;
 use storybus_protocol::id::{JobId, WorkspaceId};
 
+use super::promised::JOB_RETENTION;
 use super::sample;
 use super::world::World;
 

@@ -14,6 +14,7 @@ behaviours![
     only_one_caller_adds_a_memo
 ];
 
+const MS: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Values come in the order of the keys, also beyond the 100 of one DynamoDB request.
@@ -65,6 +66,8 @@ async fn only_one_caller_adds_a_memo(world: &mut World) {
         memos.get(&["form".to_owned()]).await.unwrap(),
         [Some("second".to_owned())]
     );
-    world.clock.advance(MINUTE);
+    world.clock.advance(MINUTE - MS);
+    assert!(!memos.add("form", "early", until).await.unwrap());
+    world.clock.advance(MS);
     assert!(memos.add("form", "", world.now().plus(MINUTE)).await.unwrap());
 }

@@ -21,6 +21,7 @@ pub mod jobs;
 pub mod ledger;
 mod list;
 pub mod memos;
+mod promised;
 pub mod queue_control;
 pub mod queues;
 pub mod sample;

@@ -1,10 +1,10 @@
 //! How long dead letters are kept.
 
 use storybus_core::ports::dead_letters::Wanted;
-use storybus_core::ports::queues::RETENTION;
 
 use super::{MS, all, dead, kill, numbers, positions, take};
 use crate::suite::behaviours;
+use crate::suite::promised::RETENTION;
 use crate::suite::world::World;
 
 behaviours![

@@ -7,10 +7,11 @@ use storybus_core::domain::delivery::{Delivery, Settled};
 use storybus_core::domain::filter::Filter;
 use storybus_core::ports::dead_letters::Wanted;
 use storybus_core::ports::queue_control::{MAX_REDELIVERIES, Redelivered, Redelivery};
-use storybus_core::ports::queues::{RETENTION, Receive};
+use storybus_core::ports::queues::Receive;
 
 use super::{drained, emptied, of_job, redeliver, replayed};
 use crate::suite::behaviours;
+use crate::suite::promised::RETENTION;
 use crate::suite::sample::{self, Letter};
 use crate::suite::world::{World, number, numbers, receive};
 

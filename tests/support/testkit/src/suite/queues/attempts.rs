@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use storybus_core::domain::delivery::Settled;
 use storybus_core::domain::filter::Filter;
-use storybus_core::ports::queues::{RECEIVE_ATTEMPT_LIFETIME, Receive};
+use storybus_core::ports::queues::Receive;
 
 use super::{MS, SECOND, filled, named, next, polling};
 use crate::suite::behaviours;
+use crate::suite::promised::RECEIVE_ATTEMPT_LIFETIME;
 use crate::suite::world::{VISIBILITY, World, handles, numbers};
 
 behaviours![

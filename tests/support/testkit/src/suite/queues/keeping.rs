@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use storybus_core::domain::delivery::{QueueCounts, Settled};
 use storybus_core::domain::filter::Filter;
-use storybus_core::ports::queues::RETENTION;
 
 use super::{SECOND, filled, named, next};
 use crate::suite::behaviours;
+use crate::suite::promised::RETENTION;
 use crate::suite::world::{VISIBILITY, World, numbers};
 
 behaviours![

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use storybus_core::domain::delivery::{QueueCounts, Settled};
-use storybus_core::ports::queues::MAX_VISIBILITY;
 
 use super::{MS, SECOND, filled, next};
 use crate::suite::behaviours;
+use crate::suite::promised::MAX_VISIBILITY;
 use crate::suite::world::{VISIBILITY, World, handles, numbers};
 
 behaviours![

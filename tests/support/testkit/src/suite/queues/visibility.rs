@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use storybus_core::domain::delivery::{Delivery, QueueCounts, Settled};
 use storybus_core::domain::filter::Filter;
-use storybus_core::ports::queues::{MAX_VISIBILITY, Receive};
+use storybus_core::ports::queues::Receive;
 
 use super::{MS, SECOND, filled, next};
 use crate::suite::behaviours;
+use crate::suite::promised::MAX_VISIBILITY;
 use crate::suite::world::{VISIBILITY, World, handles, numbers, receive};
 
 behaviours![
