@@ -25,6 +25,19 @@ test-aws: (ci "aws_tests")
 explore:
     STORYBUS_EXPLORE=whole just ci tests long_tests endurance_tests aws_tests
 
+# The test programs that `mutants` runs, and the seconds after which it stops them
+mutants_tests := "--test=routes --test=testkit"
+mutants_timeout := "600"
+
+# Breaks these files in a copy, one place at a time, and lists the changes that no test notices; takes hours
+mutants +FILES:
+    cargo install --locked --root target/cargo-mutants cargo-mutants@27.1.0
+    cargo test --no-default-features {{ mutants_tests }}
+    CARGO_INCREMENTAL=1 target/cargo-mutants/bin/cargo-mutants mutants --workspace --no-default-features \
+      --test-package "$(cargo tree --depth 0 --prefix none | grep -o '^[^ ]*' | paste -sd,)" \
+      --baseline skip --timeout {{ mutants_timeout }} --output target \
+      $(printf -- '--cargo-arg=%s ' {{ mutants_tests }}) $(printf -- '--file=%s ' {{ FILES }})
+
 # The jobs of the nightly workflow, or those that are named; takes hours. Run it for each release
 nightly *JOBS:
     .ci/nightly {{ JOBS }}
