@@ -2512,3 +2512,5 @@ const _: () = { fn f(a0: storybus_client::http::Tls, a1: storybus_client::http::
 const _: () = { async fn f(a0: &storybus_client::Operator, a1: &str, a2: &str) -> Result<storybus_client::Document<storybus_protocol::admin::RefusalsDismissed>, storybus_client::Error> { storybus_client::Operator::dismiss_refusals(a0, a1, a2).await } };
 const _: () = { async fn f(a0: &storybus_client::OwnQueue, a1: &storybus_protocol::admin::ReplayMembers) -> Result<storybus_client::Document<storybus_protocol::admin::ReplayPreview>, storybus_client::Error> { storybus_client::OwnQueue::preview_replay(a0, a1).await } };
 const _: () = { async fn f(a0: &mut storybus_sender::outbox::extension::Session, a1: &str) -> Result<bool, storybus_sender::outbox::OutboxError> { storybus_sender::outbox::extension::Session::is_of_another_outbox(a0, a1).await } };
+// 0.10.0
+const _: () = { fn f(v: &storybus_protocol::admin::StoryStatus) { let _: &Option<storybus_protocol::id::ConnectionId> = &v.interrupted_producer_id; } };
