@@ -126,7 +126,7 @@ class MachineTest(unittest.TestCase):
             ("repair", "restored", "repaired"),
         ]:
             with machine(verb) as disk:
-                # From another disk, because a sync in the source would write the target's entries too.
+                # From another disk: a sync in the source would write the target's entries too.
                 shutil.copytree(disk / source, self.folder / f"{verb}-source")
                 self.program.run(verb, f"{verb}-source", f"{disk}/{target}")
                 cut_power(disk)
