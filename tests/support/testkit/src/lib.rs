@@ -12,6 +12,7 @@ pub mod executor;
 pub mod faulty;
 mod hasher;
 mod keys;
+mod length;
 pub mod memory;
 pub mod process;
 mod random;

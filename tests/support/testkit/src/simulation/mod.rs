@@ -19,7 +19,6 @@ mod fixture;
 mod interleave;
 mod invariants;
 pub mod jobs;
-mod length;
 mod message;
 pub mod present;
 mod reopened;
@@ -29,11 +28,11 @@ mod stepped;
 
 use std::fmt;
 
+pub use crate::length::by_length;
 pub use choices::Choices;
 pub use fixture::Fixture;
 pub use interleave::{Limits, interleave, wander};
 pub use invariants::{Promise, Reply};
-pub use length::by_length;
 pub use message::Message;
 pub use reopened::{Prologue, sequence_over, wander_over};
 pub use sequence::{Depth, sequence};

@@ -7,7 +7,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::PartLimits;
 
 use super::{PLENTY, archived, ever, everything, numbers, part, read, send};
-use crate::simulation::by_length;
+use crate::length::by_length;
 use crate::suite::behaviours_both_ways;
 use crate::suite::sample::Letter;
 use crate::suite::world::World;
