@@ -413,6 +413,20 @@ def evaluate(context, policies, *limits):
 
 iam_evaluator.evaluate = evaluate
 
+
+def condition_value(inner, key, context):
+    """For a role's session, aws:PrincipalArn is the ARN of the role. Our roles have no path.
+
+    https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html#condition-keys-principalarn
+    """
+    value = inner(key, context)
+    if key.lower() != "aws:principalarn":
+        return value
+    return re.sub(r":sts::(\d+):assumed-role/([^/]+)/.*", r":iam::\1:role/\2", value)
+
+
+wrap(iam_evaluator, "_resolve_condition_key", condition_value)
+
 # Requests reach AWS over TLS, and the policy of SAM's bucket denies all others.
 wrap(app, "pin_request_origin", lambda inner, source_ip, _is_secure: inner(source_ip, True))
 

@@ -108,7 +108,7 @@ def time_of_move(sandbox: Sandbox) -> None:
 
     def letters() -> list[Json]:
         workspace.receive()
-        return list(workspace.consumer.call("GET", "/dead-letters")["dead_letters"])
+        return list(workspace.consumer.call("GET", "/dead-letters")["messages"])
 
     # Both times are a SentTimestamp, in RFC 3339.
     sent = messages[0]["enqueued_at"]

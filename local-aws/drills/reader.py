@@ -32,6 +32,9 @@ def may_receive(sqs: Any, url: str) -> bool:
     try:
         sqs.receive_message(QueueUrl=url)
     except sqs.exceptions.ClientError as error:
+        # SQS throttles the first receive of a FIFO queue that was idle.
+        if "RequestThrottled" in str(error):
+            return may_receive(sqs, url)
         check("AccessDenied" in str(error), f"a receive failed with {error}")
         return False
     return True
