@@ -17,7 +17,7 @@ TRIES = 30
 
 @functools.cache
 def tls_context() -> ssl.SSLContext:
-    """Without one, Python loads the trusted certificates for each request, and we would time that."""
+    """Without one, Python loads the trusted certificates for each request, which we would time."""
     return ssl.create_default_context()
 
 

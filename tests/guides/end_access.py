@@ -1,4 +1,4 @@
-"""Follows "End access" of docs/access.md, and then tries each old token, session, secret and endpoint.
+"""Follows "End access" of docs/access.md, and tries each old token, session, secret and endpoint.
 
     python3 tests/guides/end_access.py PROGRAM [CREDENTIALS]
 
@@ -21,7 +21,6 @@ sys.path.insert(0, str(ROOT / "tools"))
 from devtools.program import PATIENCE, Bus, Program  # noqa: E402
 from shown_output import Endpoint  # noqa: E402
 
-BLOCKS = {"end-vendor", "end-admin", "end-secret", "end-key"}
 NO_CLIENTS = 'workspaces = [{ name = "other" }]'
 STORY = "ferry-strike-2026"
 # Twice the GrantsSeconds of local-aws/up.
@@ -41,7 +40,9 @@ class Newsroom:
         self.variables["STORYBUS_WORKSPACE"] = self.workspace
 
     def login(self, client):
-        names = {f"STORYBUS_{name.upper()}": client[name] for name in ("client_id", "client_secret")}
+        names = {
+            f"STORYBUS_{name.upper()}": client[name] for name in ("client_id", "client_secret")
+        }
         return {"STORYBUS_URL": self.bus.url, **names}
 
     def run(self, *words, by=None):
@@ -114,7 +115,9 @@ class Access:
 def try_login(url, form):
     parts = urllib.parse.urlsplit(f"{url}oauth/token")
     with contextlib.closing(http.client.HTTPConnection(parts.netloc, timeout=PATIENCE)) as link:
-        link.request("POST", parts.path, form, {"content-type": "application/x-www-form-urlencoded"})
+        link.request(
+            "POST", parts.path, form, {"content-type": "application/x-www-form-urlencoded"}
+        )
         return link.getresponse().status
 
 
@@ -205,7 +208,11 @@ def on_aws(program, credentials):
         check_ended(ended + secret_leaks(room))
         assert vendor.requests.empty(), "the vendor's endpoint still gets messages"
         vendor.shutdown()
-    for kind, name in ("operators", "duty"), ("producers", "planning"), ("workspaces", room.workspace):
+    for kind, name in (
+        ("operators", "duty"),
+        ("producers", "planning"),
+        ("workspaces", room.workspace),
+    ):
         room.run(kind, "delete", name, "--yes")
 
 

@@ -112,7 +112,7 @@ def find_login(kind: Kind, options: Options) -> Login:
 
 
 def shown_client_id(client_id: str) -> str:
-    """For an error, which may end in a log. The bus's ids have 21 characters, and its secrets 43."""
+    """For an error, which may be logged. The bus's ids have 21 characters, and its secrets 43."""
     return "the client id (it looks like a secret)" if len(client_id) >= 40 else client_id
 
 
