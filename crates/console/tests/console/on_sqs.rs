@@ -17,7 +17,7 @@ fn like_sqs() -> World {
 #[test]
 fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
     for (world, seconds, expected) in [
-        (like_sqs(), 59, "unknown"),
+        (like_sqs(), 59, "not_known"),
         (like_sqs(), 60, "put_in_the_queue"),
         (World::new(), 1, "current"),
     ] {
@@ -49,10 +49,10 @@ fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
         );
         assert_eq!(
             page.text().contains("Not known, may be purged"),
-            expected == "unknown"
+            expected == "not_known"
         );
         replay();
-        assert_ne!(state(), "unknown");
+        assert_ne!(state(), "not_known");
     }
 }
 
