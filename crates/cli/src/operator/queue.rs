@@ -293,14 +293,16 @@ fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
 fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let found = api.named::<Consumer>(consumer)?;
     let (workspace, id) = (found.tenant.as_str(), found.id());
-    let queue = api.call(api.operator.queue(workspace, id))?;
-    let is_sqs = queue.queue_url.is_some();
+    // With --yes, a queue whose counts cannot be read is purged all the same.
+    let queue = api.call(api.operator.queue(workspace, id));
+    let is_sqs = queue.as_ref().is_ok_and(|queue| queue.queue_url.is_some());
     if is_sqs {
         output::note(
             "on AWS, a purge may also delete what arrives in the next minute, even by a replay or a redrive: wait a minute, and then replay what was published meanwhile",
         );
     }
     if !yes {
+        let queue = queue?;
         let messages = output::count(queue.visible + queue.in_flight, "message", "messages");
         output::confirm(
             &format!("Delete {messages} from the queue of {}", found.label()),

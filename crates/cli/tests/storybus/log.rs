@@ -48,7 +48,12 @@ fn no_secret_token_payload_or_receipt_is_ever_logged() {
         &format!("/v1/tenants/{tenant}/consumers/{consumer}/ack?{receipt}"),
         &serde_json::json!({"receipt_handles": [receipt, "receipt-mark-7"]}),
     );
-    assert_eq!(bus.connect().try_log_in("pnobody", "secret-mark-8").status, 401);
+    assert_eq!(
+        bus.connect()
+            .try_log_in("pnobody00000000000000", "secret-mark-8")
+            .status,
+        401
+    );
     let operator = first["operator"]["client_id"].as_str().unwrap().to_owned();
     assert_eq!(
         bus.log_in(&first, "operator")
@@ -99,7 +104,7 @@ fn no_secret_token_payload_or_receipt_is_ever_logged() {
         if refused("invalid_client") {
             assert_eq!(
                 (&parsed["tried"], &parsed["source"]),
-                (&"pnobody".into(), &"127.0.0.1".into())
+                (&"pnobody00000000000000".into(), &"127.0.0.1".into())
             );
         }
         if let Some(ms) = parsed["ms"].as_f64() {
