@@ -47,9 +47,10 @@ def test_the_sources_count_in_the_order_of_the_command_line(bus, monkeypatch, st
 
 
 def test_a_secret_that_is_given_as_the_id_is_not_repeated(bus):
-    for first, secret in [("p", "p1"), ("p", None), ("x", "p1")]:
+    given = {"client_secret": "p1"}
+    for first, secret in [("p", given), ("p", {}), ("x", given)]:
         with pytest.raises((ConfigError, LoginError), match="looks like a secret") as raised:
-            publishes(url=bus.url, client_id=first + "S" * 42, client_secret=secret)
+            publishes(url=bus.url, client_id=first + "S" * 42, **secret)
         assert "SSS" not in str(raised.value)
 
 

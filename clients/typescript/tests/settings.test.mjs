@@ -53,8 +53,12 @@ test("the sources count in the order of the command line", async (t) => {
 
 test("a secret that is given as the id is not repeated", async (t) => {
   const { url } = await startBus(t);
-  for (const [first, clientSecret] of [["p", "p1"], ["p"], ["x", "p1"]]) {
-    const options = { url, clientId: first + "S".repeat(42), clientSecret };
+  for (const [first, secret] of [
+    ["p", { clientSecret: "p1" }],
+    ["p", {}],
+    ["x", { clientSecret: "p1" }],
+  ]) {
+    const options = { url, clientId: first + "S".repeat(42), ...secret };
     await assert.rejects(async () => validate(options), /^(?!.*SSS).*looks like a secret/);
   }
 });
