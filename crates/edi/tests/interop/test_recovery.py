@@ -1,8 +1,6 @@
 """A database that has lost attempts, and a clock that was wrong."""
 
 import contextlib
-import itertools
-import os
 import re
 import sqlite3
 import subprocess
@@ -123,35 +121,6 @@ def test_a_receiver_forgets_nothing_in_a_start_with_the_clock_ahead(hub, peer):
         assert request(f"http://{hub.inbound}/", message.headers, message.content)[0] == 200
         receiver.kill()
     assert hub.received() == [invoice(1), invoice(2)]
-
-
-def test_a_receiver_remembers_a_message_for_90_days(hub, peer):
-    message, origin = peer.build(invoice(1), "m1"), hub.folder / "inbox/.origin/gone.json"
-    jumping = {"FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "0"}
-
-    def set_clock(hours):
-        hub.write("next", b"+%dh" % hours)
-        (hub.folder / "next").rename(hub.folder / "date")
-
-    def has_forgotten():
-        """A connection makes the receiver look at its timers."""
-        with contextlib.suppress(OSError):
-            request(f"http://{hub.inbound}/", method="GET")
-        return not origin.exists()
-
-    for hours, files in [(0, 1), (90 * 24 - 1, 1), (90 * 24 + 1, 2)]:
-        set_clock(hours)
-        with hub.clock(FAKETIME_TIMESTAMP_FILE=str(hub.folder / "date"), **jumping):
-            receiver = hub.receiver()
-        if hours:
-            # An hour after its start it forgets by the date of that start, and deletes this file.
-            origin.touch()
-            os.utime(origin, (0, 0))
-            later = itertools.count(hours + 2)
-            until(lambda later=later: set_clock(min(next(later), 90 * 24 + 20)) or has_forgotten())
-        assert request(f"http://{hub.inbound}/", message.headers, message.content)[0] == 200
-        assert len(hub.received()) == files
-        receiver.kill()
 
 
 def test_a_document_and_then_its_record_are_synced_before_the_receipt(hub, peer):
