@@ -21,7 +21,7 @@ const MOST_ROUNDS: usize = 10;
 
 /// A global secondary index, with the names of its partition key and its sort key.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Index {
+pub(crate) struct SecondaryIndex {
     pub(crate) name: &'static str,
     pub(crate) pk: &'static str,
     pub(crate) sk: &'static str,
@@ -31,7 +31,7 @@ pub(crate) struct Index {
 #[derive(Debug, Clone)]
 pub(crate) struct Range {
     pk: String,
-    index: Option<Index>,
+    index: Option<SecondaryIndex>,
     /// A comparison, and what the sort key is compared with.
     bound: Option<(&'static str, String)>,
     backwards: bool,
@@ -53,7 +53,7 @@ impl Range {
     }
 
     /// The partition is one of this index, which is eventually consistent.
-    pub(crate) fn in_index(mut self, index: Index) -> Self {
+    pub(crate) fn in_index(mut self, index: SecondaryIndex) -> Self {
         self.index = Some(index);
         self
     }

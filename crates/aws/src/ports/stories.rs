@@ -16,14 +16,14 @@ use storybus_protocol::id::{MessageId, WorkspaceId};
 use crate::Aws;
 use crate::dynamodb::item::{Attributes, Item, key};
 use crate::dynamodb::keys;
-use crate::dynamodb::query::{Index, Range};
+use crate::dynamodb::query::{Range, SecondaryIndex};
 use crate::dynamodb::writes::{Committed, client_token};
 use crate::ports::ledger::story;
 
 /// How many items one request reads at most.
 /// <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_BatchGetItem.html>
 const BATCH: usize = 100;
-const BY_LIST: Index = Index {
+const BY_LIST: SecondaryIndex = SecondaryIndex {
     name: "by_list",
     pk: "list_pk",
     sk: "list_sk",

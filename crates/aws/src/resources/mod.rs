@@ -23,7 +23,7 @@ use storybus_core::ports::workspaces::RegistryError;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
 use crate::Aws;
-pub(crate) use policy::Reader;
+pub(crate) use policy::ReaderAccess;
 
 /// Why something was not made or changed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -96,7 +96,7 @@ impl Aws {
             workspace,
             &connection.id,
             consumer,
-            Reader::of(connection),
+            ReaderAccess::of(connection),
             &tags,
         )
         .await?;
@@ -116,7 +116,7 @@ impl Aws {
             workspace,
             &connection.id,
             consumer,
-            Reader::of(connection),
+            ReaderAccess::of(connection),
             &tags,
         )
         .await?;
@@ -136,7 +136,7 @@ impl Aws {
             workspace,
             &connection.id,
             consumer,
-            Reader::of(connection),
+            ReaderAccess::of(connection),
             &tags,
         )
         .await?;

@@ -24,16 +24,16 @@ fn from_topic(config: &Config, queue_arn: &str, topic_arn: &str) -> Value {
     })
 }
 
-/// The role that is registered to read a consumer's queue.
+/// What the role may do that is registered to read a consumer's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader<'a> {
+pub(crate) enum ReaderAccess<'a> {
     /// It receives, settles and looks, and cannot send, purge or change anything.
     Allowed(&'a str),
     /// Its consumer is disabled. Within one account, the role's own policy would still let it receive.
     Denied(&'a str),
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ReaderAccess<'a> {
     pub(crate) fn of(connection: &'a Connection) -> Option<Self> {
         let Role::Consumer(consumer) = &connection.role else {
             return None;
@@ -79,7 +79,7 @@ pub(super) fn of_queue(
     config: &Config,
     queue_arn: &str,
     topic_arn: &str,
-    reader: Option<Reader<'_>>,
+    reader: Option<ReaderAccess<'_>>,
 ) -> String {
     let mut statements = vec![from_topic(config, queue_arn, topic_arn)];
     statements.extend(reader.map(|reader| reader.statement(queue_arn)));

@@ -10,7 +10,7 @@ use storybus_core::ports::StoreError;
 use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
 
-use super::policy::Reader;
+use super::policy::ReaderAccess;
 use super::tags::Tags;
 use super::topic::gone_is_done;
 use super::{ResourceError, policy};
@@ -62,7 +62,7 @@ fn variable(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
-    reader: Option<Reader<'_>>,
+    reader: Option<ReaderAccess<'_>>,
 ) -> HashMap<Name, String> {
     let config = &aws.config;
     let arn = config.queue_arn(&config.queue_name(id));
@@ -93,7 +93,7 @@ pub(super) async fn make(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
-    reader: Option<Reader<'_>>,
+    reader: Option<ReaderAccess<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
@@ -106,7 +106,7 @@ pub(super) async fn make_if_missing(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
-    reader: Option<Reader<'_>>,
+    reader: Option<ReaderAccess<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);
@@ -147,7 +147,7 @@ pub(super) async fn change(
     workspace: &WorkspaceId,
     id: &ConnectionId,
     consumer: &Consumer,
-    reader: Option<Reader<'_>>,
+    reader: Option<ReaderAccess<'_>>,
     tags: &Tags,
 ) -> Result<(), ResourceError> {
     let name = aws.config.queue_name(id);

@@ -13,9 +13,9 @@ use super::place::Place;
 use super::snapshot_item::{self, SHARDS};
 use crate::dynamodb::item::{Attributes as _, Item, key};
 use crate::dynamodb::keys;
-use crate::dynamodb::query::{Index, Range};
+use crate::dynamodb::query::{Range, SecondaryIndex};
 
-const BY_CHANGE: Index = Index {
+const BY_CHANGE: SecondaryIndex = SecondaryIndex {
     name: "by_change",
     pk: "pk",
     sk: "p",

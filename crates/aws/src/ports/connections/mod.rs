@@ -19,7 +19,7 @@ use crate::pending::{Doing, Pending, Whose};
 use crate::ports::workspaces::is_unknown;
 use crate::push_sources::PushSources;
 use crate::registry::{Plan, Token, internal};
-use crate::resources::{Reader, ResourceError};
+use crate::resources::{ReaderAccess, ResourceError};
 
 /// How often a deletion that finds the connection changed looks again.
 const MOST_LOOKS: usize = 8;
@@ -70,7 +70,7 @@ fn in_force(connection: &Connection) -> Connection {
 /// Whether resources of the one would not do for the other.
 fn resources_differ(one: &Connection, other: &Connection) -> bool {
     let (one, other) = (in_force(one), in_force(other));
-    if Reader::of(&one) != Reader::of(&other) {
+    if ReaderAccess::of(&one) != ReaderAccess::of(&other) {
         return true;
     }
     match (&one.role, &other.role) {
