@@ -62,6 +62,11 @@ def psql(url, statement):
     return subprocess.check_output(command, input=statement, text=True).split()
 
 
+def sqlite(file, statement):
+    with contextlib.closing(sqlite3.connect(file, timeout=60)) as db, db:
+        return [str(row[0]) for row in db.execute(statement)]
+
+
 def toml(value):
     if isinstance(value, dict):
         pairs = [f"{name} = {toml(item)}" for name, item in value.items() if item is not None]
@@ -152,8 +157,10 @@ class Hub:
         """The first column of the result, as text."""
         if self.outbox.startswith("postgres"):
             return psql(self.outbox, statement)
-        with contextlib.closing(sqlite3.connect(self.folder / self.outbox, timeout=60)) as db, db:
-            return [str(row[0]) for row in db.execute(statement)]
+        return sqlite(self.folder / self.outbox, statement)
+
+    def inbox_sql(self, statement):
+        return sqlite(self.folder / "inbox/.storybus/inbox.db", statement)
 
     def insert(self, payloads, group="NULL", target="acme"):
         """Enqueues as an application in any language does."""
@@ -188,6 +195,10 @@ class Hub:
         self.run("outbox migrate")
         listen = f"--listen {self.inbound} --metrics-listen {self.receiver_monitor}"
         return Process(self, f"receive --into inbox {listen}", "receiving")
+
+    def post_message(self, message):
+        """Posts a message of pyas2lib to the receiver, and returns the status."""
+        return request(f"http://{self.inbound}/", message.headers, message.content)[0]
 
     def received(self):
         return sorted(file.read_bytes() for file in (self.folder / "inbox").glob("acme.*"))

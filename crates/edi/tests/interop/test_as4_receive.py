@@ -178,6 +178,11 @@ def unknown_header(it):
     return it
 
 
+def for_another_party(it):
+    it.all("PartyId")[-1].text = "OTHER"
+    return it.sign()
+
+
 # A change, the error code, words of the reason, and whether the error is signed.
 REFUSALS = [
     (Draft.unsigned, "0103", "must be signed", False),
@@ -216,6 +221,7 @@ REFUSALS = [
     (lambda it: it.encrypt(gzip.compress(ORDER)[:-1]).sign(), "0303", "damaged", True),
     (lambda it: it.compressed(bytes(2**24 + 1)).sign(), "0303", "expands beyond", True),
     (set_text("PartyId", "OTHER", signs=True), "0010", "no partner", False),
+    (for_another_party, "0010", "no partner", False),
 ]
 
 
@@ -332,3 +338,11 @@ def test_the_type_is_part_of_a_party_id(as4_hub, engine):
     receiver = as4_hub.receiver()
     assert b"EBMS:0010" in as4_hub.post(*draft(engine).http())[2]
     receiver.logs(const.PEPPOL_PARTY_IDENTIFIER_TYPE)
+
+
+def test_a_signer_that_is_not_valid_yet_is_rejected_if_configured(as4_hub, engine):
+    as4_hub.configure({"reject_expired": True})
+    with as4_hub.clock(FAKETIME="-1d"):
+        as4_hub.receiver()
+    assert b"not valid yet" in as4_hub.post(*draft(engine).http())[2]
+    assert not as4_hub.received()

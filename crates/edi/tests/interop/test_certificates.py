@@ -10,6 +10,11 @@ import subprocess
 import threading
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
+from engines import certificate as read_certificate
+from engines import private_key
 from hub import free_port, invoice, request, run, until
 from peer import Peer
 
@@ -106,6 +111,20 @@ def test_a_certificate_for_signing_encrypts_only_if_no_other_can(hub):
     for number, files in enumerate(choices, 1):
         hub.configure({"partner_certificates": files})
         assert "MIC equal" in hub.send(invoice(number))
+
+
+def test_a_partners_key_has_2048_to_8192_bits(hub):
+    usual = read_certificate(hub.folder, "ACME")
+    signer = private_key(hub.folder, "ACME")
+    times = usual.not_valid_before_utc, usual.not_valid_after_utc
+    hub.configure({"partner_certificates": ["sized.crt"]})
+    for bits, code in [(2040, 2), (8192, 0), (8200, 2)]:
+        # Any odd number will do, and a real key of this size takes many seconds.
+        key = rsa.RSAPublicNumbers(65537, 2**bits - 1).public_key()
+        builder = x509.CertificateBuilder(usual.subject, usual.subject, key, 1, *times)
+        sized = builder.sign(signer, hashes.SHA256())
+        hub.write("sized.crt", sized.public_bytes(serialization.Encoding.DER))
+        assert ("2048 to 8192 bits" in check(hub, code)) == bool(code)
 
 
 def test_an_authority_is_never_pinned_silently(mailed, hub):

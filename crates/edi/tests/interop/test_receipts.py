@@ -85,17 +85,21 @@ def test_a_rejected_sender_retries_under_a_new_id(hub, peer, sent):
 def test_the_endpoint_refuses_what_is_no_valid_mdn(hub, peer, sent):
     hub.relay()
     message = peer.build(ONE)
+    mdn_headers, mdn = sent.mdn()
     for (headers, body), status, words in [
         ((message.headers, message.content), 400, b"from ACME: it is not an MDN"),
         (sent.mdn(Original_Message_ID="<9@hub.example>"), 404, b"<9@hub.example>"),
         (sent.mdn(signer=None), 403, b"MDN of acme"),
         (sent.mdn("processed/error: oops", signer="NEW"), 403, b"partner_certificates"),
-        (({"Content-Length": 1 << 30}, b""), 413, b"1 MiB"),
+        ((mdn_headers | {"AS2-From": "OTHER", "AS2-To": "HUB"}, mdn), 404, b"no message"),
+        ((mdn_headers | {"AS2-From": "ACME", "AS2-To": "OTHER"}, mdn), 404, b"no message"),
+        (({"Content-Length": 1_048_577}, b""), 413, b"1 MiB"),
         (({}, iter([bytes(600_000)] * 2)), 413, b"1 MiB"),
     ]:
         answer = request(f"http://{hub.receipts}/", headers, body)
         assert answer[0] == status and words in answer[2]
     assert hub.show(1)["awaiting_receipt"]
+    assert sent.post(mdn_headers, mdn.ljust(1_048_576)) == 200
 
 
 @pytest.mark.parametrize(
@@ -173,3 +177,13 @@ def test_a_posted_mdn_and_a_message_may_have_folded_headers(hub, peer, sent):
     message = peer.build(b"one\r\n\tline")
     request(f"http://{hub.inbound}/", folded(message.headers), message.content)
     assert hub.received() == [b"one\r\n\tline"]
+
+
+def test_a_partner_cannot_acknowledge_a_message_to_another_partner(hub, peer):
+    hub.send(invoice(4711))
+    partners = hub.folder / "partners.toml"
+    partners.write_text(partners.read_text().replace("acme =", "other ="))
+    receiver = hub.receiver()
+    assert hub.post_message(peer.build((DATA / "contrl.edi").read_bytes())) == 200
+    assert "CONTRL" not in hub.sql("SELECT kind FROM edi_evidence")
+    receiver.logs("cannot match the CONTRL")

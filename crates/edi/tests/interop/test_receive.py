@@ -260,3 +260,10 @@ def test_a_payload_may_have_16_mib(hub, peer):
         headers = peer.build(b"x", f"m{size}").headers
         mdn = request(f"http://{hub.inbound}/", headers, b"x" * size)[2]
         assert (b"processed/error" not in mdn, len(hub.received())) == (is_taken, is_taken)
+
+
+def test_an_expired_signer_is_rejected_if_configured(hub, peer):
+    hub.configure({"partner_certificates": ["NEW.crt", "expired.crt"], "reject_expired": True})
+    hub.receiver()
+    assert b"certificate has expired" in post(hub, peer.build(PAYLOAD))[2]
+    assert not hub.received()

@@ -136,3 +136,6 @@ def test_a_document_and_then_its_record_are_synced_before_the_receipt(hub, peer)
     synced = re.findall(r"synced .*/inbox/(.*)", receiver.log()[before:])
     first = synced[: synced.index(".storybus/inbox.db-wal")]
     assert {f".storybus/staging/{file.name}", ".storybus/staging"} <= set(first)
+    origin = f".origin/{file.name}"
+    assert {f"{origin}.json", f"{origin}.request.mime", ".origin"} <= set(first)
+    assert re.search(r"synced .*/inbox\n", receiver.log()), "the start syncs the new folders"

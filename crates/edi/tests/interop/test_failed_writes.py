@@ -1,0 +1,83 @@
+"""A partner gets no success for what we could not store, so it sends that again."""
+
+import pytest
+from hub import DATA, invoice
+from peer import Request
+
+
+def fail_insert(sql, table):
+    sql(f"CREATE TRIGGER fault AFTER INSERT ON {table} BEGIN SELECT RAISE(ABORT, 'full'); END")
+
+
+def fail_commit(sql, table):
+    """SQLite checks a deferred reference only at the commit."""
+    sql("CREATE TABLE orphan (id PRIMARY KEY, up REFERENCES orphan DEFERRABLE INITIALLY DEFERRED)")
+    sql(f"CREATE TRIGGER fault AFTER INSERT ON {table} BEGIN INSERT INTO orphan VALUES (1, 2); END")
+
+
+@pytest.mark.parametrize("fail", [fail_insert, fail_commit])
+def test_a_message_whose_record_fails(hub, peer, fail):
+    hub.receiver()
+    message = peer.build(invoice(1))
+    fail(hub.inbox_sql, "edi_inbox_interchanges")
+    assert hub.post_message(message) == 503
+    assert hub.received() == []
+    hub.inbox_sql("DROP TRIGGER fault")
+    assert hub.post_message(message) == 200
+    assert hub.received() == [invoice(1)]
+
+
+def test_a_message_whose_file_fails(hub, peer):
+    hub.receiver()
+    message = peer.build(invoice(1))
+    staging = hub.folder / "inbox/.storybus/staging"
+    staging.rmdir()
+    assert hub.post_message(message) == 503
+    staging.mkdir()
+    assert hub.post_message(message) == 200
+    assert hub.received() == [invoice(1)]
+
+
+def test_a_repetition_finishes_a_rename_that_failed(hub, peer):
+    hub.receiver()
+    assert hub.post_message(peer.build(invoice(1), "m1")) == 200
+    changed = peer.build(invoice(1).replace(b"119", b"991"), "m2")
+    held = hub.folder / "inbox/.held"
+    held.rmdir()
+    held.touch()
+    assert hub.post_message(changed) == 503
+    held.unlink()
+    assert hub.post_message(changed) == 200
+    assert len(list(held.iterdir())) == 1
+
+
+def test_a_repetition_stores_an_acknowledgment_that_failed(hub, peer):
+    hub.send(invoice(4711))
+    hub.receiver()
+    contrl = peer.build((DATA / "contrl.edi").read_bytes())
+    fail_commit(hub.sql, "edi_evidence")
+    assert hub.post_message(contrl) == 503
+    hub.sql("DROP TRIGGER fault")
+    assert hub.post_message(contrl) == 200
+    assert "CONTRL" in hub.sql("SELECT kind FROM edi_evidence")
+
+
+def test_an_mdn_whose_commit_fails(hub, peer):
+    hub.configure(within="3h")
+    peer.script = [Request.answer]
+    hub.send(invoice(1), 4)
+    hub.relay()
+    [sent] = peer.requests
+    mdn = sent.process()
+    fail_commit(hub.sql, "edi_evidence")
+    assert sent.post(*mdn) == 503
+    hub.sql("DROP TRIGGER fault")
+    assert sent.post(*mdn) == 200
+    assert hub.sql("SELECT state FROM sender_log") == ["delivered"]
+
+
+def test_a_request_that_is_not_stored_is_not_sent(hub, peer):
+    hub.run("outbox migrate --edi")
+    fail_commit(hub.sql, "edi_requests")
+    hub.send(invoice(1), 4, "--max-attempts 1")
+    assert not peer.requests
