@@ -275,6 +275,41 @@ def test_the_order_is_that_of_the_commits_whatever_clock_and_stream_say(client, 
     assert [it.content for it in sent] == [A[0].body, A[1].body, spaced.body, B[0].body]
 
 
+def test_a_sweep_reads_every_page(client, table):
+    outbox = DynamoOutbox(table, client=client)
+    for name in "abcd":
+        outbox.commit(snapshots(1, name)[0])
+    assert outbox_handler(outbox, role(accept([])))({}, None)["published"] == 4
+
+
+def test_a_message_keeps_its_place_after_the_head_of_its_story_has_expired(client, table):
+    outbox = DynamoOutbox(table, client=client)
+    sent = []
+    for message in A:
+        write, _head = outbox.items(message)
+        client.transact_write_items(TransactItems=[write])
+    outbox_handler(outbox, role(accept(sent)))({}, None)
+    assert [it.content for it in sent] == [it.body for it in A]
+
+
+@pytest.mark.parametrize("reasons", [[], [{"Code": "TransactionConflict"}]])
+def test_a_transaction_that_keeps_failing_is_an_error(client, table, monkeypatch, reasons):
+    def fail(**_):
+        raise ClientError({"CancellationReasons": reasons}, "TransactWriteItems")
+
+    outbox = DynamoOutbox(table, client=client)
+    outbox.commit(A[0])
+    monkeypatch.setattr("random.random", lambda: 0)
+    client.meta.events.register("before-call.dynamodb.TransactWriteItems", fail)
+    with pytest.raises(ClientError):
+        outbox.commit(A[1])
+    with pytest.raises(ClientError):
+        DynamoInbox(table, client=client).commit(A[0], [])
+    refusing = role(lambda _: httpx.Response(400, json=refusal("envelope.required")))
+    with pytest.raises(ClientError):
+        outbox_handler(outbox, refusing)({}, None)
+
+
 def test_messages_wait_without_an_expiry_while_they_cannot_be_sent(client, table):
     outbox = DynamoOutbox(table, client=client)
     client.transact_write_items(TransactItems=outbox.items(*A))
@@ -285,9 +320,14 @@ def test_messages_wait_without_an_expiry_while_they_cannot_be_sent(client, table
         == late({}, context(lambda: 1))
         == {"published": 0, "refused": 0, "delayed": 1}
     )
-    unknown = role(lambda _: httpx.Response(403, json=refusal("producer.not_registered")))
-    with pytest.raises(LoginError):
-        outbox_handler(outbox, unknown)({}, None)
+    for answer in [
+        lambda _: httpx.Response(403, json=refusal("producer.not_registered")),
+        lambda _: httpx.Response(401, json=refusal("producer.unauthenticated")),
+        lambda _: httpx.Response(404, json=refusal("request.invalid")),
+        lambda _: httpx.Response(405, json=refusal("request.invalid")),
+    ]:
+        with pytest.raises(LoginError):
+            outbox_handler(outbox, role(answer))({}, None)
     assert sum("expires_at" not in it for it in items(client, table)) == 3
     assert late({}, None)["published"] == 3
     assert outbox.items(A[0].body.ljust(262_144))

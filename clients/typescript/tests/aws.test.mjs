@@ -223,6 +223,42 @@ test("the order is that of the commits, whatever clock and stream say", async (t
   assert.deepEqual(bodies(sent), [a[0].body, a[1].body, spaced, b[0].body]);
 });
 
+test("a sweep reads every page", async (t) => {
+  const { outbox } = await createTable(t);
+  for (const name of "abcd") await outbox.commit(story(name));
+  assert.equal((await outboxHandler(outbox, { producer: role(accept([])) })({})).published, 4);
+});
+
+test("a message keeps its place after the head of its story has expired", async (t) => {
+  const { client, outbox } = await createTable(t);
+  const sent = [];
+  let time = Date.now();
+  t.mock.method(Date, "now", () => time);
+  for (const message of a) {
+    const [write, _head] = await outbox.items(message);
+    await client.transactWriteItems({ TransactItems: [write] });
+    time += 1;
+  }
+  await outboxHandler(outbox, { producer: role(accept(sent)) })({});
+  assert.deepEqual(bodies(sent), bodies(a));
+});
+
+test("a transaction that keeps failing is an error", async (t) => {
+  t.mock.method(Math, "random", () => 0);
+  for (const CancellationReasons of [[], [{ Code: "TransactionConflict" }]]) {
+    const { client, inbox, outbox } = await createTable(t);
+    await outbox.commit(a[0]);
+    const error = { CancellationReasons };
+    const fail = (next) => (call) =>
+      call.input.TransactItems ? Promise.reject(error) : next(call);
+    client.middlewareStack.add(fail, { step: "initialize" });
+    await assert.rejects(outbox.commit(a[1]), error);
+    await assert.rejects(inbox.commit(a[0], []), error);
+    const producer = role(() => reply(400, refusal("envelope.required")));
+    await assert.rejects(outboxHandler(outbox, { producer, logger })({}), error);
+  }
+});
+
 test("messages wait without an expiry while they cannot be sent", async (t) => {
   const { outbox, lasting } = await createTable(t);
   await Promise.all(a.map((it) => outbox.commit(it)));
@@ -231,10 +267,14 @@ test("messages wait without an expiry while they cannot be sent", async (t) => {
   const delayed = { published: 0, refused: 0, delayed: 1 };
   assert.deepEqual(await relay(() => reply(503)), delayed);
   assert.deepEqual(await relay(accept([]), { getRemainingTimeInMillis: () => 900 }), delayed);
-  await assert.rejects(
-    relay(() => reply(403, refusal("producer.not_registered"))),
-    LoginError,
-  );
+  for (const answer of [
+    () => reply(403, refusal("producer.not_registered")),
+    () => reply(401, refusal("producer.unauthenticated")),
+    () => reply(404, refusal("request.invalid")),
+    () => reply(405, refusal("request.invalid")),
+  ]) {
+    await assert.rejects(relay(answer), LoginError);
+  }
   assert.deepEqual([await lasting(), (await relay(accept([]))).published], [3, 3]);
   const sized = (bytes) => a[0].body + " ".repeat(bytes - Buffer.byteLength(a[0].body));
   await outbox.items(sized(262_144));
