@@ -26,7 +26,7 @@ import pytest
 import storybus
 from adapter import Peewee
 from sqlalchemy import NullPool, create_engine, event, orm
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from storybus_client import (
     AsyncInbox,
     AsyncStoryOutbox,
@@ -360,8 +360,8 @@ def test_a_cancelled_handle_keeps_all_or_nothing(name, connect, transaction, ref
         db = await done(connect(address))
         try:
             for at in itertools.count():
-                [(before, _)] = observer.execute(rows).fetchall()
-                handle = AsyncInbox().handle(db, Message.create("a.b", {}, system=SYSTEM), store)
+                message = Message.create("a.b", {}, system=SYSTEM)
+                handle = AsyncInbox().handle(db, message, store)
                 was_cancelled = await is_cancelled(handle, at, how)
                 # psycopg closes its connection if a query is cancelled twice.
                 if "async psycopg" in name and db.closed:
@@ -371,7 +371,8 @@ def test_a_cancelled_handle_keeps_all_or_nothing(name, connect, transaction, ref
                 [(recorded, effects)] = observer.execute(rows).fetchall()
                 assert recorded == effects, (how, at)
                 if not was_cancelled:
-                    assert at > 3 and recorded == before + 1
+                    ids = observer.execute("SELECT message_id FROM storybus_inbox").fetchall()
+                    assert at > 3 and (message.message_id,) in ids
                     return
         finally:
             await db.close()
@@ -409,6 +410,24 @@ def test_handle_is_safe_without_the_private_names_of_aiosqlite(mode):
         async with aiosqlite.connect(address, **SQLITE_MODES[mode]) as db:
             program = Program(OnlyPublic(db), is_async=True)
             await check_handle(program, address, is_refused=mode == "autocommit=False")
+
+    asyncio.run(work(prepare()))
+
+
+@pytest.mark.parametrize("given", ["the registry", "its session", "a function"])
+def test_a_listener_writes_through_the_session_of_its_task(given):
+    async def work(address):
+        connect = partial(with_sqlalchemy, address, "aiosqlite", "AsyncSession")
+        sessions = async_scoped_session(connect, asyncio.current_task)
+        own = sessions()
+
+        @event.listens_for(own.sync_session, "before_commit")
+        def write_history(_):
+            enqueue(sessions().sync_session, story())
+
+        source = {"the registry": sessions, "its session": own, "a function": lambda: own}[given]
+        assert await AsyncInbox().handle(source, story(), enqueue_async)
+        assert committed(address) == [1, 2, 0]
 
     asyncio.run(work(prepare()))
 

@@ -147,12 +147,15 @@ class Database(ABC):
                 if not await self.uninterrupted(end):
                     raise
             else:
-                await self.uninterrupted(stack.aclose())
+                await self._commit(stack)
         elif hasattr(block, "__enter__"):
             with block:
                 yield
         else:
             raise TypeError(_IS_ASYNC)
+
+    async def _commit(self, block: contextlib.AsyncExitStack) -> None:
+        await self.uninterrupted(block.aclose())
 
 
 class _Adapted(Database):
@@ -353,6 +356,11 @@ class _SqlAlchemy(Database):
                 raise
         if driver and relies_on_listener and await _is_left_open(driver):
             raise TransactionError(_STILL_OPEN.format(_CANNOT_COMMIT.format("SQLAlchemy")))
+
+    async def _commit(self, block: contextlib.AsyncExitStack) -> None:
+        # In another task, a listener would get another session from an `async_scoped_session`.
+        # If the commit is cancelled, SQLAlchemy itself drops the connection.
+        await (block.aclose() if self._is_session else super()._commit(block))
 
     async def discard(self) -> None:
         if not self._is_session or await self.is_open():
