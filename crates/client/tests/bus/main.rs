@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that meets the unexpected ends there")]
 
+mod batches;
 mod loop_simulation;
 mod server;
 mod simulation;

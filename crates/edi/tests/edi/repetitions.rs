@@ -126,3 +126,20 @@ async fn a_partner_may_reuse_its_control_numbers_if_the_settings_say_so() {
         open.push(request);
     }
 }
+
+#[tokio::test]
+async fn the_first_1000_interchanges_of_a_file_are_recognised_singly() {
+    let fixture = Fixture::without_checks(Database::new(None).await, ("as2", ""), "").await;
+    let invoice = |control: u32| INVOICE.replace("4711", &control.to_string());
+    let mut open = Vec::new();
+    for (key, text, expected) in [
+        ("file", (1..=1002).map(invoice).collect::<String>(), "new"),
+        ("inside", invoice(1000), "as file"),
+        ("outside", invoice(1001), "new"),
+    ] {
+        let (message, request) = opened(&fixture, key, &text).await;
+        let (arrival, _) = fixture.inbox.recognise(&message, key).await.unwrap();
+        assert_eq!(word(arrival), expected, "{key}");
+        open.push(request);
+    }
+}

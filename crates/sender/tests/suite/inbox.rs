@@ -74,8 +74,9 @@ on_both! {
             }
             inbox.reset_story(&mut conn, "s'1").await.expect("a reset");
             assert_eq!(handle!(conn, snapshot(1), EFFECT).ok(), Some(Handled));
-            let age = "UPDATE storybus_inbox SET recorded_at = 0 WHERE message_id LIKE '%1'";
+            let age = "UPDATE storybus_inbox SET recorded_at = recorded_at - 60000 * CASE WHEN message_id LIKE '%1' THEN 61 ELSE 55 END";
             assert_eq!(handle!(conn, snapshot(3), age).ok(), Some(Handled));
+            assert_eq!(Inbox::new("other").purge(&mut conn, Duration::ZERO).await.ok(), Some(0));
             assert_eq!(inbox.purge(&mut conn, Duration::from_secs(3600)).await.ok(), Some(1));
         }).await.expect("no panic");
         assert_eq!(db.caller().await.int("SELECT count(*) FROM effects").await, 2);

@@ -9,7 +9,7 @@ use storybus_sender::outbox::{Outbox, State};
 use crate::relay::Running;
 use crate::support::partner::{busy, contention, cut_off, refused, sender_refused, unauthenticated};
 use crate::support::recorder::Told;
-use crate::support::{Db, HandClock, Partner, Recorder, message, of_group, on_both};
+use crate::support::{Db, HandClock, Partner, Recorder, SOON, message, of_group, on_both};
 
 const LEASE: Duration = Duration::from_secs(30);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -199,6 +199,37 @@ on_both! {
             assert_eq!(db.state(&name).await, State::Parked, "{number}");
             assert_eq!(partner.got().len() as u64, attempts);
         }
+    }
+
+    async fn no_attempt_begins_that_could_arrive_after_the_partner_has_forgotten(db) {
+        db.enqueue(&message("a")).await;
+        db.caller().await.run("UPDATE sender_log SET unsure_since = enqueued_at").await;
+        db.outbox.advance(DAY * 7 - Duration::from_mins(10));
+        let partner = Partner::new();
+        let recorder = Recorder::new();
+        let limits = Limits { timeout: Duration::from_mins(11), ..Limits::default() };
+        let relay = Running::start(db.relay(&partner, &recorder).limits(limits));
+        recorder.ended(1).await;
+        relay.stop().await;
+        assert_eq!(db.state("a").await, State::Parked);
+        assert!(partner.got().is_empty());
+    }
+
+    async fn an_attempt_that_outlasts_its_time_limit_may_have_arrived(db) {
+        db.enqueue(&message("a")).await;
+        let partner = Partner::closed();
+        let recorder = Recorder::new();
+        let relay = Running::start(db.relay(&partner, &recorder));
+        partner.has_got(1).await;
+        let stopping = relay.stopping();
+        // The relay gives a transport its 10 seconds, and one more.
+        let limit = Duration::from_secs(11);
+        let mut sleeps = db.clock.sleeps.subscribe();
+        let waits = tokio::time::timeout(SOON, sleeps.wait_for(|sleeps| sleeps.contains(&limit)));
+        assert!(waits.await.is_ok());
+        db.clock.advance(limit);
+        db.while_time_passes(stopping).await;
+        assert!(db.show("a").await.unsure_since.is_some());
     }
 
     async fn an_attempt_that_nobody_came_back_from_counts_as_one_that_may_have_arrived(db) {

@@ -5,6 +5,7 @@ mod support;
 mod clock_set_back;
 mod crash;
 mod database;
+mod defaults;
 mod enqueue;
 mod inbox;
 mod journal;

@@ -13,6 +13,7 @@ use crate::bus::{Bus, Home, wait_for};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus};
 
+const MINUTE: i64 = 60_000;
 const DAY: i64 = 86_400_000;
 
 /// An event in the order of a story.
@@ -77,7 +78,7 @@ fn resend_state(home: &Home, bus: &Bus) -> Value {
     restores["restores"][0]["producers"][0]["state"].clone()
 }
 
-fn change_outbox(home: &Home, sql: &str) {
+pub(super) fn change_outbox(home: &Home, sql: &str) {
     let script = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript(sys.argv[2])";
     let file = home.path("storybus-outbox.db");
     assert!(file.exists());
@@ -218,13 +219,19 @@ fn what_the_bus_may_have_forgotten_is_not_resent() {
     let lost = events(3);
     let (home, bus) = bus_that_will_lose(&lost);
     let (bus, _) = restore(&home, bus, "backup");
-    let first_attempt = |id, days| {
+    let first_attempt = |id, minutes| {
         format!(
             "UPDATE sender_log SET unsure_since = unsure_since - {} WHERE id = {id};",
-            days * DAY
+            minutes * MINUTE
         )
     };
-    change_outbox(&home, &(first_attempt(1, 8) + &first_attempt(2, 6)));
+    let week: i64 = 7 * 24 * 60;
+    change_outbox(&home, &(first_attempt(1, week) + &first_attempt(2, week - 10)));
+    // A resend begins 5 minutes before the backup, because clocks differ.
+    change_outbox(
+        &home,
+        &format!("UPDATE sender_log SET finished_at = finished_at - 4 * {MINUTE}"),
+    );
     run(&home, &["outbox", "purge", "--older-than", "7d"]);
     relay(&home, &bus, &[]);
     assert_eq!(consumed(&home, &bus), ids(&lost[1..]));

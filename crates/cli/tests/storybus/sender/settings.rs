@@ -1,6 +1,6 @@
 //! Which settings count, and what is never shown.
 
-use super::{QUICK, bare, consumed, states};
+use super::{QUICK, as_producer, bare, consumed, outbox, states};
 use crate::client::snapshot;
 use crate::verbs::{told, with_bus, write};
 
@@ -135,5 +135,22 @@ fn a_password_is_warned_of_on_the_command_line_and_never_shown() {
         ] {
             assert!(out.contains(default), "{verb} --help does not tell of {default}");
         }
+    }
+}
+
+#[test]
+fn a_relay_takes_a_concurrency_of_up_to_1000() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    outbox(&home, &["migrate"]);
+    for (concurrency, expected) in [("1000", 0), ("1001", 2)] {
+        let words = [
+            "relay",
+            "--no-listen",
+            "--until-empty",
+            "--concurrency",
+            concurrency,
+        ];
+        let (code, _, err) = told(&as_producer(&home, &words).output().unwrap());
+        assert_eq!(code, expected, "{err}");
     }
 }

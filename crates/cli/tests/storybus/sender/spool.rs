@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
+use super::resend::change_outbox;
 use super::{PATIENT, Running, consumed, id, outbox, wait_long};
 use crate::bus::{Home, wait_for};
 use crate::client::snapshot;
@@ -108,6 +109,54 @@ fn a_file_ends_in_done_or_failed_with_its_answer() {
     let told = home.read("log").matches("left alone in the spool").count();
     assert_eq!(told, 1, "each is told of once");
     assert!(there(&home, "in/sending").is_empty() && there(&home, "in/taking").is_empty());
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_answer_and_then_its_folder_are_synced() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../edi/tests/interop/log_syncs.c");
+    let library = home.path("log_syncs.so");
+    let mut compiler = std::process::Command::new("cc");
+    compiler.args(["-shared", "-fPIC", source, "-o"]).arg(&library);
+    assert!(compiler.status().unwrap().success());
+    spool(&home);
+    put(&home, "a.json", snapshot("s", 1).to_string());
+    let mut command = super::as_producer(&home, &["relay", "--no-listen", "--spool", "in"]);
+    command.env("LD_PRELOAD", library);
+    let mut running = Running::start(&home, command);
+    answer(&home, "in/done/a.json");
+    assert_eq!(running.stop(), 0);
+    let log = home.read("log");
+    let paths = log.lines().filter_map(|line| line.strip_prefix("synced "));
+    let synced = Vec::from_iter(paths.filter_map(|path| Some(path.rsplit_once("/in/")?.1)));
+    assert_eq!(synced, ["done/.a.json.answer.json.tmp", "done"]);
+}
+
+#[test]
+fn a_file_waits_while_the_outbox_cannot_store_it() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    outbox(&home, &["migrate"]);
+    let fault = "CREATE TRIGGER fault BEFORE INSERT ON sender_log BEGIN SELECT RAISE(ABORT, 'full'); END";
+    change_outbox(&home, fault);
+    spool(&home);
+    // The largest file: 240,000 characters, as UTF-16 with its mark.
+    let envelope = snapshot("s", 1).to_string();
+    let text = format!("\u{feff}{}{envelope}", " ".repeat(240_000 - envelope.len()));
+    put(
+        &home,
+        "a.json",
+        Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)),
+    );
+    let mut running = relay(&home, &[]);
+    wait_for("a warning", || {
+        home.read("log").contains("the spool rests").then_some(())
+    });
+    assert_eq!(running.stop(), 0);
+    assert_eq!(there(&home, "in/taking"), ["a.json"]);
+    change_outbox(&home, "DROP TRIGGER fault");
+    let _running = relay(&home, &[]);
+    assert_eq!(answer(&home, "in/done/a.json")["state"], "delivered");
 }
 
 #[test]

@@ -313,6 +313,9 @@ async fn what_a_partner_says_beside_the_status_counts() {
             (outcome, retry, about),
             "{case}"
         );
+        if header.is_some() {
+            assert_eq!(answer.left, Left::Maybe, "{case}");
+        }
         let is_parked =
             answer.about == About::Message && !answer.outcome.is_yes() && transport.parks(&answer);
         assert_eq!(is_parked, parks, "{case}");
