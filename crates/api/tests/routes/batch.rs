@@ -148,6 +148,26 @@ fn a_story_is_held_back_however_its_lines_are_linked() {
 }
 
 #[test]
+fn a_line_that_links_two_groups_waits_for_all_lines_of_both() {
+    let world = World::new();
+    let room = world.room();
+    let mut invalid = of_story(2, 3);
+    invalid["timestamp"] = json!("yesterday");
+    let mut link = snapshot(4, 2);
+    link["correlation_id"] = invalid["correlation_id"].clone();
+    let answer = world.send(batch(&room, lines(&[snapshot(1, 1), note(2), invalid, link])));
+    assert_eq!(
+        results(&answer),
+        [
+            "202",
+            "202",
+            "400 envelope.format.date-time",
+            "503 batch.not_attempted"
+        ]
+    );
+}
+
+#[test]
 fn each_line_counts_towards_the_rate() {
     let world = World::new();
     let room = world.room();

@@ -97,6 +97,67 @@ fn a_record_has_the_earliest_time_at_which_its_message_may_have_been_published()
     }
 }
 
+/// The topic takes the message, but the record never says so.
+fn never_marked() -> Plan {
+    Plan::new().always(Call::Mark, Fault::Refused)
+}
+
+#[test]
+fn the_archive_is_asked_from_four_minutes_after_the_first_attempt() {
+    for (retries, publications) in [
+        (vec![240 * SECOND - MS], 2),
+        (vec![240 * SECOND], 1),
+        (vec![100 * SECOND, 200 * SECOND, 240 * SECOND], 3),
+    ] {
+        let plan = never_marked();
+        let bus = Planned::new(&plan);
+        let began = bus.world.clock.now();
+        assert_eq!(run(bus.publish(&note(1))).status, 202);
+        for after in &retries {
+            bus.world.clock.set(began.plus(*after));
+            assert_eq!(run(bus.publish(&note(1))).status, 202);
+        }
+        assert_eq!(count(&plan, Call::Publish), publications, "{retries:?}");
+    }
+}
+
+#[test]
+fn a_late_retry_finds_the_message_of_a_function_whose_clock_was_five_seconds_ahead() {
+    let mut bus = Planned::new(&never_marked());
+    let ahead = Arc::new(FakeClock::at(bus.world.clock.now().plus(5 * SECOND)));
+    bus.api = Api::new(bus.api.bus().with_ports(|ports| ports.clock = ahead));
+    assert_eq!(run(bus.publish(&note(1))).status, 202);
+    bus.world.clock.advance(400 * SECOND);
+    bus.world.accept(&bus.room, &note(1));
+    assert_eq!(bus.world.drain(&bus.room), [note(1)]);
+}
+
+#[test]
+fn a_late_retry_is_published_while_the_archive_fails() {
+    let mut bus = Planned::new(&in_doubt());
+    assert_eq!(run(bus.publish(&note(1))).status, 503);
+    bus.world.clock.advance(400 * SECOND);
+    let outage = Arc::new(Plan::new().always(Call::ArchiveFind, Fault::Before));
+    bus.api = bus
+        .world
+        .with(|ports| ports.archive = Arc::new(Faulty::new(ports.archive.clone(), outage)));
+    assert_eq!(run(bus.publish(&note(1))).status, 202);
+    assert_eq!(bus.world.drain(&bus.room), [note(1)]);
+}
+
+#[test]
+fn each_write_of_a_record_keeps_it_for_seven_days() {
+    let mut bus = Planned::new(&in_doubt().next(Call::Mark, Fault::Refused));
+    for (last_write, status) in [(Call::Record, 503), (Call::Claim, 202), (Call::Mark, 202)] {
+        bus.room.producer = bus
+            .world
+            .logged_in(&bus.room.producer.id, &bus.room.producer.secret);
+        assert_eq!(run(bus.publish(&note(1))).status, status);
+        bus.world.clock.advance(Duration::from_hours(7 * 24));
+        assert!(bus.read(&note(1)).record.is_some(), "{last_write:?}");
+    }
+}
+
 /// With its old version, a delayed copy of the failed attempt's RECORD could move the story again.
 #[test]
 fn a_story_that_is_put_back_has_a_new_version() {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_core::domain::networks::Networks;
+use storybus_core::{LogInLimits, Settings};
 
+use crate::push::CERTIFICATE;
 use crate::world::{Answer, World, ask, note, snapshot_of};
 
 /// The request with `limit` succeeds, and that with one more is refused.
@@ -123,6 +125,9 @@ fn the_sizes_of_settings() {
     holds(1_000_000, |n| {
         producer(json!({"rate": {"per_second": n, "burst": n}}))
     });
+    holds(75, |n| {
+        consumer(json!({"message_types": names(n), "sources": names(2)}))
+    });
     holds(1_000, |n| consumer(json!({"max_receives": n})));
     holds(43_200, |n| consumer(json!({"visibility_seconds": n})));
 
@@ -142,6 +147,9 @@ fn the_sizes_of_settings() {
     holds(10, |n| {
         consumer(json!({"push_headers": list(n, |n| json!(format!("X-Desk-{n}: a")))}))
     });
+    holds(16 * 1024, |n| {
+        consumer(json!({"push_trust": format!("{CERTIFICATE:\n<n$}")}))
+    });
     holds(4_096, |n| {
         consumer(json!({"push_headers": [format!("X-Desk: {}", "a".repeat(n))]}))
     });
@@ -152,6 +160,7 @@ fn the_sizes_of_what_a_job_selects() {
     let world = World::new();
     let room = world.room();
     let from = world.time();
+    world.note(&room, 1);
     world.clock.advance(Duration::from_secs(1));
     let start = |call, members| world.operate("POST", &room.operated(call), Some(members));
     let replay = |member: &str, value: Value| {
@@ -163,8 +172,17 @@ fn the_sizes_of_what_a_job_selects() {
     holds(100, |n| replay("message_types", names(n)));
     holds(100, |n| replay("story_ids", names(n)));
     holds(100, |n| replay("correlation_ids", ids(n)));
+    holds(100, |n| replay("message_ids", ids(n)));
     holds(1_024, |n| replay("story_ids", json!(["s".repeat(n)])));
     holds(1_000, |n| start("redrives", json!({"message_ids": ids(n)})));
+}
+
+#[test]
+fn a_page_has_a_hundred_entries_by_default() {
+    let world = World::new();
+    (0..101).for_each(|_| drop(world.tenant()));
+    let page = world.operate("GET", "/v1/admin/tenants", None);
+    assert_eq!(page.json["tenants"].as_array().map(Vec::len), Some(100));
 }
 
 #[test]
@@ -175,11 +193,20 @@ fn fifty_failed_log_ins_shut_out_only_clients_that_are_new_at_that_address() {
         let request = ask("POST", "/v1/oauth/token").basic(id, secret);
         world.send(request.form("grant_type=client_credentials")).status
     };
-    for n in 0..50 {
+    assert_eq!(log_in(&producer.id, "wrong"), 401);
+    for n in 1..50 {
         assert_eq!(log_in(&format!("p{n}"), "wrong"), 401);
     }
     assert_eq!(log_in("p50", "wrong"), 429);
     assert_eq!(log_in(&producer.id, &producer.secret), 200);
+}
+
+#[test]
+fn the_rates_of_failed_log_ins() {
+    let numbers =
+        |limits: LogInLimits| [limits.client, limits.address].map(|rate| (rate.burst, rate.per_second));
+    assert_eq!(numbers(Settings::default().log_ins), [(10, 1), (50, 2)]);
+    assert_eq!(numbers(LogInLimits::FUNCTIONS), [(100, 1), (500, 2)]);
 }
 
 /// Only the rule is asked. Nothing connects to these addresses.

@@ -509,3 +509,15 @@ fn a_role_publishes_where_signatures_are_checked() {
         .is_ok();
     other(signed(Some(SESSION))).is_refused(403, "producer.not_registered");
 }
+
+#[test]
+fn a_system_id_that_is_nearly_the_granted_one_is_refused() {
+    let world = World::new();
+    let room = world.room();
+    for system_id in ["desk-", "desk-10", "my-desk-1", "Desk-1", "desk-1 "] {
+        let mut message = note(1);
+        message["originating_system"]["system_id"] = json!(system_id);
+        let answer = world.publish_as(&room, &room.producer, &message);
+        answer.is_refused(403, "producer.system_id_not_allowed");
+    }
+}

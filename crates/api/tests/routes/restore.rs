@@ -115,6 +115,41 @@ fn the_resend_reaches_back_to_the_oldest_backup_that_is_new_to_the_producer() {
 }
 
 #[test]
+fn a_resend_is_expected_until_the_end_of_the_seventh_day() {
+    let mut world = World::new();
+    let mut room = world.room();
+    world.accept(&room, &snapshot(1, 9));
+    let restore = note_restore(&world, &room, HOUR);
+    pass(&mut world, &mut room, 7 * 24 * HOUR - Duration::from_secs(1));
+    assert_eq!(
+        check(&world, &room, json!({}))["lost_seconds"],
+        (7 * 24 + 1) * 3600 - 1
+    );
+    assert_eq!(publish(&world, &room, restore, 0, &snapshot(2, 3)).status, 409);
+    assert_eq!(open_restore(&world, &room)["stories"][0]["story_id"], "story-1");
+    assert_eq!(
+        publish(&world, &room, restore, restore - 1, &snapshot(3, 1)).status,
+        202
+    );
+}
+
+#[test]
+fn the_older_backup_of_two_open_restores_is_too_old_after_seven_days() {
+    for (age, state) in [
+        (7 * 86_400, Value::Null),
+        (7 * 86_400 + 1, json!("backup_too_old")),
+    ] {
+        let world = World::new();
+        let room = world.room();
+        // The second restore comes a second later.
+        note_restore(&world, &room, Duration::from_secs(age - 1));
+        let second = note_restore(&world, &room, HOUR);
+        check(&world, &room, json!({"known_restore": second}));
+        assert_eq!(open_restore(&world, &room)["producers"][0]["state"], state);
+    }
+}
+
+#[test]
 fn a_resent_snapshot_keeps_its_epoch() {
     let world = World::new();
     let room = world.room();
@@ -139,6 +174,20 @@ fn a_resent_snapshot_keeps_its_epoch() {
         resend(lost_reset, &snapshot(5, 2)).json["story_epoch"],
         lost_reset
     );
+}
+
+#[test]
+fn each_line_of_a_resent_batch_keeps_its_own_epoch() {
+    let world = World::new();
+    let room = world.room();
+    let restore = note_restore(&world, &room, HOUR);
+    let lines = format!("{}\n{}\n{}", snapshot_of(1, 1), note(1), snapshot_of(2, 1));
+    let batch = ask("POST", "/v1/jwt/messages:batch")
+        .of(&room.producer)
+        .header(KNOWN_RESTORE, restore.to_string());
+    let answer = world.send(batch.header(STORY_EPOCHS, "5,0,7").body(lines));
+    let epochs = [0, 2].map(|line| answer.json["results"][line]["body"]["story_epoch"].as_u64());
+    assert_eq!(epochs, [Some(5), Some(7)]);
 }
 
 #[test]
@@ -239,7 +288,9 @@ fn an_open_restore_names_the_producers_and_the_stories_that_are_left() {
 
     check(&world, &room, json!({"known_restore": restore}));
     assert_eq!(state(), Value::Null);
-    // Two more outboxes with the same login.
+    // More outboxes with the same login.
+    check(&world, &room, json!({}));
+    assert_eq!(state(), "resending");
     check(&world, &room, json!({"known_restore": restore, "not_resent": 2}));
     check(&world, &room, json!({"known_restore": restore}));
     assert_eq!(state(), "incomplete");

@@ -198,6 +198,9 @@ fn tokens_outlive_a_change_of_the_issuer() {
         assert_eq!(list(&token), 200);
         world.clock.advance(Duration::from_secs(1));
         assert_eq!(list(&token), 401);
+        let new_function = issued_by(&world, None);
+        let checked = run(new_function.bus().token_check(&token));
+        assert!(checked.expect("the keys").is_none());
     }
 }
 
@@ -672,7 +675,7 @@ fn a_token_ends_with_its_key() {
     let old = world.operator.token.clone();
     assert_eq!(list(&old), 200);
     *keys.0.lock().expect("the keys") = vec![FixedKeys::example("test-2")];
-    world.clock.advance(Duration::from_secs(61));
+    world.clock.advance(Duration::from_secs(60));
     let form = token()
         .basic(&world.operator.id, &world.operator.secret)
         .form(GRANT);
@@ -684,6 +687,38 @@ fn a_token_ends_with_its_key() {
         list(&old);
     }
     assert_eq!((list(&old), list(&new)), (401, 200));
+}
+
+#[test]
+fn a_function_that_signs_nothing_drops_a_removed_key_after_five_minutes() {
+    let world = World::new();
+    let keys = Arc::new(Changing(Mutex::new(vec![FixedKeys::example("test-2")])));
+    let api = world.with(|ports| ports.keys = keys);
+    let me = || world.send_to(&api, ask("GET", "/v1/admin/me").of(&world.operator));
+    world.clock.advance(Duration::from_secs(299));
+    me().is_ok();
+    world.clock.advance(Duration::from_secs(1));
+    me().is_refused(401, "operator.unauthenticated");
+}
+
+#[test]
+fn a_token_that_was_checked_before_needs_its_own_signature_and_audience() {
+    let world = World::new();
+    let bus = world.api.bus();
+    let is_valid = |bus: &Bus, token: &str| run(bus.token_check(token)).expect("the keys").is_some();
+    let first = &world.operator.token;
+    let second = world.logged_in(&world.operator.id, &world.operator.secret).token;
+    assert!(is_valid(bus, first) && is_valid(bus, &second));
+    let (content, _) = first.rsplit_once('.').expect("a JWT");
+    let (_, other_signature) = second.rsplit_once('.').expect("a JWT");
+    for signature in [other_signature, ""] {
+        assert!(!is_valid(bus, &format!("{content}.{signature}")));
+    }
+    let settings = Settings {
+        audience: "storybus-test".to_owned(),
+        ..Settings::default()
+    };
+    assert!(!is_valid(&Bus::new(bus.ports().clone(), settings), first));
 }
 
 /// A key may be made right after a function has read the others: the first token that it signs holds there all the same. Unknown keys
@@ -754,6 +789,9 @@ fn an_operator_logs_in_with_its_aws_role() {
         Some("arn:aws:sts::123456789012:assumed-role/other/AWSReservedSSO_Desk_1a"),
         Some("arn:aws:sts::210987654321:assumed-role/AWSReservedSSO_Desk_1a/ada@example.org"),
         Some("arn:aws:iam::123456789012:user/AWSReservedSSO_Desk_1a"),
+        Some("arn:aws:sts::123456789012:assumed-role/AWSReservedSSO_Desk_1/ada@example.org"),
+        Some("arn:aws:sts::123456789012:assumed-role/AWSReservedSSO_Desk_1ab/ada@example.org"),
+        Some("arn:aws:sts::123456789012:assumed-role/Desk_1a/ada@example.org"),
     ] {
         is_error(&log_in(&operator.id, other), 401, "invalid_client");
     }

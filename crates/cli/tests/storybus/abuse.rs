@@ -8,7 +8,7 @@ use std::time::Duration;
 use storybus_testkit::process::isolated_command;
 use tokio::time::Instant;
 
-use crate::bus::{Bus, Home, pause};
+use crate::bus::{Bus, Home, pause, wait_for};
 use crate::client::snapshot;
 
 #[test]
@@ -114,7 +114,7 @@ fn guesses_that_come_at_once_are_limited_like_others() {
     let allowed = 11.0 + began.elapsed().as_secs_f64();
     assert!((1.0..=allowed).contains(&checked), "{checked} of {allowed}");
     // The limit passes, and the right secret still holds.
-    crate::bus::wait_for("log-in", || {
+    wait_for("log-in", || {
         (bus.connect().try_log_in(id, secret).status == 200).then_some(())
     });
 }
@@ -290,6 +290,16 @@ fn a_new_client_is_served_next_to_more_idle_connections_than_there_can_be_files(
         .arg(&file);
     home.logged(&mut command);
     let bus = home.started(command);
+    // Of the 256 files, the bus keeps 96 for itself, and push gets a quarter of the rest.
+    let warning = wait_for("the warning", || {
+        let log = home.read("err");
+        let mut lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        lines
+            .find(|line| line.contains("fewer connections"))
+            .map(str::to_owned)
+    });
+    assert!(warning.contains(r#""connections":120"#), "{warning}");
+    assert!(warning.contains(r#""wanted":1024"#), "{warning}");
     let began = Instant::now();
     // They come faster than a new client's time to send its first request ends.
     let idle: Vec<TcpStream> = (0..800)

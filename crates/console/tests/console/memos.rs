@@ -1,7 +1,13 @@
-//! Stored memos that the bus cannot read.
+//! Memos that the bus cannot read or write.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use serde_json::json;
+use storybus_core::domain::time::Millis;
+use storybus_core::ports::StoreError;
+use storybus_core::ports::memos::Memos;
 use storybus_testkit::executor::run;
 
 use crate::log::logged;
@@ -38,4 +44,62 @@ fn an_unreadable_sign_out_of_everyone_revives_no_session() {
     let (page, log) = logged(|| world.get(&cookie, "workspaces"));
     assert_ne!(page.status, 200);
     assert!(log.contains(WARNING), "{log}");
+}
+
+/// A store without memos, in which every write fails.
+struct Failing {
+    can_read: bool,
+}
+
+fn outage() -> StoreError {
+    StoreError::Unavailable {
+        reason: "failed on purpose".to_owned(),
+    }
+}
+
+#[async_trait]
+impl Memos for Failing {
+    async fn put(&self, _: &[String], _: &str, _: Millis) -> Result<(), StoreError> {
+        Err(outage())
+    }
+
+    async fn add(&self, _: &str, _: &str, _: Millis) -> Result<bool, StoreError> {
+        Err(outage())
+    }
+
+    async fn get(&self, keys: &[String]) -> Result<Vec<Option<String>>, StoreError> {
+        self.can_read.then(|| vec![None; keys.len()]).ok_or_else(outage)
+    }
+
+    async fn take(&self, _: &str) -> Result<Option<String>, StoreError> {
+        Err(outage())
+    }
+}
+
+#[test]
+fn no_session_counts_while_the_sign_outs_cannot_be_read() {
+    let world = World::with_ports(|ports| ports.memos = Arc::new(Failing { can_read: false }));
+    assert_eq!(world.get(&world.sign_in(&world.admin), "operators").status, 503);
+}
+
+#[test]
+fn a_request_whose_memo_is_not_stored_fails() {
+    let world = World::with_ports(|ports| ports.memos = Arc::new(Failing { can_read: true }));
+    let room = world.room("desk");
+    let cookie = world.sign_in(&world.admin);
+    assert_eq!(world.post(&cookie, "sign-out", &[]).status, 503);
+    let form = world.get(&cookie, "workspace-new");
+    assert_eq!(world.submit(&cookie, &form, &[("name", "sport")]).status, 503);
+    crate::restore::note_restore(&world, &room);
+    world.dead_letter(&room, "Trial", "no");
+    let queue = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    for (client, method, path) in [
+        (&world.admin, "DELETE", "admin/sessions"),
+        (&world.admin, "POST", "admin/tickets"),
+        (&room.producer, "POST", "jwt/restore-check"),
+        (&room.consumer, "POST", &format!("{queue}/redrives")),
+    ] {
+        let answer = world.call(client, method, path, json!({}));
+        assert_eq!(answer["violations"][0]["rule"], "bus.unavailable", "{path}");
+    }
 }

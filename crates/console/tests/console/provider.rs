@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 use async_trait::async_trait;
+use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use http::{Request, Response};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use storybus_console::oidc::{Host, Settings};
 use storybus_testkit::FakeClock;
 
@@ -21,6 +23,8 @@ pub(crate) struct Script {
     pub(crate) settings: Value,
     pub(crate) metadata: Value,
     pub(crate) answer: Value,
+    /// Of both tokens.
+    pub(crate) header: Value,
     pub(crate) id_token: Value,
     pub(crate) user_info: Value,
     /// `null`: the access token is opaque.
@@ -45,14 +49,18 @@ fn key(seed: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
 }
 
-fn signed(claims: &Value, is_forged: bool) -> String {
-    let message = [&json!({"alg": "EdDSA"}), claims]
+fn signed(header: &Value, claims: &Value, is_forged: bool) -> String {
+    let header = merged(json!({"alg": "EdDSA"}), header);
+    let message = [&header, claims]
         .map(|part| BASE64.encode(part.to_string()))
         .join(".");
-    format!(
-        "{message}.{}",
-        BASE64.encode(key(is_forged.into()).sign(message.as_bytes()))
-    )
+    let secret = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
+    let signature = match header["alg"].as_str() {
+        Some("none") => String::new(),
+        Some("HS256") => BASE64.encode(hmac::sign(&secret, message.as_bytes())),
+        _ => BASE64.encode(key(is_forged.into()).sign(message.as_bytes())),
+    };
+    format!("{message}.{signature}")
 }
 
 fn fields(encoded: &[u8]) -> HashMap<String, String> {
@@ -82,10 +90,13 @@ impl Provider {
         *self.script.lock().unwrap() = script;
     }
 
-    /// Signs the user in at once. The code is the nonce.
+    /// Signs the user in at once. The code has the nonce and the challenge of PKCE.
     pub(crate) fn authorize(url: &str) -> String {
         let query = fields(url.split_once('?').unwrap().1.as_bytes());
-        format!("sso?state={}&code={}", query["state"], query["nonce"])
+        format!(
+            "sso?state={}&code={}.{}",
+            query["state"], query["nonce"], query["code_challenge"]
+        )
     }
 }
 
@@ -99,15 +110,26 @@ impl Host for Provider {
         let (script, expiry) = (self.script.lock().unwrap(), self.clock.now().0 / 1000 + 300);
         let answer = match request.uri().path() {
             "/token" => {
-                let nonce = &fields(request.body())["code"];
+                let form = fields(request.body());
+                let (nonce, challenge) = form["code"].split_once('.').unwrap();
+                assert_eq!(BASE64.encode(Sha256::digest(&form["code_verifier"])), challenge);
+                assert_ne!(form["code_verifier"], nonce);
                 let id = json!({"iss": ISSUER, "sub": "u1", "aud": "bus", "exp": expiry, "nonce": nonce, "groups": ["staff"]});
                 let access =
                     json!({"iss": ISSUER, "sub": "u1", "aud": "account", "azp": "bus", "exp": expiry});
                 let access = match &script.access_token {
                     Value::Null => "opaque-token".to_owned(),
-                    changes => signed(&merged(access, changes), script.forged == "access"),
+                    changes => signed(
+                        &script.header,
+                        &merged(access, changes),
+                        script.forged == "access",
+                    ),
                 };
-                let id = signed(&merged(id, &script.id_token), script.forged == "id");
+                let id = signed(
+                    &script.header,
+                    &merged(id, &script.id_token),
+                    script.forged == "id",
+                );
                 merged(json!({"id_token": id, "access_token": access}), &script.answer)
             }
             "/userinfo" => merged(json!({"sub": "u1"}), &script.user_info),

@@ -82,6 +82,47 @@ fn a_session_ends_with_its_time_its_secret_its_operator_or_a_sign_out() {
 }
 
 #[test]
+fn a_sign_out_lasts_as_long_as_the_session_would() {
+    for is_for_everyone in [false, true] {
+        let world = World::new();
+        // An earlier sign-out of everyone must not hide this one.
+        world.manage("DELETE", "sessions", json!({}));
+        world.wait(1);
+        let cookie = world.sign_in(&world.admin);
+        match is_for_everyone {
+            true => drop(world.manage("DELETE", "sessions", json!({}))),
+            false => drop(world.post(&cookie, "sign-out", &[])),
+        }
+        world.wait(35_999);
+        assert_eq!(world.get(&cookie, "overview").status, 303);
+    }
+}
+
+/// A neighbouring host can set a cookie that lacks the prefix.
+#[test]
+fn only_safari_on_this_machine_has_a_cookie_without_the_host_prefix() {
+    let world = World::new();
+    let cookie = world.sign_in(&world.admin).replace("__Host-", "");
+    for (agent, host, other_header, status) in [
+        ("Safari/605", "localhost", "accept", 200),
+        ("Safari/605", "bus.example", "accept", 303),
+        ("Safari/605", "localhost", "forwarded", 303),
+        ("Safari/605", "localhost", "x-forwarded-for", 303),
+        ("Safari/605", "localhost", "x-forwarded-proto", 303),
+        ("Chrome/140 Safari/537", "localhost", "accept", 303),
+    ] {
+        let headers = [
+            ("cookie", cookie.as_str()),
+            ("user-agent", agent),
+            ("host", host),
+            (other_header, "x"),
+        ];
+        let page = world.send("GET", "/console/workspaces", &headers, "");
+        assert_eq!(page.status, status, "{agent} {host} {other_header}");
+    }
+}
+
+#[test]
 fn a_session_is_no_access_token_and_the_reverse() {
     let world = World::new();
     let cookie = world.sign_in(&world.admin);

@@ -46,12 +46,20 @@ fn an_id_token_counts_if_it_is_for_this_client_and_this_moment() {
             "another client",
         ),
         (json!({"aud": "project", "azp": "bus"}), "another client"),
-        (json!({"nbf": now + 50, "iat": now + 50}), ""),
-        (json!({"nbf": now + 70}), "(nbf)"),
-        (json!({"exp": now - 50}), ""),
-        (json!({"exp": now - 70}), "(exp)"),
+        (json!({"nbf": now + 60, "iat": now + 60}), ""),
+        (json!({"nbf": now + 61}), "(nbf)"),
+        (json!({"exp": now - 60}), ""),
+        (json!({"exp": now - 61}), "(exp)"),
         (json!({"exp": null}), "its exp"),
+        (json!({"exp": "NaN"}), "its exp"),
+        (json!({"nbf": "soon"}), "its nbf"),
         (json!({"nonce": "another"}), "(nonce)"),
+        (json!({"nonce": null}), "(nonce)"),
+        (json!({"aud": null}), "another client"),
+        (json!({"aud": "bus-test", "azp": "bus"}), "another client"),
+        (json!({"iss": null}), "calls itself"),
+        (json!({"iss": "accounts.google.com"}), "calls itself"),
+        (json!({"groups": "Staff"}), "no value of the claim"),
         (json!({"iss": "https://login.example/"}), "calls itself"),
         (json!({"sub": null}), "no sub"),
         (
@@ -79,6 +87,57 @@ fn an_id_token_counts_if_it_is_for_this_client_and_this_moment() {
         (p.settings, p.id_token) = (json!({"trusted_audiences": ["x"]}), json!({"aud": ["x", "bus"]}))
     };
     sign_in(&world, trusted).unwrap();
+}
+
+#[test]
+fn a_token_needs_a_signature_of_a_kind_that_the_provider_uses() {
+    let world = World::new();
+    for (header, announced, failure) in [
+        (json!({"alg": "none"}), json!(["none"]), "not supported"),
+        (json!({"crit": ["b64"]}), Value::Null, "not supported"),
+        (json!({"alg": "HS256"}), Value::Null, "no key"),
+        (json!({"alg": "HS256"}), json!(["EdDSA"]), "no key"),
+        (json!({"alg": "HS256"}), json!(["HS256"]), ""),
+    ] {
+        let result = sign_in(&world, |p| {
+            p.header = header.clone();
+            p.metadata = json!({"id_token_signing_alg_values_supported": announced});
+        });
+        expect(result, failure, &header);
+    }
+}
+
+#[test]
+fn a_sign_in_ends_only_with_its_whole_state_at_its_own_provider_over_https() {
+    let world = World::new();
+    let (attempt, back) = world.begin_sso("", "jobs");
+    for (page, failure) in [
+        (back.replace("&code=", "x&code="), "no cookie"),
+        (format!("{back}&iss=https://login.example.org"), "calls itself"),
+    ] {
+        expect(outcome(|| world.get(&attempt, &page)), failure, &json!(page));
+    }
+    let headers = [("cookie", attempt.as_str()), ("host", "bus.example")];
+    let plain = outcome(|| world.send("GET", &format!("/console/{back}"), &headers, ""));
+    expect(plain, "plain HTTP", &json!(headers));
+    for (metadata, failure) in [
+        (json!({"issuer": "https://login.example.org"}), "calls itself"),
+        (
+            json!({"token_endpoint": "http://localhost.example/token"}),
+            "does not use HTTPS",
+        ),
+        (
+            json!({"jwks_uri": "http://login.example/keys"}),
+            "does not use HTTPS",
+        ),
+    ] {
+        world.provider.set(|p| p.metadata = metadata.clone());
+        expect(outcome(|| world.get(&attempt, &back)), failure, &metadata);
+    }
+    for name in ["issuer", "redirect_url"] {
+        let error = settings(&json!({name: "http://bus.example/console/sso"})).unwrap_err();
+        assert!(error.contains("https://"), "{error}");
+    }
 }
 
 #[test]
@@ -149,6 +208,12 @@ fn roles_come_from_user_info_or_the_access_token_only_for_this_person_and_client
         (
             Value::Null,
             json!({"realm": {"access": roles}, "azp": "other"}),
+            "",
+            "another client",
+        ),
+        (
+            Value::Null,
+            json!({"realm": {"access": roles}, "azp": null}),
             "",
             "another client",
         ),
@@ -283,10 +348,18 @@ fn each_request_is_judged_by_the_present_settings_workspace_by_workspace() {
         [statuses("consumer"), statuses("consumer-form")],
         [[200; 3], [403; 3]]
     );
+    // An admin of all workspaces but one could create an operator for that one.
+    let all_but_sport = json!([desks[0], {"value": "news", "role": "admin"}]);
+    world
+        .provider
+        .set(|p| p.settings = json!({"roles": all_but_sport}));
+    assert_eq!(statuses("consumer-form"), [403, 200, 200]);
+    assert_eq!(world.get(&cookie, "operators").status, 403);
     for settings in [
         json!({}),
         json!({"roles": "broken"}),
         json!({"roles": desks, "claim": "name"}),
+        json!({"roles": desks, "client_id": "other"}),
         json!({"roles": desks, "issuer": "https://other.example"}),
     ] {
         world.provider.set(|p| p.settings = settings);
@@ -403,7 +476,7 @@ fn after_a_sign_out_an_older_authentication_is_refused() {
     for (auth_time, prompts, status) in [
         (json!(now - 61), "login", 403),
         (json!((now - 61).to_string()), "none", 403),
-        (json!(now - 30), "login", 303),
+        (json!(now - 60), "login", 303),
         (Value::Null, "login", 303),
         (json!(now - 7200), "select_account", 303),
     ] {

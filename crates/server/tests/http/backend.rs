@@ -48,6 +48,7 @@ fn routes(backend: Arc<Backend>) -> Router {
     };
     Router::new()
         .route("/echo", any(echo))
+        .route("/v1/jwt/messages:batch", any(echo))
         .route(
             "/source",
             get(async |Extension(context): Extension<Context>| context.source),

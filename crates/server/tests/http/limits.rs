@@ -243,6 +243,24 @@ async fn connections_are_bounded_and_a_client_at_work_keeps_its_own() {
 }
 
 #[tokio::test]
+async fn a_first_request_has_half_a_second_before_its_connection_gives_way() {
+    for (millis, status) in [(400, 503), (550, 200)] {
+        let one = Limits {
+            connections: 1,
+            ..Limits::default()
+        };
+        let bus = Running::with(one, RequestLimits::default(), Vec::new()).await;
+        let mut slow = Client::connect(bus.address).await;
+        slow.send("POST /echo HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 2\r\n\r\n")
+            .await;
+        assert_eq!(slow.answer().await.unwrap().status, 100);
+        pause(millis).await;
+        let mut next = Client::connect(bus.address).await;
+        assert_eq!(next.get("/x").await.unwrap().status, status);
+    }
+}
+
+#[tokio::test]
 async fn when_all_are_at_work_one_more_is_told_to_come_again() {
     let bus = Running::start(Limits {
         connections: 3,

@@ -12,6 +12,8 @@ mod client;
 mod guarantees;
 mod hostile;
 mod limits;
+mod push;
+mod sizes;
 mod stop;
 mod tls;
 mod well_behaved;

@@ -62,8 +62,9 @@ fn records_go_when_they_expire() {
         for n in 250..300 {
             world.send_to(&queue, n, n).await;
         }
+        place.clock.advance(6 * DAY);
         assert_eq!(place.left("record").await, 300);
-        place.clock.advance(RECORD_LIFETIME - DAY);
+        place.clock.advance(RECORD_LIFETIME - 7 * DAY);
         assert_eq!(place.left("record").await, 50);
         place.clock.advance(DAY);
         assert_eq!(place.left("record").await, 0);
@@ -178,7 +179,9 @@ fn handles_attempts_and_old_queue_rows_go() {
             ),
             (20, 1)
         );
-        place.clock.advance(Duration::from_secs(240));
+        place.clock.advance(Duration::from_millis(239_999));
+        assert_eq!(place.left("receive_attempt").await, 1);
+        place.clock.advance(Duration::from_millis(1));
         assert_eq!(
             (
                 place.left("queue_message").await,
@@ -186,7 +189,9 @@ fn handles_attempts_and_old_queue_rows_go() {
             ),
             (20, 0)
         );
-        place.clock.advance(RETENTION);
+        place.clock.advance(14 * DAY - Duration::from_millis(300_001));
+        assert_eq!(place.left("queue_message").await, 20);
+        place.clock.advance(Duration::from_millis(1));
         assert_eq!(place.left("queue_message").await, 0);
         let counts = world.counts(&queue).await;
         assert_eq!((counts.visible, counts.in_flight, counts.oldest_at), (0, 0, None));

@@ -1,10 +1,14 @@
 //! Redrives and replays.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use storybus_core::ops::jobs::Stepped;
+use storybus_testkit::executor::run;
+use storybus_testkit::faulty::{self, Call, Director, Fault, Plan};
 
-use crate::world::{Room, World, ask, note, snapshot};
+use crate::world::{Room, World, ask, note, snapshot, snapshot_of};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -203,7 +207,8 @@ fn bad_ranges_are_refused() {
     ask(json!({"from": past, "to": past})).is_invalid_at(&["/from"]);
     ask(json!({"from": future, "to": past})).is_invalid_at(&["/from"]);
     ask(json!({"from": future, "to": "2999-01-01T00:00:00Z"})).is_invalid_at(&["/from"]);
-    ask(json!({"from": now.minus(31 * DAY).to_rfc3339(), "to": past})).is_invalid_at(&["/from"]);
+    ask(json!({"from": now.minus(30 * DAY + Duration::from_secs(61)).to_rfc3339(), "to": past}))
+        .is_invalid_at(&["/from"]);
     ask(json!({"from": "yesterday", "to": 7})).is_invalid_at(&["/to", "/from"]);
     ask(json!({
         "from": past, "to": future, "message_types": ["Bad Type"], "story_ids": [""],
@@ -223,6 +228,10 @@ fn bad_ranges_are_refused() {
         world.operate("GET", &room.of_tenant("jobs"), None).json["jobs"],
         json!([]),
         "what is refused makes no job"
+    );
+    assert_eq!(
+        ask(json!({"from": now.minus(30 * DAY).to_rfc3339(), "to": past})).status,
+        202
     );
 }
 
@@ -287,6 +296,61 @@ fn a_job_on_a_deleted_consumer_fails_and_says_so() {
     world
         .operate("POST", &room.operated("redrives"), None)
         .is_refused(404, "consumer.not_found");
+}
+
+/// The explorations of jobs do not select in these ways.
+#[test]
+fn a_read_that_fails_does_not_change_what_a_job_selects() {
+    let newest = snapshot_of(1, 2);
+    let reads = [
+        Call::ConnectionGet,
+        Call::WorkspaceGet,
+        Call::LetterList,
+        Call::StoryGet,
+        Call::SnapshotRead,
+        Call::ArchiveRead,
+        Call::ArchiveFind,
+    ];
+    for (call, members) in [
+        ("redrives", json!({"reason": "no", "skip_outdated": true})),
+        ("replays", json!({"message_ids": [newest["message_id"]]})),
+        ("replays", json!({"latest": true})),
+    ] {
+        let world = World::new();
+        let room = world.room();
+        world.accept(&room, &snapshot_of(1, 1));
+        world.accept(&room, &newest);
+        world.reject_all(&room, "no");
+        let job = world.operate("POST", &room.operated(call), Some(members.clone()));
+        let id = job.text("/job_id").parse().expect("an id");
+        let plan = reads
+            .into_iter()
+            .fold(Plan::new(), |plan, read| plan.next(read, Fault::Before));
+        let plan: Arc<dyn Director> = Arc::new(plan);
+        let api = world.with(|ports| ports.stores = faulty::stores(&ports.stores, &plan));
+        assert!((0..20).any(|_| matches!(run(api.bus().job_step(&id)), Ok(Stepped::Over))));
+        assert_eq!(json!(world.drain(&room)), json!([newest]), "{members}");
+    }
+}
+
+/// On AWS, a kill of the last five seconds may have come after the job's start.
+#[test]
+fn a_replay_of_the_latest_skips_no_kill_of_the_last_five_seconds() {
+    let mut world = World::new();
+    world.api = world.with(|ports| ports.capabilities.snapshots_lag = true);
+    let room = world.room();
+    let mut kill = snapshot_of(1, 1);
+    kill["payload"]["story_type"] = json!("KILLED");
+    kill["payload"]
+        .as_object_mut()
+        .expect("an object")
+        .remove("lifecycle");
+    world.accept(&room, &kill);
+    for (millis, moved) in [(5_000, 1), (1, 0)] {
+        world.clock.advance(Duration::from_millis(millis));
+        let job = world.job(&room, "replays", json!({"latest": true, "skip_ended": true}));
+        assert_eq!(job["moved"], moved);
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod health;
 mod history;
 mod jobs;
 mod lists;
+mod mark_limits;
 mod marks;
 mod message_list;
 mod operators;

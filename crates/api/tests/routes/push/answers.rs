@@ -1,9 +1,69 @@
 //! What the bus makes of an endpoint's answers.
 
 use serde_json::json;
-use storybus_core::ops::push::PushMapping;
+use storybus_core::domain::webhook::Outcome;
+use storybus_core::ops::push::{EndpointState, FinishedAttempt, Limits, PushMapping, Step};
+use storybus_testkit::clock::START;
 
-use super::{HOSTS, Host, Pushed, URL, message_id, retry_after, silence, status, stories};
+use super::{HOSTS, Host, Pushed, SECOND, URL, message_id, retry_after, silence, status, stories};
+
+#[test]
+fn only_a_2xx_delivers_and_only_a_4xx_about_the_message_rejects() {
+    for (codes, outcome) in [
+        (&[200, 202, 299][..], Outcome::Delivered),
+        (&[400, 403, 409, 413, 415, 422, 499], Outcome::Rejected),
+        (
+            &[
+                199, 300, 301, 302, 304, 307, 399, 401, 404, 405, 407, 408, 500, 501,
+            ],
+            Outcome::Failed,
+        ),
+    ] {
+        for code in codes {
+            assert_eq!(status(*code).outcome(), outcome, "{code}");
+        }
+    }
+}
+
+#[test]
+fn after_twenty_failures_among_deliveries_the_back_off_grows_to_five_minutes() {
+    let limits = Limits {
+        max_rejections: 3,
+        at_once: 1,
+        lanes: 1,
+    };
+    let no_jitter = std::convert::identity;
+    let mut endpoint = EndpointState::default();
+    let mut failures = None;
+    let mut steps = Vec::new();
+    for round in 0..26 {
+        let now = START.plus(300 * SECOND * round);
+        let attempt = |number, code, at| FinishedAttempt {
+            message_id: message_id(number).parse().expect("an id"),
+            began: at,
+            ended: at,
+            reply: status(code),
+        };
+        failures = endpoint.note(&attempt(1, 500, now), failures.as_ref(), limits, &no_jitter);
+        steps.push(endpoint.decide(failures.as_ref(), limits, now, &no_jitter));
+        endpoint.note(&attempt(2, 204, now.plus(SECOND)), None, limits, &no_jitter);
+    }
+    assert_eq!(
+        steps[20..],
+        [20, 40, 80, 160, 300, 300].map(|n| Step::Wait(n * SECOND))
+    );
+}
+
+#[test]
+fn a_retry_after_counts_for_at_most_an_hour() {
+    let pushed = Pushed::new(|_, _| retry_after(503, 86_400));
+    pushed.publish([1]);
+    let mut bus = pushed.start(Host::Functions);
+    bus.run(3599);
+    assert_eq!(pushed.attempts(1), 1);
+    bus.run(3);
+    assert_eq!(pushed.attempts(1), 2);
+}
 
 #[test]
 #[ignore = "long: just test-long"]
@@ -356,7 +416,7 @@ fn a_consumer_that_pulls_again_has_all_receives_of_the_messages_that_waited() {
         let (tenant, consumer) = (&pushed.room.tenant, &pushed.room.consumer);
         let path = format!("/v1/tenants/{tenant}/consumers/{}/messages", consumer.id);
         for expected in [vec![1; 4], vec![2; 4], vec![3; 4], vec![]] {
-            pushed.world.clock.advance(super::SECOND * 100);
+            pushed.world.clock.advance(SECOND * 100);
             let answer = pushed.world.send(super::ask("GET", path.clone()).of(consumer));
             let messages = answer.json["messages"].as_array().expect("messages");
             assert_eq!(

@@ -3,6 +3,7 @@
 mod alerts;
 mod answers;
 mod budget;
+mod delivery;
 mod outages;
 mod settings;
 mod simulation;
@@ -27,6 +28,7 @@ use storybus_testkit::executor::run;
 
 use crate::world::{Answer, Room, USUAL_SEED, World, ask, note};
 
+pub(crate) const CERTIFICATE: &str = include_str!("../../../../cli/tests/storybus/sender/tls/ca.pem");
 const URL: &str = "https://cms.example/hook";
 const SECOND: Duration = Duration::from_secs(1);
 /// The number of a test request.
@@ -44,6 +46,7 @@ struct Seen {
     /// `false` while it runs, and if the end of the bus cut it off.
     has_ended: bool,
     headers: Vec<(String, String)>,
+    body: bytes::Bytes,
 }
 
 impl Seen {
@@ -106,6 +109,7 @@ impl Endpoints for Endpoint {
                 side_by_side,
                 has_ended: false,
                 headers: own.chain(added).collect(),
+                body: request.body,
             });
             seen.len() - 1
         };
@@ -273,7 +277,8 @@ impl Pushed {
 
     /// What Lambda does with one instance. Like SQS, the queue fills a batch from one story if it can.
     async fn function(&self, mapping: PushMapping) {
-        let (clock, queues) = (&self.world.clock, &self.world.api.bus().ports().queues);
+        let clock = &self.world.clock;
+        let queues = self.world.memory.stores().queues;
         let receive = Receive {
             max: mapping.batch_size as usize,
             wait: SECOND * 20,
@@ -288,8 +293,15 @@ impl Pushed {
                 continue;
             }
             let deadline = clock.now().plus(SECOND * 60);
-            self.pusher().push_batch(&messages, deadline).await;
+            let failed = self.pusher().push_batch(&messages, deadline).await;
             assert!(clock.now() <= deadline);
+            // Lambda deletes every message that the function does not report.
+            let mut done = Vec::from_iter(messages.iter().map(|it| it.receipt_handle.clone()));
+            done.retain(|handle| failed.iter().all(|it| it.receipt_handle != *handle));
+            queues
+                .acknowledge(&self.queue(), &done)
+                .await
+                .expect("a deletion");
         }
     }
 

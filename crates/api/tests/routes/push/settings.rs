@@ -4,10 +4,8 @@ use serde_json::{Value, json};
 use storybus_api::Api;
 use storybus_core::{Bus, Settings};
 
-use super::{HOSTS, Host, Pushed, status};
+use super::{CERTIFICATE, HOSTS, Host, Pushed, status};
 use crate::world::ask;
-
-const CERTIFICATE: &str = include_str!("../../../../cli/tests/storybus/sender/tls/ca.pem");
 
 #[test]
 fn two_secrets_sign_during_a_rotation() {
@@ -106,6 +104,9 @@ fn headers_are_sent_and_never_shown_again() {
 
     // Another host must not learn them.
     let moved = json!({"push_url": "https://other.example/"});
+    pushed.change(moved).is_invalid_at(&["/push_headers"]);
+    let moved =
+        json!({"push_url": "https://cms.example.org/", "push_headers": ["X-Key: new", "Authorization"]});
     pushed.change(moved).is_invalid_at(&["/push_headers"]);
     let moved = json!({"push_url": "https://cms.example:444/", "push_headers": ["X-Key"]});
     pushed.change(moved).is_invalid_at(&["/push_headers"]);

@@ -205,6 +205,17 @@ fn a_restart_keeps_messages_and_generated_secrets_and_follows_a_fixed_one() {
 }
 
 #[test]
+fn an_admin_of_one_workspace_applies_no_fixed_values() {
+    let (_home, bus) = with_bus(&["--demo", "--allow-fixed-secrets"]);
+    let members = json!({"name": "desk", "tenants": [bus.text("/tenant")]});
+    let created = bus
+        .log_in(&bus.credentials, "operator")
+        .post("/v1/admin/operators", &members);
+    let mut desk = bus.log_in(&json!({"desk": created.body}), "desk");
+    assert_eq!(desk.post("/v1/testing/definitions", &json!({})).status, 403);
+}
+
+#[test]
 fn only_operators_apply_fixed_values_and_only_clients_get_a_deleted_id_again() {
     let (home, bus) = with_bus(&["--allow-fixed-secrets"]);
     assert_eq!(
