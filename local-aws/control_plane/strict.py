@@ -94,14 +94,19 @@ async def call_dynamodb(
 
 
 def call_sqs_batch(inner: Function, data: Json, url: str) -> Any:
-    """For each queue and action, the last entry of the first batch of several fails."""
+    """For each queue and action, one entry of the first batch of several fails.
+
+    It is the first that a message of its group can overtake, or else the last.
+    """
     entries = data.get("Entries", [])
     batch = (inner, data.get("QueueUrl", url))
     if len(entries) < 2 or batch in failed_batches:
         return inner(data, url)
     failed_batches.add(batch)
-    answer = inner(data | {"Entries": entries[:-1]}, url)
-    failure = {"Id": entries[-1]["Id"], "Code": "InternalError", "SenderFault": False}
+    groups = [entry.get("MessageGroupId", entry["Id"]) for entry in entries]
+    failed = entries[next((n for n, group in enumerate(groups) if groups.count(group) > 1), -1)]
+    answer = inner(data | {"Entries": [entry for entry in entries if entry is not failed]}, url)
+    failure = {"Id": failed["Id"], "Code": "InternalError", "SenderFault": False}
     answer["Failed"].append(failure)
     return answer
 

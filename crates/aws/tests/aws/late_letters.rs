@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_sdk_sqs::types::MessageSystemAttributeName as System;
-use storybus_aws::Arrived;
+use storybus_aws::{Arrived, Moved};
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::record::{StoryKey, story_digest};
+use storybus_core::ports::Eraser as _;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::eraser::ErasureScope;
 use storybus_testkit::suite::World;
-use storybus_testkit::suite::sample::message_id;
+use storybus_testkit::suite::sample::{Letter, message_id};
 
 use crate::engine::{self, Deployed};
 
@@ -86,4 +89,69 @@ async fn a_redrive_keeps_the_order_in_which_messages_left_the_queue() {
             "{moved_ones:?}"
         );
     }
+}
+
+/// Lambda may hand a batch over twice.
+#[tokio::test]
+async fn the_largest_message_becomes_one_dead_letter_however_often_it_is_moved() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let queue = world.queue().await;
+    let mut letter = Letter::new(1, 1).of_size(240_000);
+    let sizes = letter
+        .attributes
+        .pairs()
+        .map(|(name, value)| name.len() + "String".len() + value.len());
+    let room = 262_144 - 240_000 - sizes.sum::<usize>();
+    letter.attributes.topic += &"t".repeat(room);
+    world.send(&queue.workspace, &letter).await;
+    let moved = [move_next(&deployed, &world, &queue).await];
+    let mover = deployed.aws.mover(
+        world.ports().connections.clone(),
+        Arc::new(deployed.clock.clone()),
+    );
+    for count in [1, 0] {
+        assert_eq!(mover.accept(&moved).await, Moved::default());
+        let letters = world.dead_letters(&queue).await;
+        assert_eq!(letters.len(), count);
+        let positions = Vec::from_iter(letters.into_iter().map(|it| it.position));
+        world.letters().delete(&queue, &positions, None).await.unwrap();
+        deployed.clock.advance(SECOND);
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_was_published_after_an_erasure_becomes_a_dead_letter() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let queue = world.queue().await;
+    let clock = Arc::new(deployed.clock.clone());
+    let scope = ErasureScope {
+        story: StoryKey {
+            workspace: queue.workspace.clone(),
+            digest: story_digest("s"),
+        },
+        correlations: Vec::new(),
+    };
+    let mut moved = Vec::new();
+    for n in 1..=3 {
+        world.send(&queue.workspace, &Letter::new(n, 1).about("s")).await;
+        if n < 3 {
+            deployed
+                .aws
+                .archive(clock.clone())
+                .erase(&scope, None)
+                .await
+                .unwrap();
+        }
+        deployed.clock.advance(Duration::from_millis(1));
+        moved.push(move_next(&deployed, &world, &queue).await);
+    }
+    let mover = deployed.aws.mover(world.ports().connections.clone(), clock);
+    assert_eq!(mover.accept(&moved).await, Moved::default());
+    let letters = world.dead_letters(&queue).await;
+    assert_eq!(
+        Vec::from_iter(letters.iter().map(|it| it.message_id)),
+        [message_id(3)]
+    );
 }

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod archive;
+mod caches;
 mod conformance;
 mod counts;
 mod engine;

@@ -1,11 +1,16 @@
 //! How long AWS keeps things. The emulator deletes nothing, so these tests read what the bus has told it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use aws_sdk_sqs::types::QueueAttributeName::MessageRetentionPeriod;
 use storybus_core::domain::job::{Job, JobState};
+use storybus_core::domain::record::StoryKey;
+use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
+use storybus_core::ports::eraser::ErasureScope;
+use storybus_core::ports::ledger::StoryMove;
 use storybus_testkit::suite::activity::refused;
-use storybus_testkit::suite::sample::Letter;
+use storybus_testkit::suite::sample::{self, Letter};
 use storybus_testkit::suite::{SUITES, check};
 
 use crate::engine::{self, AwsFactory, Deployed};
@@ -24,7 +29,7 @@ async fn days_left(deployed: &Deployed, table: &str) -> BTreeMap<String, Option<
             .collect();
         let days = item.get("expires_at").map(|at| {
             let at: i64 = at.as_n().unwrap().parse().unwrap();
-            (at - deployed.clock.now().0 / 1000) / DAY_SECONDS
+            (at * 1000 - deployed.clock.now().0) / 1000 / DAY_SECONDS
         });
         let earlier = kinds.insert(kind.clone(), days);
         assert!(kind == "MEMO" || earlier.is_none_or(|it| it == days), "{kind}");
@@ -36,6 +41,8 @@ async fn days_left(deployed: &Deployed, table: &str) -> BTreeMap<String, Option<
 async fn each_item_and_queue_has_its_promised_lifetime() {
     let deployed = Deployed::new().await;
     let (world, config) = (deployed.instance().await, deployed.aws.config());
+    // DynamoDB takes whole seconds, so the bus must round up.
+    world.clock.advance(Duration::from_millis(1));
     let queue = world.queue().await;
     world
         .send(&queue.workspace, &Letter::new(1, 1).snapshot("s", 1))
@@ -43,6 +50,21 @@ async fn each_item_and_queue_has_its_promised_lifetime() {
     let held = world.receive(&queue, 1).await;
     world.reject(&queue, &held, "no").await;
     let turn = world.job(&queue, "j1").await;
+    let wanted = Wanted::All { until: world.now() };
+    let limits = DeadLetterLimits {
+        letters: 1,
+        bytes: 1 << 20,
+    };
+    world
+        .letters()
+        .take(&queue, &turn, wanted, None, limits)
+        .await
+        .unwrap();
+    let kinds = days_left(&deployed, &config.table).await;
+    for kind in ["DEAD", "JOB", "JOBS", "UNFINISHED"] {
+        assert_eq!(kinds[kind], None, "{kind} of a job that runs");
+    }
+    world.letters().release(&queue, &turn.job).await.unwrap();
     let job = world.jobs().get(&turn.job).await.unwrap().unwrap();
     let over = Job {
         state: JobState::Done,
@@ -53,19 +75,39 @@ async fn each_item_and_queue_has_its_promised_lifetime() {
     world.jobs().update(&over, None).await.unwrap();
     world.activity().note(refused(&queue.workspace, 1, world.now()));
     world.settle().await;
+    let story = StoryKey {
+        workspace: queue.workspace.clone(),
+        digest: [9; 16],
+    };
+    let mut new = world.record_of(&queue.workspace, &Letter::new(2, 2));
+    new.story = Some(StoryMove {
+        key: story.clone(),
+        story_id: "t".to_owned(),
+        read: None,
+        state: sample::story_state(1),
+        version: world.token(),
+    });
+    world.ledger().record(&new).await.unwrap();
+    let scope = ErasureScope {
+        story,
+        correlations: Vec::new(),
+    };
+    world.ports().eraser.erase(&scope, None).await.unwrap();
 
     let kinds = days_left(&deployed, &config.table).await;
     for (kind, days) in [
         ("REC", 7),
         ("DEAD", 14),
         ("DIED", 14),
+        // An erased message can wait in its queue, and then in that of the dead letters.
+        ("ERASURES", 16),
         ("JOB", 30),
         ("JOBS", 30),
         ("REFUSED", 30),
     ] {
         assert_eq!(kinds[kind], Some(days), "{kind}");
     }
-    for kind in ["CONN", "WORKSPACES", "SEAL"] {
+    for kind in ["CONN", "WORKSPACES", "SEAL", "STORY", "AUDIT"] {
         assert_eq!(kinds[kind], None, "{kind}");
     }
     // The messages' partitions have only numbers, and their list outlives them.
@@ -87,6 +129,42 @@ async fn each_item_and_queue_has_its_promised_lifetime() {
             (14 * DAY_SECONDS).to_string()
         );
     }
+}
+
+#[tokio::test]
+async fn a_rejection_or_an_order_waits_as_long_as_its_message_can() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let queue = world.queue().await;
+    world.send_to(&queue, 1, 1).await;
+    // The archive no longer has the message, and another instance has delivered it.
+    world.clock.advance(Duration::from_hours(31 * 24));
+    let held = deployed.instance().await.receive(&queue, 1).await;
+    world.reject(&queue, &held, "no").await;
+    let audit = sample::audit("message.dead_letter", &[], world.now());
+    world
+        .queue_control()
+        .dead_letter(&queue, held[0].message_id, &audit)
+        .await
+        .unwrap();
+    let kinds = days_left(&deployed, &deployed.aws.config().table).await;
+    assert_eq!([kinds["REJECTED"], kinds["MEMO"]], [Some(14); 2]);
+}
+
+#[tokio::test]
+async fn a_new_snapshot_gets_the_days_of_its_workspace() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let mut workspace = sample::workspace("w1", world.now());
+    workspace.snapshot_days = Some(365);
+    let audit = sample::audit("tenant.create", &[], world.now());
+    world.workspaces().create(&workspace, &audit).await.unwrap();
+    world
+        .send(&workspace.id, &Letter::new(1, 1).snapshot("s", 1))
+        .await;
+    world.file().await;
+    let kinds = days_left(&deployed, &deployed.aws.config().archive_table).await;
+    assert_eq!([kinds[""], kinds["snapshots"]], [30, 365].map(Some));
 }
 
 /// The shared suite skips these for AWS, with all that move the clock. But here only the bus's own clock decides.

@@ -250,3 +250,30 @@ async fn invalid_base64_without_a_length_is_not_an_empty_body() {
     let message = json(&answer)["violations"][0]["message"].to_string();
     assert!(message.contains(storybus_api::Body::ALTERED), "{message}");
 }
+
+#[tokio::test]
+async fn a_message_may_have_240_000_bytes() {
+    for (size, status) in [(240_000, 202), (240_001, 413)] {
+        let mut event: Value = serde_json::from_str(event!("publish")).unwrap();
+        let body = event["body"].as_str().unwrap();
+        event["body"] = value!(body.to_owned() + &" ".repeat(size - body.len()));
+        event["headers"]["content-length"] = value!(size.to_string());
+        assert_eq!(
+            World::new().await.answer(&event.to_string()).await.status_code,
+            status
+        );
+    }
+}
+
+#[tokio::test]
+async fn failed_logins_count_by_the_address_that_the_gateway_saw() {
+    let world = World::new().await;
+    let mut event: Value = serde_json::from_str(event!("token-wrong-secret")).unwrap();
+    for n in 0..=10 {
+        event["headers"]["x-forwarded-for"] = value!(format!("198.51.100.{n}"));
+        let answer = world.answer(&event.to_string()).await;
+        assert_eq!(answer.status_code, if n < 10 { 401 } else { 429 });
+    }
+    event["requestContext"]["http"]["sourceIp"] = value!("198.51.100.99");
+    assert_eq!(world.answer(&event.to_string()).await.status_code, 401);
+}

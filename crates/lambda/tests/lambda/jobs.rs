@@ -103,8 +103,8 @@ async fn when_the_time_is_over_it_sends_itself_on() {
         if state(&world, &job).await.is_over() {
             break;
         }
-        // less than what has to be left: one step each time
-        let deadline = Clock::now(&world.clock).plus(Duration::from_secs(5));
+        // A step may take 20 s, so no second one begins.
+        let deadline = Clock::now(&world.clock).plus(Duration::from_secs(20));
         runner(&world, &onward)
             .go_on(&message(&job), deadline)
             .await

@@ -149,3 +149,13 @@ async fn a_request_of_another_stack_changes_nothing() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_function_has_the_times_and_limits_of_the_manual() {
+    let settings = deployment("http://127.0.0.1:1").settings;
+    assert_eq!(settings.config.archive_settle.as_secs(), 60);
+    assert_eq!(settings.grants_cached.as_secs(), 60);
+    let limits = settings.bus().log_ins;
+    let rates = [limits.client, limits.address].map(|rate| (rate.burst, rate.per_second));
+    assert_eq!(rates, [(100, 1), (500, 2)]);
+}

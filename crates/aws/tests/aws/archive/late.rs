@@ -8,7 +8,7 @@ use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::ports::eraser::ErasureScope;
 use storybus_core::ports::{DeadLetters as _, Eraser as _, Snapshots as _};
 
-use super::{SECOND, World, arrived, engine, message_id, of_story};
+use super::{MS, SECOND, World, arrived, engine, message_id, numbers, of_story, sqs};
 
 fn story(world: &World) -> StoryKey {
     StoryKey {
@@ -60,4 +60,44 @@ async fn an_erased_message_whose_record_has_expired_becomes_no_dead_letter() {
         Vec::from_iter(heads.iter().map(|it| it.message_id)),
         [message_id(2)]
     );
+}
+
+/// SQS's clocks may differ by two seconds. The latest of the earlier messages is on the query's last page.
+#[tokio::test]
+async fn a_message_with_an_earlier_time_stays_behind_all_of_its_story() {
+    let world = World::new().await;
+    let at = world.now().minus(10 * SECOND);
+    for (n, millis) in [(1, 10), (2, 1_999), (3, 0)] {
+        world.store(&[arrived(n, 1, at.plus(millis * MS))]).await;
+    }
+    assert_eq!(numbers(&world.all().await), [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_replay_of_the_latest_waits_for_a_message_that_the_archiver_holds() {
+    let world = World::new().await;
+    world.archive.advance().await.unwrap();
+    world.clock.advance(SECOND);
+    world.wait_in_queue().await;
+    let held = sqs()
+        .receive_message()
+        .queue_url(world.queue_url())
+        .send()
+        .await
+        .unwrap();
+    let is_complete = async || {
+        world
+            .archive
+            .is_complete(&world.workspace, world.now())
+            .await
+            .unwrap()
+    };
+    assert!(!is_complete().await);
+    let delete = sqs().delete_message().queue_url(world.queue_url());
+    delete
+        .set_receipt_handle(held.messages()[0].receipt_handle.clone())
+        .send()
+        .await
+        .unwrap();
+    assert!(is_complete().await);
 }

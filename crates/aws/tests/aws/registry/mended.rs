@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Takes what is in a queue, and says which numbers.
-    async fn drain(&self, name: &str) -> Vec<u64> {
+    pub(super) async fn drain(&self, name: &str) -> Vec<u64> {
         let sqs = aws_sdk_sqs::Client::new(&engine::shared());
         let url = self.aws.config().queue_url(name);
         let mut numbers = Vec::new();
@@ -77,7 +77,7 @@ impl World {
         all
     }
 
-    async fn delete_queue(&self, name: &str) {
+    pub(super) async fn delete_queue(&self, name: &str) {
         let sqs = aws_sdk_sqs::Client::new(&engine::shared());
         let url = self.aws.config().queue_url(name);
         sqs.delete_queue().queue_url(url).send().await.unwrap();

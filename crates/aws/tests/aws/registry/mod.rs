@@ -2,6 +2,7 @@
 //! the process dies, at every call; and the limits.
 
 mod gate;
+mod in_progress;
 mod limits;
 mod mended;
 mod orphans;

@@ -140,3 +140,36 @@ async fn the_reader_of_a_disabled_consumer_is_denied() {
     while !world.aws.follow_stack(&registry).await.unwrap() {}
     assert_eq!(reader().await, denied);
 }
+
+#[tokio::test]
+async fn only_its_topic_sends_to_a_queue_and_what_it_cannot_deliver_is_kept() {
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    let config = world.aws.config();
+    let id = world.consumer("1").id;
+    let sqs = aws_sdk_sqs::Client::new(&engine::shared());
+    let get = sqs
+        .get_queue_attributes()
+        .queue_url(config.queue_url(&config.queue_name(&id)));
+    let attributes = get
+        .attribute_names(Policy)
+        .send()
+        .await
+        .unwrap()
+        .attributes
+        .unwrap();
+    let policy: Value = serde_json::from_str(&attributes[&Policy]).unwrap();
+    assert_eq!(
+        policy["Statement"][0]["Condition"]["ArnEquals"]["aws:SourceArn"],
+        config.topic_arn(&world.workspace("1").id)
+    );
+
+    for name in [config.queue_name(&id), config.archive_queue_name()] {
+        world.delete_queue(&name).await;
+    }
+    world.publish("1", 1).await.unwrap();
+    for name in [config.undelivered_name(&id), config.archive_undelivered_name()] {
+        assert_eq!(world.drain(&name).await, [1]);
+    }
+}

@@ -15,6 +15,7 @@ async fn the_queue_of_a_push_consumer_has_no_limit_of_receives() {
     let world = World::new().await;
     world.make_workspace(&world.aws, "1").await.unwrap();
     world.make_consumer(&world.aws, "1").await.unwrap();
+    world.publish("1", 1).await.unwrap();
     let (clock, hasher) = (Arc::new(world.clock.clone()), Arc::new(PlainHasher));
     let bus = Bus::new(
         world.aws.ports(clock, world.random.clone(), hasher),
@@ -26,6 +27,8 @@ async fn the_queue_of_a_push_consumer_has_no_limit_of_receives() {
     for (change, limit) in [
         (json!({"max_receives": 7}), Some(7)),
         (json!({"push_url": "https://cms.example/"}), None),
+        // Its backlog still has the receives of the pushes.
+        (json!({"push_url": null}), None),
     ] {
         let members = serde_json::from_value(change).unwrap();
         bus.as_host().consumer_update("w1", "c1", &members).await.unwrap();
