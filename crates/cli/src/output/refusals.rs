@@ -175,15 +175,16 @@ const ADVICE: &[Advice] = &[
 pub(crate) fn failed(error: Error, client_id: &str, look: &str) -> Failure {
     match error {
         Error::Rejected(rejection) => rejected(rejection, client_id),
-        Error::Login(reason) if looks_like_secret(client_id) => refused(
-            rule::OPERATOR_UNAUTHENTICATED,
-            format!("{reason}\n  to do: check that the client id and the secret are not swapped"),
-        ),
         Error::Login(reason) => refused(
             // Only the operator's commands print the document.
             rule::OPERATOR_UNAUTHENTICATED,
             format!(
-                "{reason}\n  to do: check the client id and where its secret comes from (--client-secret-file, STORYBUS_CLIENT_SECRET, profile or credentials file); an operator can check `storybus secrets list {client_id}`, and create another; if no operator can log in: `storybus serve --new-operator`, or for a bus on AWS `storybus deploy-check STACK --new-operator`"
+                "{reason}\n  to do: check the client id and where its secret comes from (--client-secret-file, STORYBUS_CLIENT_SECRET, profile or credentials file); an operator can check `storybus secrets list {}`, and create another; if no operator can log in: `storybus serve --new-operator`, or for a bus on AWS `storybus deploy-check STACK --new-operator`",
+                if looks_like_secret(client_id) {
+                    "ID"
+                } else {
+                    client_id
+                }
             ),
         ),
         Error::NotABus(reason) => Failure::new(exit::REFUSED, anyhow!(reason)),

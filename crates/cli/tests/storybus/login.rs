@@ -132,6 +132,9 @@ fn the_bus_accepts_the_token_of_the_client_that_is_named() {
             "{said}"
         );
     }
+    // A definitions file may have chosen an id of that length.
+    let (_, _, err) = shell(&home, &format!("{producer}; {swapped}; storybus token"));
+    assert!(err.contains("storybus secrets list ID"), "{err}");
     let _port = bus.kill_and_reserve_port();
     let (code, out, _) = shell(&home, &format!("{producer}; storybus token --patience 0"));
     assert_eq!((code, out.as_str()), (4, ""));
