@@ -231,7 +231,6 @@ class MachineTest(unittest.TestCase):
             done = self.program.attempt(verb, "backup", "disk/copy")
             self.assertEqual(done.returncode, 1, pattern)
             self.assertRegex(done.stderr, "Input/output error|I/O error")
-            shutil.rmtree(self.folder / "disk/copy", ignore_errors=True)
 
     def start_verify(self, bus, seconds):
         (self.folder / "admin.json").write_text(json.dumps(bus.credentials))

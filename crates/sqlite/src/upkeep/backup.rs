@@ -249,7 +249,7 @@ pub(crate) fn fill_directory(
         .and_then(|()| fs::rename(&part, data.join(DATABASE)).map_err(BackupError::io(&part)));
     if let Err(error) = placed {
         // it was empty; the error that counts is the first one
-        for name in copied.files.iter().map(String::as_str).chain([PART]) {
+        for name in beside.iter().chain(&[DATABASE, PART]) {
             fs::remove_file(data.join(name)).ok();
         }
         if !existed {
