@@ -104,7 +104,9 @@ def service(notify_socket):
 
 def test_deb_installs_starts_and_upgrades_without_losing_a_message(packages, dynamic_packages):
     for taken in [UNIT, STATE, "/etc/default/storybus", "/run/systemd/system"]:
-        assert not os.path.lexists(taken), f"{taken} exists: run this test in a container"
+        assert not os.path.lexists(taken), (
+            f"{taken} exists: run this test in a container, or remove what a killed run has left"
+        )
 
     def command(*words, **options):
         env = {"STORYBUS_CREDENTIALS": str(STATE / "credentials.json")}
