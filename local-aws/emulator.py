@@ -6,7 +6,6 @@ The package control_plane adds throttles, delays, the recursion guard and the fa
 """
 
 import contextvars
-import functools
 import gc
 import json
 import os
@@ -14,7 +13,6 @@ import re
 import sys
 import threading
 import time
-import urllib.parse
 
 from ministack import app
 from ministack.core import iam_actions, iam_evaluator
@@ -477,6 +475,4 @@ strict.install()
 if __name__ == "__main__":
     sys.argv = ["ministack"]
     gc.set_threshold(50_000)  # it keeps all items in memory, and each collection would visit them
-    # MiniStack decodes the form of a large publish several times, while all other requests wait.
-    urllib.parse.parse_qsl = functools.lru_cache(4)(urllib.parse.parse_qsl)
     app.main()

@@ -16,10 +16,12 @@ from . import (
     holds,
     metrics,
     new_account,
+    parse_once,
     queue_contents,
     queues,
     rates,
     recursion,
+    runtime_api,
     stacks,
     validation,
 )
@@ -27,6 +29,8 @@ from . import (
 
 def install() -> None:
     """Patches MiniStack. Call it once, before the server starts."""
+    parse_once.install()
+    runtime_api.install()
     queues.install()
     rates.install()
     recursion.install()
