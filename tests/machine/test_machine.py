@@ -46,9 +46,7 @@ def until(what, holds):
 def metric(bus, name):
     with DIRECT.open(bus.url.replace("/v1/", "/metrics"), timeout=60) as answer:
         lines = answer.read().decode().splitlines()
-    return next(
-        float(line.split()[1]) for line in lines if line.startswith(f"storybus_{name} ")
-    )
+    return next(float(line.split()[1]) for line in lines if line.startswith(f"storybus_{name} "))
 
 
 @contextlib.contextmanager
@@ -76,11 +74,7 @@ class MachineTest(unittest.TestCase):
     def publish(self, bus, login, length=10):
         """The status for a message that hardly compresses."""
         text = base64.b64encode(random.randbytes(length)).decode()
-        note = {
-            "message_type": "desk.note",
-            "topic": "som.desk.note",
-            "payload": {"text": text},
-        }
+        note = {"message_type": "desk.note", "topic": "som.desk.note", "payload": {"text": text}}
         message = self.example | note | {"message_id": str(uuid.uuid4())}
         return bus.send("POST", "jwt/messages", login, json.dumps(message).encode())[0]
 
@@ -95,9 +89,7 @@ class MachineTest(unittest.TestCase):
 
     def test_the_volume_moves_after_a_power_cut(self):
         image, cuts = self.folder / "disk", int(os.environ.get("POWER_CUTS", "1"))
-        subprocess.run(
-            ["mkfs.ext4", "-q", image, "512M"], check=True, capture_output=True
-        )
+        subprocess.run(["mkfs.ext4", "-q", image, "512M"], check=True, capture_output=True)
         self.program.address = f"127.0.0.1:{free_port()}"
         verify = None
         for cut in range(cuts + 1):
@@ -114,28 +106,18 @@ class MachineTest(unittest.TestCase):
                     print(report)
                     break
                 wanted = random.Random(cut).randint(5, 15 if cuts == 1 else 80)
-                until(
-                    "publishes",
-                    lambda b=bus, n=wanted: metric(b, "publications_total") >= n,
-                )
+                until("publishes", lambda b=bus, n=wanted: metric(b, "publications_total") >= n)
                 cut_power(volume)
 
     def test_a_power_cut_follows_each_answer_that_something_is_stored(self):
         image = self.folder / "disk"
-        subprocess.run(
-            ["mkfs.ext4", "-q", image, "512M"], check=True, capture_output=True
-        )
+        subprocess.run(["mkfs.ext4", "-q", image, "512M"], check=True, capture_output=True)
 
         def machine(name):
             # Without these options, ext4 itself would soon write what the program has not synced.
-            return mounted(
-                self.folder / name, "-o", "loop,noauto_da_alloc,commit=600", image
-            )
+            return mounted(self.folder / name, "-o", "loop,noauto_da_alloc,commit=600", image)
 
-        with (
-            machine("first") as disk,
-            self.program.serve(f"{disk}/data", "--demo") as bus,
-        ):
+        with machine("first") as disk, self.program.serve(f"{disk}/data", "--demo") as bus:
             demo, login = bus.credentials, bus.log_in(bus.credentials["operator"])
             self.assertEqual(self.publish(bus, bus.log_in(demo["producer"])), 202)
             workspace = bus.call(login, "admin/tenants", {"name": "last"})["tenant"]
@@ -152,9 +134,7 @@ class MachineTest(unittest.TestCase):
                 cut_power(disk)
         with machine("last") as disk, self.program.serve(f"{disk}/repaired") as bus:
             # The token is of the first start, so its signing key has survived too.
-            self.assertEqual(
-                bus.call(login, f"admin/tenants/{workspace}")["name"], "last"
-            )
+            self.assertEqual(bus.call(login, f"admin/tenants/{workspace}")["name"], "last")
             self.assertEqual(len(self.drain(bus, demo)), 1)
 
     def watch_files(self):
@@ -167,9 +147,7 @@ class MachineTest(unittest.TestCase):
         """These events came in this order, after the last one that matches the first pattern."""
         text = (self.folder / "events").read_text()
         events = text.replace(f"{self.folder.resolve()}/", "").splitlines()
-        start = max(
-            n for n, event in enumerate(events) if fnmatch.fnmatch(event, patterns[0])
-        )
+        start = max(n for n, event in enumerate(events) if fnmatch.fnmatch(event, patterns[0]))
         later = iter(events[start:])
         for pattern in patterns:
             is_found = any(fnmatch.fnmatch(event, pattern) for event in later)
@@ -193,23 +171,13 @@ class MachineTest(unittest.TestCase):
         part = "disk/.backup.*.tmp"
         named = [f"sync {part}", "rename-to disk/backup", "sync disk"]
         self.assert_happened(
-            f"write {part}/bus.db",
-            f"sync {part}/bus.db",
-            f"sync {part}/keys.json",
-            *named,
+            f"write {part}/bus.db", f"sync {part}/bus.db", f"sync {part}/keys.json", *named
         )
 
         self.program.run("restore", "disk/backup", "disk/new")
         part = "disk/new/bus.db.part"
-        named = [
-            "sync disk/new",
-            "rename-to disk/new/bus.db",
-            "sync disk/new",
-            "sync disk",
-        ]
-        self.assert_happened(
-            f"write {part}", f"sync {part}", "sync disk/new/keys.json", *named
-        )
+        named = ["sync disk/new", "rename-to disk/new/bus.db", "sync disk/new", "sync disk"]
+        self.assert_happened(f"write {part}", f"sync {part}", "sync disk/new/keys.json", *named)
 
     def test_a_sync_that_fails_is_reported(self):
         self.watch_files()
@@ -234,21 +202,14 @@ class MachineTest(unittest.TestCase):
 
     def start_verify(self, bus, seconds):
         (self.folder / "admin.json").write_text(json.dumps(bus.credentials))
-        words = [
-            "verify",
-            "--json",
-            "--credentials-file=admin.json",
-            f"--duration={seconds}",
-        ]
+        words = ["verify", "--json", "--credentials-file=admin.json", f"--duration={seconds}"]
         how = {"cwd": self.folder, "env": self.program.env, "stdout": subprocess.PIPE}
         verify = self.enterContext(subprocess.Popen([self.program.path, *words], **how))
         self.addCleanup(verify.kill)
         return verify
 
     def test_a_full_disk_is_trimmed_and_then_restored_from_a_read_only_mount(self):
-        with mounted(
-            self.folder / "small", "-t", "tmpfs", "-o", "size=32m", "none"
-        ) as volume:
+        with mounted(self.folder / "small", "-t", "tmpfs", "-o", "size=32m", "none") as volume:
             with self.program.serve(str(volume), "--demo") as bus:
                 demo, login = bus.credentials, bus.log_in(bus.credentials["producer"])
                 for _ in range(60):
@@ -259,24 +220,15 @@ class MachineTest(unittest.TestCase):
             with self.program.serve(str(volume), "--archive-bytes", "1MB") as bus:
                 until("there is room", lambda: self.publish(bus, login) == 202)
                 self.assertEqual(len(self.drain(bus, demo)), statuses.count(202) + 1)
-                (self.folder / "admin.json").write_text(
-                    json.dumps(demo | {"base_url": bus.url})
-                )
-                words = [
-                    "demo consumer",
-                    "--last=1h",
-                    "--wait",
-                    "--credentials-file=admin.json",
-                ]
+                (self.folder / "admin.json").write_text(json.dumps(demo | {"base_url": bus.url}))
+                words = ["demo consumer", "--last=1h", "--wait", "--credentials-file=admin.json"]
                 replay = self.program.attempt("replay", *words)
                 self.assertEqual(replay.returncode, 6, replay)
                 self.assertIn("trimmed", replay.stdout + replay.stderr)
                 bus.process.terminate()
                 self.assertEqual(bus.process.wait(), 0)
             subprocess.run(["mount", "-o", "remount,ro", volume], check=True)
-            self.assertIn(
-                "nothing was lost", self.program.run("repair", str(volume), "repaired")
-            )
+            self.assertIn("nothing was lost", self.program.run("repair", str(volume), "repaired"))
             said = self.program.run("restore", str(volume), "restored")
         self.assertIn("Erase the stories again", said)
 
@@ -293,18 +245,14 @@ class MachineTest(unittest.TestCase):
         self.program.run("backup", "data", "backup")
         self.program.run("restore", "backup", "restored")
         self.program.run("repair", "data", "repaired")
-        self.assertEqual(
-            owners("data") | owners("restored") | owners("repaired"), {NOBODY}
-        )
+        self.assertEqual(owners("data") | owners("restored") | owners("repaired"), {NOBODY})
         self.assertEqual(owners("backup"), {0})
 
         for volume, user in [("volume", NOBODY), ("other", NOBODY - 1)]:
             (self.folder / volume).mkdir()
             os.chown(self.folder / volume, user, user)
         for verb in ["restore", "repair"]:
-            self.assertNotIn(
-                "chown", self.program.run(verb, "backup", f"volume/{verb}")
-            )
+            self.assertNotIn("chown", self.program.run(verb, "backup", f"volume/{verb}"))
             self.assertEqual(owners(f"volume/{verb}"), {NOBODY})
             said = self.program.run(verb, "data", f"other/{verb}")
             self.assertIn(f"chown -R {NOBODY - 1}:{NOBODY - 1} other/{verb}", said)
@@ -321,9 +269,7 @@ class MachineTest(unittest.TestCase):
         offset = self.folder / "offset"
         offset.write_text("+0")
         self.program.env |= {
-            "LD_PRELOAD": str(
-                min(Path("/usr").glob("lib*/*/faketime/libfaketimeMT.so.1"))
-            ),
+            "LD_PRELOAD": str(min(Path("/usr").glob("lib*/*/faketime/libfaketimeMT.so.1"))),
             "FAKETIME_TIMESTAMP_FILE": str(offset),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
@@ -361,9 +307,7 @@ class MachineTest(unittest.TestCase):
             command = ["unshare", "--net", "sh", "-ec", script, self.program.path]
             env = self.program.env | {"STORYBUS_ADDR": "[::]:8787"}
             with self.subTest(switch):
-                subprocess.run(
-                    command, cwd=self.folder, env=env, check=True, timeout=120
-                )
+                subprocess.run(command, cwd=self.folder, env=env, check=True, timeout=120)
 
 
 if __name__ == "__main__":

@@ -249,8 +249,11 @@ pub(crate) fn fill_directory(
         .and_then(|()| fs::rename(&part, data.join(DATABASE)).map_err(BackupError::io(&part)));
     if let Err(error) = placed {
         // it was empty; the error that counts is the first one
-        for name in beside.iter().chain(&[DATABASE, PART]) {
+        for name in beside {
             fs::remove_file(data.join(name)).ok();
+        }
+        for suffix in ["", "-journal", "-wal", "-shm"] {
+            fs::remove_file(data.join(format!("{PART}{suffix}"))).ok();
         }
         if !existed {
             fs::remove_dir(data).ok();
