@@ -2,7 +2,7 @@
 
 `ministack --strict` turns it on, for tests. Nothing here depends on chance or on time.
 
-- A page of a query or of a list ends early, and a batch leaves one entry undone. AWS does so only
+- A page of a query or of a list ends early, and a batch leaves entries undone. AWS does so only
   for large answers, or under load.
 - A read of a table must be consistent, and a time to live must be in seconds. AWS accepts both
   mistakes, and then returns an old item or never deletes one.
@@ -94,20 +94,21 @@ async def call_dynamodb(
 
 
 def call_sqs_batch(inner: Function, data: Json, url: str) -> Any:
-    """For each queue and action, one entry of the first batch of several fails.
+    """For each queue and action, the first batch of several fails in part.
 
-    It is the first that a message of its group can overtake, or else the last.
+    If a message can be overtaken by one of its group, it fails. Otherwise all but the first do.
     """
     entries = data.get("Entries", [])
     batch = (inner, data.get("QueueUrl", url))
     if len(entries) < 2 or batch in failed_batches:
         return inner(data, url)
     failed_batches.add(batch)
-    groups = [entry.get("MessageGroupId", entry["Id"]) for entry in entries]
-    failed = entries[next((n for n, group in enumerate(groups) if groups.count(group) > 1), -1)]
-    answer = inner(data | {"Entries": [entry for entry in entries if entry is not failed]}, url)
-    failure = {"Id": failed["Id"], "Code": "InternalError", "SenderFault": False}
-    answer["Failed"].append(failure)
+    groups = [entry.get("MessageGroupId") for entry in entries]
+    in_shared_group = [it for it in entries if groups.count(it.get("MessageGroupId", "")) > 1]
+    failed = in_shared_group[:1] or entries[1:]
+    answer = inner(data | {"Entries": [it for it in entries if it not in failed]}, url)
+    for entry in failed:
+        answer["Failed"].append({"Id": entry["Id"], "Code": "InternalError", "SenderFault": False})
     return answer
 
 

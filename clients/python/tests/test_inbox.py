@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import hashlib
 import inspect
 import sqlite3
 import subprocess
@@ -431,3 +432,14 @@ def test_an_epoch_outlasts_its_message_within_a_bound():
     Received(elsewhere, {"receipt_handle": "h"})
     applied = [inbox.handle(db, Received(it), print) for it in (forgotten, elsewhere, kept)]
     assert applied == [False, False, True]
+
+
+def test_a_story_id_of_more_than_256_bytes_has_the_key_that_all_libraries_give_it():
+    longest = "é" * 128
+    with contextlib.closing(sqlite3.connect(":memory:")) as db:
+        inbox.create_table(db)
+        for story_id in (longest, f"{longest}a"):
+            inbox.handle(db, story(story_id), print)
+        keys = db.execute("SELECT story_id FROM storybus_inbox_stories ORDER BY 1").fetchall()
+    digest = hashlib.sha256(f"{longest}a".encode()).hexdigest()
+    assert keys == [(f"sha256:{digest}",), (longest,)]

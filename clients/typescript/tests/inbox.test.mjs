@@ -1,6 +1,7 @@
 // `inbox.handle` with each driver and framework, and the safety of `record`.
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import Database from "better-sqlite3";
@@ -302,4 +303,15 @@ test("an epoch outlasts its message, within a bound", async () => {
   new Received(elsewhere, { receipt_handle: "h" });
   const applied = [await handle(forgotten), await handle(elsewhere), await handle(kept)];
   assert.deepEqual(applied, [false, false, true]);
+});
+
+test("a story's id of more than 256 bytes has the key that all libraries give it", async () => {
+  const db = new Database();
+  const longest = "é".repeat(128);
+  await inbox.createTable(db);
+  for (const id of [longest, `${longest}a`]) await inbox.handle(db, story(id), () => {});
+  assert.deepEqual(
+    db.prepare("SELECT story_id FROM storybus_inbox_stories ORDER BY 1").pluck().all(),
+    [`sha256:${createHash("sha256").update(`${longest}a`).digest("hex")}`, longest],
+  );
 });

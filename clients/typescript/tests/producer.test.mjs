@@ -134,6 +134,20 @@ test("an aborted call does not let the next one go early", () =>
     );
   }));
 
+test("aborted calls leave their connections to later ones", () =>
+  simulate(async () => {
+    const bus = scripted((request) => wait(5).then(() => accept(request)));
+    const producer = new Producer(bus.options);
+    const abort = new AbortController();
+    const publish = (options) =>
+      Promise.allSettled(
+        Array.from({ length: 20 }, (_, n) => producer.publish(story(`${n}`), options)),
+      );
+    await Promise.all([publish(abort), wait(1).then(() => abort.abort())]);
+    await publish({});
+    assert.equal(bus.requests.filter((it) => it.at === 1).length, 16);
+  }));
+
 test("calls share a token, a signal and a few connections", () =>
   simulate(async () => {
     const bus = scripted((request) => wait(1).then(() => accept(request)));

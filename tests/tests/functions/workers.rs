@@ -289,11 +289,16 @@ async fn of_push(workers: &Workers) {
         (!again.is_empty(), was_refused)
     };
     at_each_call(async |call| {
-        let batch = begin(200, call).await;
-        let (comes_again, was_refused) = push(&batch, Some(call)).await;
-        let is_delivered = locked(&accepted).contains(&batch[0].body.clone().into_bytes());
-        assert_eq!(comes_again, !is_delivered, "call {call}");
-        assert!(is_delivered || was_refused);
+        let mut batch = begin(200, call).await.to_vec();
+        workers.publish(1).await;
+        batch.extend(receive().await);
+        let worker = functions::push(&workers.deployment);
+        let (again, was_refused) = workers.work(&worker, &batch, Some(call)).await;
+        for message in &batch {
+            let is_delivered = locked(&accepted).contains(&message.body.clone().into_bytes());
+            assert_eq!(again.contains(message), !is_delivered, "call {call}");
+            assert!(is_delivered || was_refused);
+        }
         was_refused
     })
     .await;

@@ -106,13 +106,16 @@ async fn the_archiver_caches_the_retention_and_the_sweep_corrects_what_it_stored
     let audit = sample::audit("tenant.update", &["w1"], world.now());
     world.workspaces().update(&workspace, &audit).await.unwrap();
     world.sweep().await;
+    // An archiver can use its cache for a minute, and then take another for its batch.
+    world.clock.advance(Duration::from_secs(119));
+    world.sweep().await;
 
     world.send(&id, &Letter::new(2, 1).snapshot("b", 1)).await;
     wire.proxy.seen();
     world.file().await;
     assert!(!wire.proxy.seen().contains(&"GetItem".to_owned()));
 
-    world.clock.advance(Duration::from_secs(300));
+    world.clock.advance(Duration::from_secs(1));
     world.sweep().await;
     let earliest = stored(&deployed.aws, "w1#snapshots#", "expires_at")
         .await

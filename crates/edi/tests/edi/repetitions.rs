@@ -136,6 +136,7 @@ async fn the_first_1000_interchanges_of_a_file_are_recognised_singly() {
         ("file", (1..=1002).map(invoice).collect::<String>(), "new"),
         ("inside", invoice(1000), "as file"),
         ("outside", invoice(1001), "new"),
+        ("longer", (1..=1003).map(invoice).collect(), "held"),
     ] {
         let (message, request) = opened(&fixture, key, &text).await;
         let (arrival, _) = fixture.inbox.recognise(&message, key).await.unwrap();

@@ -63,6 +63,19 @@ async fn a_role_that_cannot_create_uses_the_tables_of_a_migration() {
 }
 
 on_both! {
+    async fn a_story_id_of_more_than_256_bytes_has_the_key_that_all_libraries_give_it(db) {
+        connected!(db, |conn| {
+            Inbox::default().create_table(&mut conn).await.expect("tables");
+            for (number, end) in [(1, ""), (2, "a")] {
+                let envelope = snapshot(number).replace("s'1", &("é".repeat(128) + end));
+                assert_eq!(handle!(conn, envelope, "SELECT 1").ok(), Some(Handled));
+            }
+        }).await.expect("no panic");
+        let known = "SELECT count(*) FROM storybus_inbox_stories WHERE story_id LIKE '%é'
+            OR story_id = 'sha256:4d00e4d5112aba1cfe05d460e57b96e1a48745ad95395647b765563459240295'";
+        assert_eq!(db.caller().await.int(known).await, 2);
+    }
+
     async fn duplicates_and_older_snapshots_have_no_effect_until_a_reset(db) {
         db.caller().await.run("CREATE TABLE effects (n INTEGER)").await;
         connected!(db, |conn| {
