@@ -30,6 +30,8 @@ mod place;
 #[cfg(test)]
 mod plans;
 pub(crate) mod resends;
+#[cfg(feature = "postgres")]
+mod rotation;
 mod row_security;
 mod state;
 pub(crate) mod step;

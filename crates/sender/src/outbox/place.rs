@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::conn::Conn;
 use super::error::{OutboxError, Trouble};
 #[cfg(feature = "postgres")]
-use super::{address::postgres, tls_failure};
+use super::{rotation::RotatingSettings, tls_failure};
 
 /// How long a connection may take to answer, before another is made.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -27,9 +27,8 @@ pub(crate) enum Place {
     Sqlite(Box<SqliteConnectOptions>),
     #[cfg(feature = "postgres")]
     Postgres {
-        /// It may hold a password.
-        url: String,
-        /// The same for people, without the password.
+        settings: std::sync::Arc<RotatingSettings>,
+        /// The address for people, without the password.
         name: String,
     },
 }
@@ -56,18 +55,12 @@ impl Place {
                     .map_err(|error| OutboxError::Unreachable(Trouble::from(error)))?,
             ),
             #[cfg(feature = "postgres")]
-            Self::Postgres { url, .. } => {
-                // sqlx's options keep the password file's entry and the certificates that they have
-                // read once. Both may have been rotated since the last connection.
-                let postgres::Settings {
-                    options,
-                    connect,
-                    tls_files,
-                    ..
-                } = postgres::parse(url)?;
-                let connected = timeout(connect, PgConnection::connect_with(&options)).await;
+            Self::Postgres { settings, .. } => {
+                let settings = settings.current()?;
+                let connect = settings.connect;
+                let connected = timeout(connect, PgConnection::connect_with(&settings.options)).await;
                 let unreachable = |error| {
-                    let explained = tls_failure::explain(&error, &tls_files);
+                    let explained = tls_failure::explain(&error, &settings.tls_files);
                     OutboxError::Unreachable(explained.map_or_else(|| Trouble::from(error), Trouble::of_tls))
                 };
                 let silent = |_| {

@@ -5,6 +5,8 @@
 
 use std::path::PathBuf;
 
+use super::rotation::is_pipe_or_device;
+
 /// A part of an error's text, and the advice for it. The first one that matches counts.
 const ADVICE: [(&str, &str); 12] = [
     ("UnknownIssuer", AUTHORITY),
@@ -59,7 +61,7 @@ const SETTINGS: &str =
 /// The failure with its advice, or `None` if TLS is not the cause. `files` has the settings that name a file.
 pub(super) fn explain(error: &sqlx::Error, files: &[(String, PathBuf)]) -> Option<String> {
     if let sqlx::Error::Io(failed) = error {
-        for (setting, file) in files {
+        for (setting, file) in files.iter().filter(|(_, file)| !is_pipe_or_device(file)) {
             if std::fs::read(file).is_err_and(|why| why.kind() == failed.kind()) {
                 return Some(format!(
                     "cannot read {}: {failed}; correct {setting}, or let this user read that file",

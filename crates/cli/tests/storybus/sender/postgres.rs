@@ -248,4 +248,31 @@ fn a_relay_reads_the_password_file_for_each_connection() {
     set_password("january");
     // Connections may have begun before the change.
     assert!((0..4).any(|_| password_of_next_client(&listener) == b"january\0"));
+
+    std::fs::remove_file(home.path("pgpass")).unwrap();
+    let passwords = [(); 4].map(|()| password_of_next_client(&listener));
+    assert_eq!(passwords[3], b"january\0");
+}
+
+#[test]
+fn the_password_file_may_be_a_pipe() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!(
+        "postgres://relay@{}/desk?sslmode=disable",
+        listener.local_addr().unwrap()
+    );
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writeln!(writer, "127.0.0.1:*:*:relay:december").unwrap();
+    drop(writer);
+    let mut command = bare(&home, &["outbox", "list", "--outbox", &address]);
+    let mut list = command
+        .env("PGPASSFILE", "/dev/stdin")
+        .stdin(reader)
+        .spawn()
+        .unwrap();
+    let password = password_of_next_client(&listener);
+    list.kill().unwrap();
+    list.wait().unwrap();
+    assert_eq!(password, b"december\0");
 }

@@ -30,12 +30,11 @@ impl Address {
         match scheme {
             #[cfg(feature = "postgres")]
             "postgres" | "postgresql" => {
-                let postgres::Settings {
-                    options, warnings, ..
-                } = postgres::parse(address)?;
+                let settings = postgres::parse(address)?;
+                let warnings = settings.warnings.clone();
                 let place = Place::Postgres {
-                    url: address.to_owned(),
-                    name: postgres::name(&options),
+                    name: postgres::name(&settings.options),
+                    settings: super::rotation::RotatingSettings::new(address, settings).into(),
                 };
                 Ok(Self { place, warnings })
             }
