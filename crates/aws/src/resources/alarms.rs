@@ -48,7 +48,11 @@ fn alarms(aws: &Aws, consumer: &Connection) -> [Alarm; 2] {
             metric: "ApproximateAgeOfOldestMessage",
             threshold: too_old.as_secs_f64(),
             periods,
-            description: format!("a message waits too long for the consumer {}", consumer.name),
+            description: format!(
+                "A message waits too long for the consumer {}. `storybus status` says why. \
+                 See docs/troubleshooting.md#a-consumer-is-stalled.",
+                consumer.name
+            ),
         },
         Alarm {
             name: undelivered,
@@ -57,8 +61,12 @@ fn alarms(aws: &Aws, consumer: &Connection) -> [Alarm; 2] {
             threshold: 0.0,
             periods: 1,
             description: format!(
-                "the topic could not deliver to the queue of the consumer {}",
-                consumer.name
+                "SNS could not deliver to the queue of the consumer {}. Correct the cause, and replay \
+                 the missed messages. Then empty `{}` with `aws sqs purge-queue`, which ends this alarm. \
+                 Do not use `storybus queue purge`, which empties the live queue. \
+                 See docs/aws-recover.md#a-consumer-has-missed-messages.",
+                consumer.name,
+                config.undelivered_name(&consumer.id)
             ),
         },
     ]
