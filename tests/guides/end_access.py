@@ -9,6 +9,8 @@ import contextlib
 import http.client
 import json
 import pathlib
+import re
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -22,6 +24,8 @@ from devtools.program import PATIENCE, Bus, Program  # noqa: E402
 from shown_output import Endpoint  # noqa: E402
 
 NO_CLIENTS = 'workspaces = [{ name = "other" }]'
+FIXED = {"client_id": "o-night", "client_secret": "known-in-advance"}
+FIRST = "first operator"
 STORY = "ferry-strike-2026"
 # Twice the GrantsSeconds of local-aws/up.
 CACHED_ON_AWS = 2
@@ -54,10 +58,24 @@ class Newsroom:
     def producer(self, name):
         return self.create("producers", name, "--system-id", str(uuid.uuid4()), "--type", "story.*")
 
-    def follow(self, block, secret_id=""):
-        """Runs a block of the guide, and returns what it prints."""
+    def secret_id(self, *client):
+        """The id of a client's only secret."""
+        [secret] = json.loads(self.run("secrets", "list", *client, "--json"))["secrets"]
+        return secret["secret_id"]
+
+    def take_secret(self, client, name):
+        """The client with the secret from a file, which is then deleted."""
+        file = self.program.folder / name
+        secret = file.read_text().strip()
+        file.unlink()
+        return client | {"client_secret": secret}
+
+    def follow(self, commands, *secret_ids, after_each=lambda: None):
+        """Runs commands of the guide, and returns what they print."""
+        for secret_id in secret_ids:
+            commands = commands.replace("SECRET_ID", secret_id, 1)
         output = ""
-        for line in printed(block).replace("SECRET_ID", secret_id).splitlines():
+        for line in commands.splitlines():
             output += subprocess.check_output(
                 ["bash", "-euo", "pipefail", "-c", line],
                 cwd=self.program.folder,
@@ -65,7 +83,7 @@ class Newsroom:
                 text=True,
                 timeout=PATIENCE,
             )
-            time.sleep(self.cached_seconds * ("--disable" in line))
+            after_each()
         time.sleep(self.cached_seconds)
         return output
 
@@ -125,6 +143,15 @@ def printed(block):
     return subprocess.check_output([ROOT / ".ci/readme-command", block], text=True)
 
 
+def follow_prose(heading, steps):
+    """Takes each step whose words a section of the guide has, in the order of that section."""
+    guide = (ROOT / "docs/access.md").read_text()
+    section = guide.split(f"### {heading}\n")[1].partition("\n##")[0]
+    found = re.findall("|".join(map(re.escape, steps)), " ".join(section.lower().split()))
+    for words in dict.fromkeys(found):
+        steps[words]()
+
+
 def hook(endpoint):
     return f"http://127.0.0.1:{endpoint.server_port}/hook"
 
@@ -137,28 +164,104 @@ def vendor_leaves(room, endpoint, before=lambda: None):
     endpoint.requests.get(timeout=PATIENCE)
     ended = [Access(room, wire), Access(room, web)]
     before()
-    room.follow("end-vendor")
+    room.follow(printed("end-vendor"))
     return ended, planning
 
 
 def admin_leaves(room, endpoint):
+    """Eve has set the bus up with the first operator's file. Her successor follows the guide."""
     eve = room.create("operators", "eve")
     script = room.create("operators", "eves-script", by=eve)
+    agency = room.producer("agency")
     room.create("consumers", "cms", "--push", hook(endpoint))
-    [old] = json.loads(room.run("secrets", "list", "cms", "--push", "--json", by=eve))["secrets"]
-    ended = [Access(room, eve), Access(room, script)]
-    assert "eves-script" in room.follow("end-admin", old["secret_id"]).partition("deleted")[0]
-    assert old["secret_id"] not in room.run("secrets", "list", "cms", "--push")
+    room.variables |= room.login(room.create("operators", "successor"))
+    ended = [Access(room, client) for client in (eve, script, room.operator)]
+    follow_prose(
+        "An admin leaves",
+        {"first operator's file": lambda: replace_secret(room, room.operator, FIRST)},
+    )
+    audit = room.follow(printed("end-admin")).partition("deleted")[0]
+    check_ended(ended)
+    for name in ("eves-script", "agency"):
+        assert name in audit, f"the search of the audit misses {name}"
+    rotate_secrets(room, agency)
     return ended
+
+
+def rotate_secrets(room, agency):
+    """The vendor takes its new secret when there is one, and is never shut out."""
+    old = current = Access(room, agency)
+
+    def check_vendor():
+        nonlocal current
+        if (room.program.folder / "agency-new.secret").exists():
+            assert "secret" in old.working(), "the old secret ends before the vendor has a new one"
+            current = Access(room, room.take_secret(agency, "agency-new.secret"))
+        assert current.working() >= {"token", "secret"}, "the rotation stops the vendor"
+
+    old_push = room.secret_id("cms", "--push")
+    room.follow(printed("end-rotate"), agency["secret_id"], old_push, after_each=check_vendor)
+    assert old.working() == {"token"}, f"the rotated secret gives {old.working()}"
+    assert room.secret_id("cms", "--push") != old_push
+
+
+def replace_secret(room, operator, name):
+    """Runs the commands for a leaked secret, with this operator in place of the guide's."""
+    commands = printed("end-secret").replace(" duty ", f" {shlex.quote(name)} ")
+    room.follow(commands, room.secret_id(name))
+    Access(room, room.take_secret(operator, "duty-new.secret"))
 
 
 def secret_leaks(room):
     duty = room.create("operators", "duty")
     ended = Access(room, duty)
-    room.follow("end-secret", duty["secret_id"])
-    secret = (room.program.folder / "duty-new.secret").read_text().strip()
-    Access(room, duty | {"client_secret": secret})
+    replace_secret(room, duty, "duty")
     return [ended]
+
+
+def definitions(has_secret):
+    secret = f'secret = "{FIXED["client_secret"]}"' if has_secret else ""
+    return f'{NO_CLIENTS}\n[[operators]]\nname = "night"\nid = "{FIXED["client_id"]}"\n{secret}'
+
+
+def fixed_secret_leaks(room, file):
+    ended = Access(room, FIXED)
+    steps = {
+        "definitions file": lambda: file.write_text(definitions(has_secret=False)),
+        "end-secret": lambda: replace_secret(room, FIXED, "night"),
+    }
+    follow_prose("A secret has leaked", steps)
+    return [ended]
+
+
+def backup_leaks(program):
+    """Nothing in the leaked backup works on a bus that is restored from the new one."""
+    with program.serve("leaked", "--no-push", "--push-allow", "127.0.0.1") as bus:
+        room = Newsroom(program, bus.credentials)
+        room.variables |= room.login(room.create("operators", "second"))
+        room.create("consumers", "cms", "--push", "http://127.0.0.1/unused")
+        leaked, old_push = Access(room, room.operator), room.secret_id("cms", "--push")
+    stop, remove, start = printed("end-key").splitlines()
+    assert (stop, start) == ("sudo systemctl stop storybus", "sudo systemctl start storybus")
+    remove = remove.removeprefix("sudo ").replace("/var/lib/storybus", "leaked")
+    subprocess.run(remove.split(), cwd=program.folder, check=True)
+
+    def rotate_push_secret():
+        room.run("secrets", "create", "cms", "--push")
+        room.run("secrets", "delete", "cms", old_push, "--push", "--yes")
+
+    with program.serve("leaked", "--no-push"):
+        assert leaked.working() == {"secret"}, f"the old key still gives {leaked.working()}"
+        steps = {
+            "credentials.json": lambda: replace_secret(room, room.operator, FIRST),
+            "push secrets": rotate_push_secret,
+            "take a new backup": lambda: program.run("backup", "leaked", "backup"),
+        }
+        follow_prose("A backup has leaked", steps)
+    program.run("restore", "backup", "restored")
+    with program.serve("restored", "--no-push"):
+        check_ended([leaked])
+        assert room.secret_id("cms", "--push") != old_push, "the leaked push secret is back"
 
 
 def check_ended(ended):
@@ -168,7 +271,7 @@ def check_ended(ended):
 
 def on_one_machine(program):
     file = program.folder / "bus.toml"
-    file.write_text(NO_CLIENTS)
+    file.write_text(definitions(has_secret=True))
     flags = ["--push-allow", "127.0.0.1", "--definitions", str(file)]
     with Endpoint() as vendor, Endpoint() as cms:
         with program.serve("data", *flags) as bus:
@@ -178,26 +281,19 @@ def on_one_machine(program):
             def remove_from_definitions():
                 file.write_text(room.run("export"))
                 assert hook(vendor) in file.read_text()
-                file.write_text(NO_CLIENTS)
+                file.write_text(definitions(has_secret=True))
 
             ended, planning = vendor_leaves(room, vendor, remove_from_definitions)
-            ended += admin_leaves(room, cms) + secret_leaks(room)
+            ended += admin_leaves(room, cms) + secret_leaks(room) + fixed_secret_leaks(room, file)
             check_ended(ended)
         with program.serve("data", *flags):
             check_ended(ended)
             room.publish(planning, 2)
             cms.requests.get(timeout=PATIENCE)
             assert vendor.requests.empty(), "the vendor's endpoint still gets messages"
-            leaked = Access(room, room.operator)
-        stop, remove, start = printed("end-key").splitlines()
-        assert (stop, start) == ("sudo systemctl stop storybus", "sudo systemctl start storybus")
-        remove = remove.removeprefix("sudo ").replace("/var/lib/storybus", "data")
-        subprocess.run(remove.split(), cwd=program.folder, check=True)
-        with program.serve("data", *flags):
-            check_ended(ended)
-            assert leaked.working() == {"secret"}, f"the old key still gives {leaked.working()}"
         vendor.shutdown()
         cms.shutdown()
+    backup_leaks(program)
 
 
 def on_aws(program, credentials):
