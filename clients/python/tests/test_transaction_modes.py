@@ -25,6 +25,7 @@ import psycopg2
 import pytest
 import storybus
 from adapter import Peewee
+from opentelemetry.instrumentation.dbapi import instrument_connection
 from sqlalchemy import NullPool, create_engine, event, orm
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from storybus_client import (
@@ -380,6 +381,40 @@ def test_a_cancelled_handle_keeps_all_or_nothing(name, connect, transaction, ref
     with second_connection(address) as observer:
         for how in ("once", "repeatedly", "anyio"):
             asyncio.run(cancel_at_each_wait(observer, how))
+
+
+def blocking_rows():
+    def traced(address):
+        return instrument_connection(__name__, sqlite3.connect(address), "database")
+
+    for it in [*sqlite_rows(), *postgres_rows(), row("sqlite3, traced", traced, implicit)]:
+        if not it.id.lower().startswith("async") and "handle" not in it.values[3]:
+            yield it
+
+
+@pytest.mark.parametrize("name, connect, transaction, refused", list(blocking_rows()))
+def test_no_task_runs_while_a_blocking_connection_is_in_use(
+    name, connect, transaction, refused, request, monkeypatch
+):
+    """That task could commit half of the work, or block the event loop on a lock or a pool."""
+    monkeypatch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
+    address = prepare("desk.db" if "sqlite" in name else request.getfixturevalue("postgres"))
+
+    async def work():
+        db, events = connect(address), []
+
+        async def second_task():
+            events.append("second task")
+
+        beside = asyncio.create_task(second_task())
+        await check_handle(Program(db, is_async=True), address)
+        pool = types.SimpleNamespace(getconn=lambda: db, putconn=lambda _: events.append("returned"))
+        assert await AsyncInbox().handle(pool, story("another"), enqueue_async)
+        await beside
+        getattr(db, "db", db).close()
+        assert events == ["returned", "second task"]
+
+    asyncio.run(work())
 
 
 @needs_autocommit

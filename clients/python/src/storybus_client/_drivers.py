@@ -60,6 +60,7 @@ class Database(ABC):
     def __init__(self, runtime: Runtime, connection: Any) -> None:
         self.runtime = runtime
         self.connection = connection
+        self._is_blocking_driver = False
 
     @property
     def is_in_test_case(self) -> bool:
@@ -97,6 +98,9 @@ class Database(ABC):
 
         If a cancellation skipped a rollback, the program's next commit would keep half of the work.
         """
+        if self._is_blocking_driver:
+            # Nothing can cancel it. A wait would let other tasks run inside the transaction.
+            return await work
         seconds = math.inf if self.is_sqlite else _CANCEL_SECONDS
         return await uninterrupted(self.runtime, work, seconds)
 
@@ -128,9 +132,14 @@ class Database(ABC):
     async def _done(self, result: Any) -> Any:
         return await awaited(self.runtime, result)
 
+    async def _executed(self, result: Any) -> Any:
+        """Only a statement shows whether a driver blocks, because a tracer hides its class."""
+        self._is_blocking_driver = not inspect.isawaitable(result)
+        return await self._done(result)
+
     async def _fetch(self, cursor: Any, sql: str, values: Sequence[object]) -> Any:
         try:
-            await self._done(cursor.execute(sql, values))
+            await self._executed(cursor.execute(sql, values))
             return await self._done(cursor.fetchall()) if sql.startswith(("SELECT", "WITH")) else []
         finally:
             await self._done(cursor.close())
@@ -325,7 +334,7 @@ class _SqlAlchemy(Database):
         from sqlalchemy import text
 
         named = {f"v{number}": value for number, value in enumerate(values, 1)}
-        result = await self._done(self.connection.execute(text(_numbered(sql, ":v")), named))
+        result = await self._executed(self.connection.execute(text(_numbered(sql, ":v")), named))
         return result.all() if result.returns_rows else []
 
     async def is_open(self) -> bool:
