@@ -3,6 +3,7 @@
 Run by local-aws/ministack in its own virtual environment. Each difference is put right below, with the page of AWS that says how it
 is; what is replaced must be there, so that another version of MiniStack fails at its start and not in silence.
 The package control_plane adds throttles, delays, the recursion guard and the failures of deployments.
+README.md says where the recordings are that the comments name.
 """
 
 import contextvars
@@ -43,6 +44,7 @@ def invalid(reason):
 # ReceiveRequestAttemptId: for 5 minutes the same messages with the same handles, hidden anew. If one of them was deleted or given another
 # visibility, SQS refuses the id; when their visibility is over, it is a new receive.
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_ReceiveMessage.html
+# Recording: stackd, summed up in its docs/sqs-delivery.md. For the refused id:
 # https://github.com/awslabs/amazon-sqs-java-messaging-lib/issues/213
 # It throttles the first receive of a FIFO queue that was idle, and then refuses its id, too.
 collect_any = original(sqs, "_collect_msgs")
@@ -110,6 +112,10 @@ sqs._HANDLERS["ReceiveMessage"] = receive
 # from its receive.
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_DeleteMessage.html
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_ChangeMessageVisibility.html
+# Recordings: LocalStack, test_fifo_delete_after_visibility_timeout, and for a standard queue
+# test_delete_message_with_deleted_receipt_handle. No recording shows a change of visibility with an ended handle of a FIFO queue.
+# A bad handle fails alone in its batch: https://github.com/smaskalik/sqsmover/issues/54. Its code there is ReceiptHandleIsInvalid,
+# so the bus must take that as well as InvalidParameterValue.
 delete_any = original(sqs._HANDLERS, "DeleteMessage")
 delete_batch_any = original(sqs._HANDLERS, "DeleteMessageBatch")
 change_any = original(sqs._HANDLERS, "ChangeMessageVisibility")
@@ -244,6 +250,7 @@ publish_any = original(sns, "publish_internal")
 
 # A topic's own policy may deny publications to everybody, whatever a role's allows.
 # https://docs.aws.amazon.com/sns/latest/dg/sns-overview-of-managing-access.html
+# No recording, also not of how soon it applies. The rehearsal tries it in `closed_topic`.
 def is_closed(topic_arn):
     policy = (topic_of(topic_arn) or {}).get("attributes", {}).get("Policy") or "{}"
     return any(s["Effect"] == "Deny" and s["Principal"] == "*" and s["Action"] == "sns:Publish"
@@ -276,6 +283,7 @@ sns.publish_internal = publish
 # What a topic cannot deliver goes to the queue of the subscription's redrive policy; raw delivery takes ten attributes at most.
 # https://docs.aws.amazon.com/sns/latest/dg/sns-dead-letter-queues.html
 # https://docs.aws.amazon.com/sns/latest/dg/sns-message-attributes.html
+# Recordings: LocalStack, test_message_to_fifo_sqs and test_publish_fifo_messages_to_dlq; stackd, sns/fifo.json and sns/delivery.json.
 deliver_any = original(sns, "_deliver_to_sqs")
 topic_of = original(sns, "_topic_by_arn_any_scope")
 queue_of = original(sqs, "_queue_by_arn")
@@ -336,9 +344,9 @@ sns._deliver_to_sqs = deliver
 
 # -- dead letters ------------------------------------------------------------------------------------------------------------
 
-# Moved to a FIFO queue of dead letters, a message has its message id for a deduplication id, and a new time of arrival.
-# https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-configure-dead-letter-queue-redrive.html
-# https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/setting-up-dead-letter-queue-retention.html
+# Moved to a FIFO queue of dead letters, a message has its message id for a deduplication id. It keeps its SentTimestamp, and gets
+# a new sequence number, which contains the time of the move.
+# Recording: stackd, sqs/fifo_redrive.json.
 sweep_any = original(sqs, "_dlq_sweep")
 
 
@@ -357,8 +365,7 @@ def sweep_alone(queue):
     now = time.time()
     for message in target["messages"][count:]:
         message["dedup_id"] = message["id"]
-        message["sent_at"] = now
-        message["sys"]["SentTimestamp"] = str(int(now * 1000))
+        target["fifo_seq"] = max(target["fifo_seq"], 2**64 + int(now * 1000) * 256_000)
         number(target, message)
 
 
@@ -366,6 +373,7 @@ sqs._dlq_sweep = sweep
 
 # A function that is given a dead letter is told where it died.
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_ReceiveMessage.html
+# Recordings: https://github.com/aws-powertools/powertools-lambda-python/pull/4133; for a plain receive stackd, sqs/fifo_redrive.json.
 dispatch_any = original(lambda_svc, "_dispatch_esm_batch")
 run_batch = original(lambda_svc, "_run_sqs_batch")
 
@@ -393,6 +401,7 @@ _mapped_function: contextvars.ContextVar[str | None] = contextvars.ContextVar("f
 
 # A batch needs the permission of its single action; there is none of its own.
 # https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-api-permissions-reference.html
+# No recording.
 BATCHES = {f"sqs:{action}Batch": f"sqs:{action}" for action in ("SendMessage", "DeleteMessage", "ChangeMessageVisibility")}
 
 
@@ -415,6 +424,7 @@ iam_evaluator.evaluate = evaluate
 def condition_value(inner, key, context):
     """For a role's session, aws:PrincipalArn is the ARN of the role. Our roles have no path.
 
+    No recording. The rehearsal shows only that SQS accepts a policy with this key.
     https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html#condition-keys-principalarn
     """
     value = inner(key, context)
@@ -438,6 +448,7 @@ TAGGED = {"sns": "ResourceArn", "monitoring": "ResourceARN"}
 def function_of_mapping(path: str, body: bytes, region: str, account: str) -> str | None:
     """The condition key lambda:FunctionArn, which MiniStack does not supply.
 
+    No recording. The rehearsal creates, changes and deletes a mapping in `push_concurrency`.
     https://docs.aws.amazon.com/lambda/latest/dg/lambda-api-permissions-ref.html
     """
     mapping = lambda_svc._esms.get(path.rstrip("/").rpartition("/")[2]) or {}
@@ -449,7 +460,7 @@ def resource(service: str, method: str, path: str, headers: dict[str, str], body
     if service == "lambda" and "/event-source-mappings" in path:
         _mapped_function.set(function_of_mapping(path, body, *place))
     tagged = service in TAGGED and "/operation/" not in path and parameter(body, query, TAGGED[service])
-    # Nor does it read the subscription of a call that changes one.
+    # Nor does it read the subscription of a call that changes one. No recording shows which resource IAM then checks.
     subscription = service == "sns" and parameter(body, query, "SubscriptionArn")
     return tagged or subscription or resource_any(service, method, path, headers, body, query, *place)
 

@@ -29,7 +29,7 @@ pub struct Arrived {
     pub deduplication_id: String,
     /// SQS's order within the group: grows, in decimal digits.
     pub sequence_number: String,
-    /// When it came into this queue.
+    /// When it was sent. A move to a queue of dead letters keeps this time.
     pub sent_at: Millis,
     /// When it was first received from this queue.
     pub first_received: Option<Millis>,
@@ -105,6 +105,18 @@ impl Arrived {
                 .and_then(|epoch| epoch.parse().ok()),
         };
         Ok(sns_attributes::restore(encoded, &self.body))
+    }
+
+    /// When SQS moved it to a queue of dead letters, if its new sequence number tells.
+    ///
+    /// AWS does not document the form of that number, so the caller must check that the time is possible.
+    /// Recorded in <https://github.com/radkawar/stackd>, `testdata/aws/sqs/fifo_redrive.json`.
+    pub(crate) fn time_in_sequence_number(&self) -> Option<Millis> {
+        const FIRST_NUMBER: u128 = 1 << 64;
+        const NUMBERS_PER_MILLISECOND: u128 = 256_000;
+        let number: u128 = self.sequence_number.parse().ok()?;
+        let millis = number.checked_sub(FIRST_NUMBER)? / NUMBERS_PER_MILLISECOND;
+        millis.try_into().ok().map(Millis)
     }
 
     /// `replay:<job>` or `redrive:<job>` for a message that came that way.

@@ -32,7 +32,7 @@ pub(crate) struct QueuedMessage<'a> {
     body: &'a [u8],
     attributes: &'a Attributes,
     enqueued_at: Millis,
-    /// A job or SQS has moved it, so it is older than `enqueued_at`.
+    /// A job may have delivered it again. It is then older than `enqueued_at`.
     is_moved: bool,
 }
 

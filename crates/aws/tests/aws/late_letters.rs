@@ -7,18 +7,24 @@ use aws_sdk_sqs::types::MessageSystemAttributeName as System;
 use storybus_aws::{Arrived, Moved};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::record::{StoryKey, story_digest};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::Eraser as _;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
 use storybus_core::ports::eraser::ErasureScope;
-use storybus_testkit::suite::World;
 use storybus_testkit::suite::sample::{Letter, message_id};
 
 use crate::engine::{self, Deployed};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Takes the next message out of the queue, as SQS does when it moves one now.
-async fn move_next(deployed: &Deployed, world: &World, queue: &QueueKey) -> Arrived {
+/// The form of the sequence numbers that were recorded on AWS.
+fn number_at(time: Millis) -> u128 {
+    const RECORDED: (i128, i128) = (1_789_217_243_933, 18_904_783_688_156_399_616);
+    (RECORDED.1 + (i128::from(time.0) - RECORDED.0) * 256_000).unsigned_abs()
+}
+
+/// Takes the next message out of the queue, as SQS does when it moves one.
+async fn move_next(deployed: &Deployed, queue: &QueueKey, sent_at: Millis, number: u128) -> Arrived {
     let config = deployed.aws.config();
     let name = config.queue_name(&queue.consumer);
     let sqs = aws_sdk_sqs::Client::new(&engine::shared());
@@ -34,7 +40,8 @@ async fn move_next(deployed: &Deployed, world: &World, queue: &QueueKey) -> Arri
         .await
         .unwrap();
     Arrived {
-        sent_at: world.now(),
+        sent_at,
+        sequence_number: number.to_string(),
         source_queue: Some(config.queue_arn(&name)),
         ..Arrived::try_from(message).unwrap()
     }
@@ -47,10 +54,11 @@ async fn a_redrive_keeps_the_order_in_which_messages_left_the_queue() {
         let world = deployed.instance().await;
         let queue = world.queue().await;
         let mut moved = Vec::new();
+        let sent_at = world.now().minus(SECOND);
         for n in 1..=3 {
             world.send_to(&queue, n, 1).await;
             if moved_ones.contains(&n) {
-                moved.push(move_next(&deployed, &world, &queue).await);
+                moved.push(move_next(&deployed, &queue, sent_at, number_at(world.now())).await);
             } else {
                 world.reject(&queue, &world.receive(&queue, 1).await, "no").await;
             }
@@ -105,7 +113,7 @@ async fn the_largest_message_becomes_one_dead_letter_however_often_it_is_moved()
     let room = 262_144 - 240_000 - sizes.sum::<usize>();
     letter.attributes.topic += &"t".repeat(room);
     world.send(&queue.workspace, &letter).await;
-    let moved = [move_next(&deployed, &world, &queue).await];
+    let moved = [move_next(&deployed, &queue, world.now(), number_at(world.now())).await];
     let mover = deployed.aws.mover(
         world.ports().connections.clone(),
         Arc::new(deployed.clock.clone()),
@@ -145,7 +153,7 @@ async fn a_message_that_was_published_after_an_erasure_becomes_a_dead_letter() {
                 .unwrap();
         }
         deployed.clock.advance(Duration::from_millis(1));
-        moved.push(move_next(&deployed, &world, &queue).await);
+        moved.push(move_next(&deployed, &queue, world.now(), number_at(world.now())).await);
     }
     let mover = deployed.aws.mover(world.ports().connections.clone(), clock);
     assert_eq!(mover.accept(&moved).await, Moved::default());
@@ -154,4 +162,32 @@ async fn a_message_that_was_published_after_an_erasure_becomes_a_dead_letter() {
         Vec::from_iter(letters.iter().map(|it| it.message_id)),
         [message_id(3)]
     );
+}
+
+#[tokio::test]
+async fn a_sequence_number_of_another_form_puts_no_letter_before_an_earlier_one() {
+    let deployed = Deployed::new().await;
+    let world = deployed.instance().await;
+    let queue = world.queue().await;
+    let mover = deployed.aws.mover(
+        world.ports().connections.clone(),
+        Arc::new(deployed.clock.clone()),
+    );
+    let sent_at = world.now();
+    deployed.clock.advance(SECOND);
+    world.send_to(&queue, 1, 1).await;
+    world.reject(&queue, &world.receive(&queue, 1).await, "no").await;
+    let too_early = number_at(sent_at.minus(SECOND));
+    let too_late = number_at(sent_at.plus(3600 * SECOND));
+    for (n, number) in (2..).zip([too_early, too_late, u128::MAX, 7]) {
+        deployed.clock.advance(SECOND);
+        world.send_to(&queue, n, 1).await;
+        let moved = move_next(&deployed, &queue, sent_at, number).await;
+        assert!(mover.accept(&[moved]).await.again.is_empty());
+        let newest = world.letters().newest_at(&queue).await.unwrap();
+        assert_eq!(newest, Some(world.now()), "{number} is new for the alarm");
+    }
+    let letters = world.dead_letters(&queue).await;
+    assert!(letters.iter().map(|it| it.message_id).eq((1..=5).map(message_id)));
+    assert!(letters[1..].iter().all(|it| it.enqueued_at == sent_at));
 }

@@ -30,7 +30,7 @@ pub(crate) struct Letter {
     pub(crate) attributes: Attributes,
     pub(crate) receive_count: u32,
     pub(crate) enqueued_at: Millis,
-    /// When SQS moved it to the queue of dead letters. `None` if it is still in the consumer's queue.
+    /// When SQS seems to have moved it to the queue of dead letters. `None` if that is unknown, or if it was rejected.
     pub(crate) moved_at: Option<Millis>,
     pub(crate) cause: Cause,
     pub(crate) redelivery: Option<String>,
@@ -40,7 +40,8 @@ impl Letter {
     /// The item of one that dies now.
     pub(super) fn item(&self, queue: &QueueKey, now: Millis) -> Result<Item, StoreError> {
         // The next message of its story may have been rejected before the mover stores this one.
-        let left_queue_at = self.moved_at.map_or(now, |at| at.min(now));
+        let is_possible = |at: &Millis| (self.enqueued_at..=now).contains(at);
+        let left_queue_at = self.moved_at.filter(is_possible).unwrap_or(now);
         let position = position(left_queue_at, &self.sequence_number, &self.sqs_message_id);
         let list = keys::dead_letters_of_message(&queue.workspace, self.message_id);
         let body = zstd::bulk::compress(&self.body, zstd::DEFAULT_COMPRESSION_LEVEL).map_err(unreadable)?;

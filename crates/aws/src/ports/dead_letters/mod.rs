@@ -5,8 +5,8 @@
 //! the message, so one message becomes at most one dead letter.
 //!
 //! The position is the time at which the message left the consumer's queue (13 digits, ms), SQS's sequence number and a part of
-//! its message id. So letters are listed in the order in which they left, and those of one instant in that of their arrival. (A
-//! FIFO queue of dead letters does not tell when a message came into the queue it died in.)
+//! its message id. So letters are listed in the order in which they left, and those of one instant in that of their arrival. If the
+//! sequence number does not tell when SQS moved a message, the position has the time at which the letter was stored.
 //!
 //! `dead_at` is the time at which the letter was stored, which is later for a moved one. A selection "until" compares that
 //! time, so it never takes a letter that an operator could not see. No walk may stop at the first letter that is too new.

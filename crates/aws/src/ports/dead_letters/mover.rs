@@ -69,8 +69,9 @@ impl Mover {
                     continue;
                 }
             };
+            let message_id = letter.message_id;
             if let Err(error) = self.accept_one(&queue, letter).await {
-                tracing::error!(sqs_message_id = %message.sqs_message_id, %error, "a dead letter was not moved");
+                tracing::error!(consumer = %queue.consumer, %message_id, sqs_message_id = %message.sqs_message_id, %error, "a dead letter was not moved");
                 stopped.insert(message.group.clone());
                 moved.again.push(message.sqs_message_id.clone());
             }
@@ -125,8 +126,7 @@ impl Mover {
             attributes: message.message_attributes()?,
             receive_count: message.receive_count,
             enqueued_at: message.sent_at,
-            // SQS resets this time at a move to a FIFO queue, which deploy/rehearse checks.
-            moved_at: Some(message.sent_at),
+            moved_at: message.time_in_sequence_number(),
             cause: Cause::MaxReceives,
             redelivery: message.redelivery().map(str::to_owned),
         };
