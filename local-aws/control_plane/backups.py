@@ -4,10 +4,15 @@ A table with point-in-time recovery has a history, which ends when the table is 
 table takes a moment, and at first cannot be backed up. A stage with limits of 0 answers 429.
 A function with a reserved concurrency of 0 never runs, whichever of its versions is called.
 https://docs.aws.amazon.com/amazondynamodb/latest/developerguide/PointInTimeRecovery_Howitworks.html
+
+Recordings: stackd, dynamodb/point_in_time_recovery.json and
+dynamodb/continuous_backup_restore_readiness.json. gateway.py names a report of the 429. There is no
+recording of the status for a function that may not run; clients retry both 429 and 503.
 """
 
 import collections
 import copy
+import json
 import time
 from typing import Any
 
@@ -103,6 +108,19 @@ def once_available(inner: Function, data: Json) -> Any:
     return inner(data)
 
 
+def back_up(inner: Function, data: Json) -> Any:
+    """The backup of a restore's copy lacks the mark that was just written. Others have every write.
+
+    No recording. AWS promises only the writes that are a minute old:
+    https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_CreateBackup.html
+    """
+    answer = once_available(inner, data)
+    if answer[0] == 200 and "-restored-" in data["TableName"]:
+        arn = json.loads(answer[2])["BackupDetails"]["BackupArn"]
+        dynamodb._backups[arn]["_items_snapshot"].pop("#restored", None)
+    return answer
+
+
 def configure(properties: Json) -> None:
     """What MiniStack's CloudFormation leaves out. The value of a parameter arrives as a string."""
     name = properties["TableName"]
@@ -150,7 +168,7 @@ def install() -> None:
     wrap(dynamodb, "_restore_table_from_backup", restore)
     wrap(dynamodb, "_describe_table", describe)
     wrap(dynamodb, "_table_description", description)
-    wrap(dynamodb, "_create_backup", once_available)
+    wrap(dynamodb, "_create_backup", back_up)
     wrap(dynamodb, "_update_continuous_backups", once_available)
     tables = service("cloudformation.provisioners")._RESOURCE_HANDLERS["AWS::DynamoDB::Table"]
     wrap(tables, "create", create_table)

@@ -1,4 +1,7 @@
-"""A restore that is killed after each of its steps, and the deletion of a stack without tables."""
+"""A restore that is killed after each of its steps, and the deletion of a stack without tables.
+
+The emulator's backups of a copy lack the mark of the restore, as those of DynamoDB can.
+"""
 
 import contextlib
 import json
@@ -144,7 +147,7 @@ def interrupt(stack: Stack, step: str, before_action: str, *words: str) -> None:
     check(process.returncode == 4 and "--abort" in said, f"Ctrl-C ended it with: {said}")
 
 
-def give_up(stack: Stack, backup: str) -> None:
+def give_up(stack: Stack, backup: str, restore_path: str) -> None:
     """Gives up before and after the table is replaced. Each time, the table gets its settings."""
     interrupt(stack, "the traffic is stopped", "DeleteTable", "--backup", backup)
     for command in ("deploy-check", "deploy-preflight"):
@@ -157,11 +160,14 @@ def give_up(stack: Stack, backup: str) -> None:
     check("already replaced" not in output and not is_stopped(stack), f"--abort said: {output}")
     check_settings(stack, "bus")
 
+    earlier = operator(stack).call(restore_path)["open"]["restored_at"]
     interrupt(stack, f"waiting for {name}\n", "UpdateContinuousBackups", "--backup", backup)
     wait_for("the table", lambda: table(stack, "bus")["TableStatus"] == "ACTIVE")
     output = stack.storybus("restore-stack", "--abort")
     check("already replaced" in output and not is_stopped(stack), f"--abort said: {output}")
     check_settings(stack, "bus")
+    newest = operator(stack).call(restore_path)["open"]["restored_at"]
+    check(newest > earlier, "the bus does not know of this restore, so no producer would resend")
     output = stack.storybus("restore-stack", "--abort")
     check("no restore is in progress" in output, f"--abort said: {output}")
 
@@ -223,7 +229,8 @@ def restore(stack: Stack) -> int:
     check(operator(stack).call(path)["visibility_seconds"] == 777, "the backup lacks a change")
     output = stack.storybus("restore-stack", "--backup", before, "--yes")
     check("had ended" in output and "restored;" not in output, f"a repetition said: {output}")
-    give_up(stack, next(arn for name, arn in backups(stack).items() if "-bus-restored-" in name))
+    of_copy = next(arn for name, arn in backups(stack).items() if "-bus-restored-" in name)
+    give_up(stack, of_copy, f"admin/tenants/{workspace.id}/restore")
     return kills
 
 

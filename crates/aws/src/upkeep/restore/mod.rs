@@ -9,6 +9,7 @@
 //! copy and backup are named after the [`Source`], and so is an item that the checked copy gets.
 
 mod check;
+mod mark;
 mod pause;
 mod tables;
 
@@ -17,12 +18,12 @@ use std::fmt;
 use aws_sdk_dynamodb::types::TableStatus;
 use sha2::{Digest as _, Sha256};
 use storybus_core::domain::restore::RestoreRecord;
-use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::{AuditLog as _, StoreError};
 
 use self::tables::{Index, Tables};
 use crate::Aws;
-use crate::dynamodb::item::{Attributes as _, json, n, s};
+use crate::dynamodb::item::{json, n, s};
 use crate::dynamodb::keys;
 use crate::dynamodb::query::Range;
 use crate::dynamodb::writes::Action;
@@ -132,18 +133,6 @@ impl Aws {
             Table::Bus => &self.config.table,
             Table::Archive => &self.config.archive_table,
         }
-    }
-
-    /// The checked copy that a table is, or comes from.
-    async fn origin(&self, table: &str) -> Result<Option<String>, StoreError> {
-        let mark = self.item_of(table, keys::restored()).await?;
-        Ok(mark.and_then(|mark| mark.text("from").map(str::to_owned)))
-    }
-
-    /// The time whose state a table was last restored to, if that is known.
-    async fn origin_time(&self, table: &str) -> Result<Option<Millis>, StoreError> {
-        let mark = self.item_of(table, keys::restored()).await?;
-        Ok(mark.and_then(|mark| ceil_millis(mark.text("state_of")?).map(Millis)))
     }
 
     /// The time whose state the bus's table was last restored to, if that is known.
@@ -334,7 +323,8 @@ impl Restore<'_> {
             Source::Backup(arn) if self.tables.table_of_backup(arn).await?.as_ref() == Some(&self.name) => {
                 self.tables.time_of_backup(arn).await
             }
-            // The backup of an earlier restore's copy is younger than its content, and has that copy's mark.
+            // The backup of an earlier restore's copy is younger than its content. If it lacks that copy's
+            // mark, the time is too early or unknown, and producers only resend more than they need to.
             Source::Backup(_) => self.aws.origin_time(&self.copy).await,
         }
     }
@@ -358,12 +348,13 @@ impl Restore<'_> {
             report(&format!("backed up the present {name} as {before}"));
             self.tables.delete(name, report).await?;
         }
+        self.aws.note_replacement(copy).await?;
         report(&format!("restoring {name} from the copy's backup"));
         self.tables.restore_backup(&backup, name).await?;
-        Ok(self
-            .tables
+        self.tables
             .add_indexes(name, self.table.indexes(), report)
-            .await?)
+            .await?;
+        Ok(self.aws.pass_mark_on(copy, name, report).await?)
     }
 
     /// Deletes the copy, if it has replaced the table.

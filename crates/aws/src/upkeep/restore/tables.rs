@@ -92,6 +92,19 @@ impl Tables {
         Ok(answer.and_then(|answer| answer.table))
     }
 
+    /// The names of all tables in the region.
+    pub(super) async fn names(&self) -> Result<Vec<String>, StoreError> {
+        let list = || {
+            self.client
+                .list_tables()
+                .into_paginator()
+                .items()
+                .send()
+                .try_collect()
+        };
+        Ok(call(&[], list).await?.unwrap_or_default())
+    }
+
     /// Waits until a table and its indexes are active, or it does not exist. A restore can take hours.
     pub(super) async fn settled(
         &self,
