@@ -15,6 +15,8 @@ sns, sqs = service("sns"), service("sqs")
 def matches_filter(inner: Function, subscription: Json, attributes: Json, *rest: Any) -> bool:
     """SNS drops a message with such a character in any attribute, if there is a filter.
 
+    No recording of a FIFO topic. stackd has the metric for other bad values, in
+    sns/metric_filter_attributes.json. Reports of users:
     https://github.com/DataDog/dd-trace-py/issues/3384
     https://github.com/aws/aws-sdk-java-v2/issues/5828
     """
@@ -53,6 +55,8 @@ def instances_of_mapping(
 ) -> Any:
     """MiniStack runs one batch of a FIFO queue at a time, lest two have the same group. That cannot
     happen to batches of one message, which therefore run side by side as on AWS.
+
+    Recording: LocalStack, test_fifo_message_group_parallelism.
     """
     return inner(mapping, function, config, None if mapping["BatchSize"] == 1 else queue)
 

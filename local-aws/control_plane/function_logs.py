@@ -1,6 +1,7 @@
 """Delivers all log lines of a function, and retries their subscribers as Lambda does.
 
 https://docs.aws.amazon.com/lambda/latest/dg/invocation-async-error-handling.html
+Recording: stackd, logs/subscriptions.json. There is none of the retries.
 """
 
 import functools

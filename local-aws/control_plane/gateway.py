@@ -3,6 +3,11 @@
 MiniStack has no throttle, no access log, and metric filters that count nothing. Other limits than 0
 are still ignored, and other statuses are not logged.
 https://docs.aws.amazon.com/apigateway/latest/developerguide/http-api-logging-variables.html
+
+A user's report of the 429, but no recording of how soon a new limit applies:
+https://github.com/terraform-aws-modules/terraform-aws-apigateway-v2/issues/45
+Of `THROTTLED` in the log: https://qiita.com/take_me/items/849af01398498cb156eb
+stackd has other values of that field, in apigateway/http_logs.json.
 """
 
 import json

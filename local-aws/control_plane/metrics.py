@@ -1,6 +1,7 @@
 """Turns the functions' log lines into metrics, as CloudWatch does with the embedded format.
 
 https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/CloudWatch_Embedded_Metric_Format_Specification.html
+No recording. The rehearsal tries it in `probe`.
 """
 
 import contextlib

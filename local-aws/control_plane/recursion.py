@@ -3,6 +3,7 @@
 As on AWS, the count travels in the trace header: Lambda passes it to the function, the SDK adds it
 to each call, and SQS stores it with the message.
 https://docs.aws.amazon.com/lambda/latest/dg/invocation-recursion.html
+No recording shows that `RecursiveLoop: Allow` lifts the limit.
 """
 
 import contextvars

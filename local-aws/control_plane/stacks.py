@@ -4,6 +4,8 @@ MiniStack's CloudFormation obeys `DeletionPolicy`. But it overwrites an existing
 protected one, and ignores a function's reserved concurrency and `RecursiveLoop`.
 It also gives SAM's transform the defaults of the parameters, where AWS gives it their values.
 It transforms no nested stack, and finds no template whose URL has the bucket in its host.
+
+No recording shows what the transforms get, or the `Ref` of a secret.
 """
 
 import contextvars

@@ -85,7 +85,10 @@ async def call_dynamodb(
 
 
 def condition_keys(inner: Function, body: bytes) -> Any:
-    """Adds dynamodb:LeadingKeys. A transaction has those of all its items, to be strict."""
+    """Adds dynamodb:LeadingKeys. A transaction has those of all its items, to be strict.
+
+    No recording. The rehearsal only simulates it, in `protected_keys`.
+    """
     items = [write.get("Key") or write.get("Item") or {} for write in writes(json.loads(body))]
     keys = [item["pk"].get("S", "") for item in items if "pk" in item]
     return inner(body) | ({"dynamodb:LeadingKeys": keys} if keys else {})
