@@ -13,6 +13,8 @@ from .bus import TrialWorkspace
 from .sandbox import Json, NotTriedError, Sandbox, StepError, check, wait_for
 
 ODD_TOPIC = 'som.Zürich "雪" \\ \t 🙂'
+# CloudFormation uses the second wording for a template with a transform.
+EMPTY_CHANGE_SET = ("didn't contain changes", "No updates are to be performed")
 
 
 def wait_for_metric(sandbox: Sandbox, namespace: str, metric: str, **dimensions: str) -> None:
@@ -41,9 +43,14 @@ def sweep(sandbox: Sandbox) -> None:
     check("FunctionError" not in answer, answer["Payload"].read().decode())
 
 
-def trial_queue(sandbox: Sandbox) -> str:
-    name, fifo = f"{sandbox.name}-trial.fifo", {"FifoQueue": "true"}
+def trial_queue(sandbox: Sandbox, prefix: str = "", **attributes: str) -> str:
+    name, fifo = f"{sandbox.name}-{prefix}trial.fifo", {"FifoQueue": "true", **attributes}
     return str(sandbox.aws("sqs").create_queue(QueueName=name, Attributes=fifo)["QueueUrl"])
+
+
+def queue_attribute(sandbox: Sandbox, url: str, name: str) -> str:
+    found = sandbox.aws("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=[name])
+    return str(found["Attributes"][name])
 
 
 def trial_topic(sandbox: Sandbox) -> str:
@@ -99,21 +106,33 @@ def dead_letter(sandbox: Sandbox) -> None:
     check(rules == ["receipt_handle.invalid"], f"the old handle failed with {rules}")
 
 
-def time_of_move(sandbox: Sandbox) -> None:
-    """A move to a FIFO dead-letter queue resets SentTimestamp, by which a redrive keeps order."""
-    workspace = TrialWorkspace(sandbox, max_receives=1)
-    messages = workspace.publish_until_received()[:1]
-    time.sleep(3)
-    workspace.settle("nack", messages)
+def time_of_move(sandbox: Sandbox) -> str:
+    """SQS moves a message to a dead-letter queue. Its new sequence number may tell when."""
+    sqs, target = sandbox.aws("sqs"), trial_queue(sandbox, "target-")
+    target_arn = queue_attribute(sandbox, target, "QueueArn")
+    policy = json.dumps({"deadLetterTargetArn": target_arn, "maxReceiveCount": 1})
+    source = trial_queue(sandbox, "source-", RedrivePolicy=policy, VisibilityTimeout="3")
+    # A new queue can be used after a second.
+    time.sleep(1)
+    began = time.monotonic()
+    ids = {"MessageGroupId": "trial", "MessageDeduplicationId": "trial"}
+    sqs.send_message(QueueUrl=source, MessageBody="{}", **ids)
 
-    def letters() -> list[Json]:
-        workspace.receive()
-        return list(workspace.consumer.call("GET", "/dead-letters")["messages"])
+    def moved() -> list[Json]:
+        sqs.receive_message(QueueUrl=source, WaitTimeSeconds=1)
+        found = sqs.receive_message(QueueUrl=target, WaitTimeSeconds=1, AttributeNames=["All"])
+        return list(found.get("Messages", []))
 
-    # Both times are a SentTimestamp, in RFC 3339.
-    sent = messages[0]["enqueued_at"]
-    moved = wait_for("the dead letter", letters)[0]["enqueued_at"]
-    check(moved > sent, f"it stays {sent}, so a redrive can reverse two messages of a story")
+    attributes = wait_for("the move", moved)[0]["Attributes"]
+    number, sent = int(attributes["SequenceNumber"]), int(attributes["SentTimestamp"])
+    # As the bus reads it. The move comes after the visibility timeout.
+    seconds = ((number - 2**64) // 256_000 - sent) / 1000
+    if 2 <= seconds <= time.monotonic() - began + 1:
+        return "the number has the time of the move, so a redrive keeps the order of a story"
+    return (
+        f"the number {number} has another form, with SentTimestamp {sent}. So a redrive can deliver"
+        " a rejected message before an earlier one that ran out of receives"
+    )
 
 
 def filters(sandbox: Sandbox) -> None:
@@ -130,6 +149,26 @@ def filters(sandbox: Sandbox) -> None:
     left = sandbox.aws("sqs").list_queues
     prefix = f"{sandbox.name}-{workspace.consumer.id}"
     wait_for("its queues to go", lambda: not left(QueueNamePrefix=prefix).get("QueueUrls"))
+
+
+def reader_role(sandbox: Sandbox) -> None:
+    """SQS accepts the policies that allow a consumer's role, and deny it while it is disabled."""
+    # This function reads no queue, so a denial cannot disturb it.
+    token = sandbox.aws("lambda").get_function_configuration(FunctionName=f"{sandbox.name}-token")
+    workspace = TrialWorkspace(sandbox, reader_role_arn=token["Role"])
+    name = f"{sandbox.name}-{workspace.consumer.id}.fifo"
+    url = sandbox.aws("sqs").get_queue_url(QueueName=name)["QueueUrl"]
+
+    def effects() -> list[str]:
+        statements = json.loads(queue_attribute(sandbox, url, "Policy"))["Statement"]
+        return [it["Effect"] for it in statements if token["Role"] in json.dumps(it)]
+
+    wait_for("the role's permission", lambda: effects() == ["Allow"])
+    workspace.operator.call("PATCH", workspace.consumer_path, {"disabled": True})
+    wait_for("the role's denial", lambda: effects() == ["Deny"])
+    workspace.operator.call("PATCH", workspace.consumer_path, {"disabled": False})
+    wait_for("the end of the denial", lambda: effects() == ["Allow"])
+    workspace.operator.call("DELETE", workspace.consumer_path)
 
 
 def push(sandbox: Sandbox) -> None:
@@ -280,19 +319,26 @@ def probe(sandbox: Sandbox) -> None:
     wait_for_metric(sandbox, "StoryBus", "Probes", Deployment=sandbox.name, Function="archive")
 
 
-def drop_metric(sandbox: Sandbox) -> None:
-    """A FIFO topic counts a message that it drops for a quote."""
+def drop_metric(sandbox: Sandbox) -> str:
+    """A FIFO topic may drop a message with a quote. The bus sends none, so any result is fine."""
     topic, url = trial_topic(sandbox), trial_queue(sandbox)
-    queue = sandbox.aws("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
     sandbox.aws("sns").subscribe(
         TopicArn=topic,
         Protocol="sqs",
-        Endpoint=queue["Attributes"]["QueueArn"],
+        Endpoint=queue_attribute(sandbox, url, "QueueArn"),
         Attributes={"FilterPolicy": '{"topic": [{"prefix": "som."}]}'},
     )
-    publish_quote(sandbox, topic)
     metric = "NumberOfNotificationsFilteredOut-InvalidAttributes"
-    wait_for_metric(sandbox, "AWS/SNS", metric, TopicName=topic.rpartition(":")[2])
+    try:
+        publish_quote(sandbox, topic)
+        wait_for_metric(sandbox, "AWS/SNS", metric, TopicName=topic.rpartition(":")[2])
+    except StepError as error:
+        return f"SNS has counted no drop: {error}"
+    except ClientError as error:
+        if error.operation_name != "Publish" or "InvalidParameter" not in str(error):
+            raise
+        return "SNS has refused the message"
+    return "SNS has dropped it, and counted it in the metric of `topic-drops`"
 
 
 def closed_topic(sandbox: Sandbox) -> None:
@@ -343,13 +389,21 @@ def protected_keys(sandbox: Sandbox) -> None:
     function = sandbox.aws("lambda").get_function_configuration(FunctionName=f"{sandbox.name}-push")
     table = sandbox.aws("dynamodb").describe_table(TableName=f"{sandbox.name}-bus")["Table"]
     context = {"ContextKeyName": "dynamodb:LeadingKeys", "ContextKeyType": "stringList"}
+    # The simulator applies an organization's policies, and knows no region by itself.
+    region = {"ContextKeyName": "aws:RequestedRegion", "ContextKeyType": "string"}
     for key, expected in (("MEMO#trial", "allowed"), ("KEYS", "explicitDeny")):
-        decision = sandbox.aws("iam").simulate_principal_policy(
+        result = sandbox.aws("iam").simulate_principal_policy(
             PolicySourceArn=function["Role"],
             ActionNames=["dynamodb:PutItem"],
             ResourceArns=[table["TableArn"]],
-            ContextEntries=[{**context, "ContextKeyValues": [key]}],
-        )["EvaluationResults"][0]["EvalDecision"]
+            ContextEntries=[
+                {**context, "ContextKeyValues": [key]},
+                {**region, "ContextKeyValues": [sandbox.region]},
+            ],
+        )["EvaluationResults"][0]
+        decision, organization = result["EvalDecision"], result.get("OrganizationsDecisionDetail")
+        if decision != expected and organization and not organization["AllowedByOrganizations"]:
+            raise NotTriedError("in IAM's simulator, a policy of your organization denies the write")
         check(decision == expected, f"a write of {key} is {decision}")
 
 
@@ -376,12 +430,12 @@ def deletion_policies(sandbox: Sandbox) -> None:
         stacks.delete_change_set(**change)
         reason = found.get("StatusReason", "")
         # A valid change set that alters no resource fails too.
-        is_valid = found["Status"] == "CREATE_COMPLETE" or "didn't contain changes" in reason
-        check(is_valid, f"with {policy}: {reason}")
+        is_empty = any(words in reason for words in EMPTY_CHANGE_SET)
+        check(found["Status"] == "CREATE_COMPLETE" or is_empty, f"with {policy}: {reason}")
 
 
 ALL = (
-    *(challenge, first_message, dead_letter, time_of_move, filters, push, probe),
+    *(challenge, first_message, dead_letter, time_of_move, filters, reader_role, push, probe),
     *(push_concurrency, failing_push, freed_story, refused_kill, own_rate, gateway_throttle),
     *(drop_metric, closed_topic, key_removal, own_key, protected_keys, deletion_policies),
 )

@@ -55,7 +55,7 @@ def change_under_load(sandbox: Sandbox) -> str:
 
 
 def restore(sandbox: Sandbox) -> None:
-    """A restore returns to an earlier time, and the bus works afterwards."""
+    """A restore returns to an earlier time. The bus works afterwards, and knows of it."""
     operator(sandbox).call("POST", "", {"name": "earlier"})
     # Our clock may differ from DynamoDB's.
     margin = 2 if sandbox.endpoint else 30
@@ -74,8 +74,10 @@ def restore(sandbox: Sandbox) -> None:
     sandbox.storybus("restore-stack", sandbox.name, "--to", to, "--yes")
     login = ("--url", sandbox.base_url, "--credentials-file", sandbox.credentials_file)
     sandbox.storybus("deploy-check", sandbox.name, *login)
-    names = {workspace["name"] for workspace in operator(sandbox).call("GET")["tenants"]}
-    check(names & {"earlier", "later"} == {"earlier"}, f"the workspaces are {names}")
+    ids = {it["name"]: it["tenant"] for it in operator(sandbox).call("GET")["tenants"]}
+    check(ids.keys() & {"earlier", "later"} == {"earlier"}, f"the workspaces are {list(ids)}")
+    status = operator(sandbox).call("GET", f"/{ids['earlier']}/restore")
+    check(status.get("open"), "the bus knows of no open restore, so no producer would resend")
 
 
 def remaining(sandbox: Sandbox) -> dict[str, list[str]]:

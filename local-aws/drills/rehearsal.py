@@ -48,6 +48,8 @@ def run(stack: Stack, is_long: bool) -> str:
         said = rehearse(stack, bundle, "n\n", 1, "--profile", "desk", "--region", "eu-west-1")
         check(f"{DESK} and the region eu-west-1" in said, f"it names another place: {said}")
         check("nothing was created" in said, f"it went on after a no: {said}")
+        said = rehearse(stack, bundle, "y\n", 1, "Push=false")
+        check("Leave Push out" in said, f"it has not refused Push=false: {said}")
         if not is_long:
             report = rehearse(stack, bundle, "y\n", 1, "PullConcurrency=1000")
             check("first error: PullFunction" in report, f"the cause is missing: {report}")
@@ -55,4 +57,5 @@ def run(stack: Stack, is_long: bool) -> str:
         with ten_instances(stack):
             report = rehearse(stack, bundle, "y\n", 0)
     check("on a new instance: " in report, f"the times of a publish are missing: {report}")
+    check("has the time of the move" in report, f"the form of the number is missing: {report}")
     return f"{report.count('- ok')} steps held, {report.count('- not tried')} were not tried"

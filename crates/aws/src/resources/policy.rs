@@ -62,13 +62,14 @@ impl<'a> ReaderAccess<'a> {
                 "Resource": queue_arn,
             }),
             // Unlike a principal, a condition may name a deleted role, and holds when that is created again.
+            // SQS has been seen to refuse an ARN operator for this key.
             Self::Denied(role) => json!({
                 "Sid": "Reader",
                 "Effect": "Deny",
                 "Principal": {"AWS": "*"},
                 "Action": "sqs:ReceiveMessage",
                 "Resource": queue_arn,
-                "Condition": {"ArnEquals": {"aws:PrincipalArn": role}},
+                "Condition": {"StringEquals": {"aws:PrincipalArn": role}},
             }),
         }
     }

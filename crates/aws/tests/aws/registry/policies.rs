@@ -101,7 +101,7 @@ async fn the_reader_of_a_disabled_consumer_is_denied() {
         Vec::from_iter(statements.iter().map(|it| json!([it["Effect"], it["Condition"]])))
     };
     let allowed = [json!(["Allow", null])];
-    let denied = [json!(["Deny", {"ArnEquals": {"aws:PrincipalArn": ROLE}}])];
+    let denied = [json!(["Deny", {"StringEquals": {"aws:PrincipalArn": ROLE}}])];
     for (is_disabled, is_paused, expected) in [
         (false, true, &allowed),
         (true, false, &denied),
