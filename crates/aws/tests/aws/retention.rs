@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_aws::{Aws, Config};
+use storybus_core::ops::history::OpenEventsGap;
 use storybus_core::{Bus, Settings};
 use storybus_protocol::admin::ReplayMembers;
+use storybus_testkit::simulation::Message;
 use storybus_testkit::suite::sample::{self, Letter};
 
 use crate::engine::{self, Deployed};
@@ -60,7 +62,7 @@ async fn a_deleted_workspace_leaves_the_archive_with_what_arrives_late() {
 }
 
 #[tokio::test]
-async fn a_replay_cannot_begin_where_a_shorter_retention_has_removed_messages() {
+async fn replays_and_stories_know_where_a_shorter_retention_has_removed_messages() {
     let mut deployed = Deployed::new().await;
     let clock = Arc::new(deployed.clock.clone());
     deployed
@@ -83,8 +85,17 @@ async fn a_replay_cannot_begin_where_a_shorter_retention_has_removed_messages() 
         bus.as_host().replay_start("w1", "c1", &members).await.is_ok()
     };
     assert_eq!((reaches(29).await, reaches(31).await), (true, false));
+    let gap = async |story| bus.as_host().story_status("w1", story).await.unwrap().gap;
+    Message::snapshot_of(1, 1).publish_on(&bus).await.unwrap();
     deployed.aws.archive(clock).record_retention().await.unwrap();
-    world.clock.advance(50 * DAY);
+    world.clock.advance(DAY);
+    Message::snapshot_of(2, 2).publish_on(&bus).await.unwrap();
+    assert_eq!(gap("s1").await, None);
+    world.clock.advance(49 * DAY);
+    assert_eq!(
+        (gap("s1").await, gap("s2").await),
+        (Some(OpenEventsGap::Expired), None)
+    );
     assert_eq!((reaches(49).await, reaches(51).await), (true, false));
     world.clock.advance(50 * DAY);
     assert!(reaches(89).await);

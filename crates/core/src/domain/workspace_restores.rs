@@ -30,6 +30,16 @@ impl Workspace {
         })
     }
 
+    /// Messages up to this time may be lost. An operator closes a restore when the producers have resent theirs.
+    /// A repair can lose a story's early snapshots, which the bus does not accept again.
+    pub(crate) fn lost_until(&self) -> Option<Millis> {
+        let with_loss = self
+            .restore_records
+            .iter()
+            .filter(|restore| !restore.is_closed || restore.backed_up_at.is_none());
+        with_loss.map(|restore| restore.restored_at).max()
+    }
+
     /// Whether a restore is open, and so recent that producers may still resend what it has lost.
     pub(crate) fn expects_resends(&self, now: Millis) -> bool {
         self.open_restore()

@@ -101,9 +101,25 @@ impl Bus {
             || self.ports.clock.now() < head.published_at.plus(retention)
     }
 
-    /// Whether the archive still has the messages of this time.
-    pub(crate) fn archive_reaches(&self, time: Option<Millis>) -> bool {
-        time.is_some_and(|time| self.ports.clock.now() < time.plus(self.ports.archive.retention()))
+    /// Whether the archive has all messages from this time on, as far as the bus knows.
+    /// Ask after reading them, because the sweeper may delete some meanwhile.
+    pub(crate) async fn archive_reaches(
+        &self,
+        workspace: &WorkspaceId,
+        time: Option<Millis>,
+    ) -> Result<bool, StoreError> {
+        let archive = &self.ports.archive;
+        if time.is_none_or(|time| time.plus(archive.retention()) <= self.ports.clock.now()) {
+            return Ok(false);
+        }
+        let deleted_until = archive.deleted_until(workspace).await?;
+        let lost_until = self
+            .ports
+            .workspaces
+            .get(workspace)
+            .await?
+            .and_then(|it| it.lost_until());
+        Ok(time > deleted_until.max(lost_until))
     }
 
     /// A story, unless it was erased.

@@ -86,6 +86,12 @@ pub trait Archive: Send + Sync {
         Ok(None)
     }
 
+    /// Messages of the workspace up to this time may be deleted, whatever the present retention: for
+    /// example because of a size limit. Some of them may still be there, so a replay may begin earlier.
+    async fn deleted_until(&self, _workspace: &WorkspaceId) -> Result<Option<Millis>, StoreError> {
+        self.expired_before().await
+    }
+
     /// Reads the next part of a range, after `after`. If the part says `end`, the range is
     /// complete: it includes every message whose publish was answered before the call.
     async fn read(

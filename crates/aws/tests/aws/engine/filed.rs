@@ -86,6 +86,10 @@ impl Archive for Filed {
         self.archive.expired_before().await
     }
 
+    async fn deleted_until(&self, workspace: &WorkspaceId) -> Result<Option<Millis>, StoreError> {
+        self.archive.deleted_until(workspace).await
+    }
+
     async fn read(
         &self,
         workspace: &WorkspaceId,

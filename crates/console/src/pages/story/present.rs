@@ -178,7 +178,7 @@ fn caveat(gap: OpenEventsGap) -> &'static str {
     match gap {
         OpenEventsGap::StillReading => "The bus is still reading this long story. Each refresh reads on.",
         OpenEventsGap::Expired => {
-            "The story is older than the archive, so its first warnings, links and decisions may be missing."
+            "The story is older than the archive, or the bus has lost messages since it began. Warnings, links and decisions may be missing."
         }
         OpenEventsGap::Overflow => {
             "The story has more than 1,000 open warnings or 500 decisions. The bus has kept holds, suppressions and the newest."

@@ -207,6 +207,7 @@ impl Bus {
         story: &NamedStory,
         index: &StoryIndex,
         interrupted: Option<&InterruptedHead>,
+        is_archived_whole: bool,
     ) -> Result<Vec<HeldSnapshot>, Refusal> {
         let refused = |e| refused_by_store("held_snapshots", &e);
         let audience = self.audience(key.workspace.clone()).await?;
@@ -241,7 +242,7 @@ impl Bus {
             outcomes = self.snapshot_outcomes(&audience, &snapshots, &jobs).await?;
         }
         let was_erased = snapshots.iter().any(|it| is_kill_notice(&it.head.attributes));
-        let has_earlier = was_erased || index.has_earlier_snapshots || !self.archive_reaches(story.begun_at);
+        let has_earlier = was_erased || index.has_earlier_snapshots || !is_archived_whole;
         let held = audience.consumers.iter().enumerate().map(|(n, client)| {
             let own: Vec<_> = snapshots
                 .iter()

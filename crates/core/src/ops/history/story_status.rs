@@ -51,7 +51,7 @@ pub struct OpenEvent {
 pub enum OpenEventsGap {
     /// Not all messages are read yet. The next call continues.
     StillReading,
-    /// The story is older than the archive.
+    /// The story is older than the archive, or than a loss of messages.
     Expired,
     /// Too many were open at a time, or too many things were decided on.
     Overflow,
@@ -206,14 +206,25 @@ impl Bus {
             refused: refusals.map_err(refused)?.pop().flatten(),
             ..StoryStatus::default()
         };
+        let mut is_archived_whole = true;
         if let Some(story) = &story {
+            is_archived_whole = self
+                .archive_reaches(&key.workspace, story.begun_at)
+                .await
+                .map_err(refused)?;
             status.is_erased = story.story.state.is_erased();
             status.interrupted = self
                 .interrupted_head(&key, story.story.head)
                 .await
                 .map_err(refused)?;
             status.consumers = self
-                .held_snapshots(&key, story, &index, status.interrupted.as_ref())
+                .held_snapshots(
+                    &key,
+                    story,
+                    &index,
+                    status.interrupted.as_ref(),
+                    is_archived_whole,
+                )
                 .await?;
         }
         if detail == StoryDetail::Metadata {
@@ -221,10 +232,7 @@ impl Bus {
         }
         let gaps = [
             (!index.is_complete, OpenEventsGap::StillReading),
-            (
-                story.is_some_and(|story| !self.archive_reaches(story.begun_at)),
-                OpenEventsGap::Expired,
-            ),
+            (!is_archived_whole, OpenEventsGap::Expired),
             (index.has_overflowed, OpenEventsGap::Overflow),
             (index.has_other_correlation, OpenEventsGap::OtherCorrelation),
         ];

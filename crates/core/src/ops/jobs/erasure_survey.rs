@@ -187,9 +187,8 @@ impl Bus {
                 break;
             }
         }
-        let has_first = story
-            .as_ref()
-            .is_some_and(|named| self.archive_reaches(named.begun_at));
+        let begun_at = story.as_ref().and_then(|named| named.begun_at);
+        let has_first = self.archive_reaches(&key.workspace, begun_at).await?;
         survey.has_all_routes = survey.is_complete && has_first && has_last;
         survey.last_correlation = survey.last_correlation.or(first_correlation);
         Ok(StorySurvey { story, ..survey })

@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_core::domain::archived::{Archived, Head, Order, Part, Position, Selection, TimeRange};
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::{HeadQuery, PartLimits};
 use storybus_core::ports::{Archive, StoreError};
 use storybus_protocol::id::{MessageId, WorkspaceId};
@@ -115,6 +116,10 @@ fn place(position: Option<&Position>, none: i64) -> Result<i64, StoreError> {
 impl Archive for SqliteArchive {
     fn retention(&self) -> Duration {
         self.retention
+    }
+
+    async fn deleted_until(&self, workspace: &WorkspaceId) -> Result<Option<Millis>, StoreError> {
+        self.look(workspace, |look| look.deleted_until()).await
     }
 
     async fn read(

@@ -13,6 +13,16 @@ use crate::error::Failure;
 use crate::rows::{self, Rows as _, load_row, select_message};
 
 impl Look<'_> {
+    /// The workspace and the time of a damaged message are not known, so it counts until it was dropped.
+    pub(super) fn deleted_until(&self) -> Result<Option<Millis>, Failure> {
+        let sql = "SELECT max(at) FROM (SELECT trimmed_at AS at FROM workspace_number WHERE number = ?1
+                                        UNION ALL SELECT found_at FROM damaged_message)";
+        let until = self
+            .view
+            .find(sql, [self.workspace], |row| row.get::<_, Option<i64>>(0))?;
+        Ok(until.flatten().map(Millis))
+    }
+
     /// The next part of a range behind a place. A deleted message is a gap, unless it is from `expired` or earlier.
     pub(super) fn read(
         &self,

@@ -148,7 +148,7 @@ impl Retention {
     }
 }
 
-/// So that a replay can say that its period is not whole.
+/// So that a replay, an erasure and a story's page know that the archive is not whole.
 const NOTE_TRIMMED: &str = "UPDATE workspace_number SET trimmed_seq = ?2, trimmed_at = ?3
                             WHERE number = ?1 AND coalesce(trimmed_seq, 0) < ?2";
 

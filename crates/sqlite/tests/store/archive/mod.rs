@@ -7,6 +7,7 @@ mod keeping;
 mod killed;
 mod migration;
 mod model;
+mod old_story;
 pub(crate) mod place;
 mod setting;
 mod snapshots;

@@ -242,6 +242,10 @@ faulty!(Archive {
         self.inner.expired_before().await
     }
 
+    async fn deleted_until(&self, workspace: &WorkspaceId) -> Result<Option<Millis>, StoreError> {
+        self.inner.deleted_until(workspace).await
+    }
+
     fn is_position(&self, position: &Position) -> bool {
         self.inner.is_position(position)
     }

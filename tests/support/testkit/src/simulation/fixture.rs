@@ -541,6 +541,21 @@ fn parties() -> (Caller, QueueKey) {
     (Caller::new(workspace, producer), queue)
 }
 
+impl Message {
+    /// Publishes it without faults, in the workspace `w1`.
+    pub async fn publish_on(&self, bus: &Bus) -> Result<Published, Refusal> {
+        let request = PublishRequest {
+            body: self.body.clone().into(),
+            idempotency_key: None,
+            trace: None,
+            known_restore: None,
+            story_epochs: Vec::new(),
+            deadline: bus.ports().clock.now().plus(FUNCTION),
+        };
+        bus.publish(&parties().0, &request).await
+    }
+}
+
 /// Which faults a call can meet, besides none.
 pub(super) fn faults_of(call: Call) -> &'static [Fault] {
     if call.writes() {
