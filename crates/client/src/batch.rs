@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use storybus_protocol::batch::{LineResult, MAX_BYTES, MAX_LINES, Results};
 use storybus_protocol::rule;
 
-use crate::answer::{About, Answer};
+use crate::answer::{About, Answer, Left, Outcome, Retry};
 use crate::attempt::{answer_of, attempt_of, too_slow};
 use crate::connection::{Call, Failed, MAX_ANSWER};
 use crate::error::Error;
@@ -51,6 +51,29 @@ fn replies(reply: &Reply, lines: usize) -> Option<Vec<Reply>> {
     };
     (reply.status == 200 && read.results.len() == lines)
         .then(|| read.results.into_iter().map(reply_of).collect())
+}
+
+/// The answer for each message of a batch whose results cannot be read. The bus may have published them all.
+fn unreadable_success(status: u16) -> Answer {
+    Answer {
+        outcome: Outcome::Refused,
+        status: Some(status),
+        rule: Some(format!("http.{status}")),
+        detail: Some("the answer to a batch cannot be read; the retry sends each message alone".to_owned()),
+        retry: Retry::Backoff,
+        retry_after: None,
+        about: About::Moment,
+        left: Left::Maybe,
+    }
+}
+
+/// How a request with several lines has ended.
+enum BatchOutcome {
+    Answered(Vec<Result<Published, Failed>>),
+    /// The lines must be sent one by one.
+    SendSingly {
+        may_have_arrived: bool,
+    },
 }
 
 impl Producer {
@@ -104,7 +127,7 @@ impl Producer {
             }
             let sent: Vec<_> = open.iter().map(|n| lines[*n]).collect();
             let failed = match self.send_lines(&sent, restore).await {
-                Ok(Some(answers)) => {
+                Ok(BatchOutcome::Answered(answers)) => {
                     let mut failures = Vec::new();
                     for (n, answer) in open.iter().zip(answers) {
                         match answer {
@@ -119,9 +142,22 @@ impl Producer {
                     }
                     failures.into_iter().next()
                 }
-                Ok(None) => {
+                Ok(BatchOutcome::SendSingly { may_have_arrived }) => {
                     for n in open {
-                        if ends_all(results[n].insert(self.submit(lines[n], restore).await)) {
+                        let result = self.submit(lines[n], restore).await;
+                        if let Err(Error::Unavailable { reason, .. }) = &result
+                            && (may_have_arrived || retries.lost())
+                        {
+                            let error = Error::Unavailable {
+                                reason: reason.clone(),
+                                sent: true,
+                            };
+                            for unanswered in results.iter_mut().filter(|result| result.is_none()) {
+                                *unanswered = Some(Err(error.clone()));
+                            }
+                            break;
+                        }
+                        if ends_all(results[n].insert(result)) {
                             break;
                         }
                     }
@@ -153,15 +189,17 @@ impl Producer {
             .collect()
     }
 
-    /// One request. `None` if the lines must be sent one by one.
+    /// One request.
     async fn send_lines(
         &self,
         messages: &[ResentMessage<'_>],
         restore: Option<&KnownRestore>,
-    ) -> Result<Option<Vec<Result<Published, Failed>>>, Failed> {
+    ) -> Result<BatchOutcome, Failed> {
         let token = self.0.token().await?;
         if !token.takes_batches() {
-            return Ok(None);
+            return Ok(BatchOutcome::SendSingly {
+                may_have_arrived: false,
+            });
         }
         let lines = Vec::from_iter(messages.iter().map(|message| message.envelope));
         let epochs = Vec::from_iter(messages.iter().map(|message| message.story_epoch.unwrap_or(0)));
@@ -169,20 +207,22 @@ impl Producer {
         let call = Call::publish_batch(&body)
             .known_restore(restore)
             .story_epochs(&epochs);
-        let answers = match self.0.call(&call.work(WORK)).await {
-            Ok(reply) => replies(&reply, lines.len()),
+        let (answers, may_have_arrived) = match self.0.call(&call.work(WORK)).await {
+            Ok(reply) => (replies(&reply, lines.len()), true),
             Err(failed) if failed.temporary || failed.has(rule::BUS_RESTORED) => return Err(failed),
-            Err(_) => None,
+            Err(failed) => (None, failed.done),
         };
         let Some(answers) = answers else {
             token.stop_batches();
-            return Ok(None);
+            return Ok(BatchOutcome::SendSingly { may_have_arrived });
         };
         let answer = |(reply, line): (Reply, &[u8])| match reply.status {
             200..=299 => published(&reply, message_id_of(line).as_deref(), false),
             _ => Err(self.0.rejected(&reply, &token)),
         };
-        Ok(Some(answers.into_iter().zip(lines).map(answer).collect()))
+        Ok(BatchOutcome::Answered(
+            answers.into_iter().zip(lines).map(answer).collect(),
+        ))
     }
 
     /// Whether [`attempt_batch`](Self::attempt_batch) is worth calling: the client has an access token,
@@ -232,6 +272,10 @@ impl Producer {
                     .map(|(reply, (id, _))| attempt_of(self, reply, Some(id), &token, restore))
                     .collect(),
             );
+        }
+        if (200..300).contains(&reply.status) {
+            token.stop_batches();
+            return for_all(unreadable_success(reply.status));
         }
         let whole = answer_of(self, &reply, None, &token);
         if reply.status == 401 || (reply.status >= 408 && whole.about == About::Moment) {

@@ -27,6 +27,8 @@ pub(crate) enum Fate {
     AnswerDropped,
     /// The same, after a part of the answer.
     AnswerCut,
+    /// The bus gets it, and the proxy answers `200` with a page of its own.
+    AnswerReplaced,
     /// The bus gets a part of it.
     RequestCut,
     /// The connection ends, and the bus gets nothing.
@@ -43,6 +45,8 @@ pub(crate) enum Fate {
     OwnAnswer,
     /// The proxy answers `503`.
     Busy,
+    /// The proxy answers `429`.
+    Throttled,
     /// The proxy answers `413`.
     TooLarge,
     /// There was no bus.
@@ -52,7 +56,7 @@ pub(crate) enum Fate {
 }
 
 /// In a hundred requests. The rest passes.
-const CHAOS: [(Fate, u64); 9] = [
+const CHAOS: [(Fate, u64); 10] = [
     (Fate::Slow, 8),
     (Fate::AnswerDropped, 7),
     (Fate::AnswerCut, 5),
@@ -62,6 +66,7 @@ const CHAOS: [(Fate, u64); 9] = [
     (Fate::Late, 3),
     (Fate::Twice, 3),
     (Fate::OwnAnswer, 12),
+    (Fate::AnswerReplaced, 1),
 ];
 
 const HTML: &str = "<!DOCTYPE html><html><body><h1>Please stand by</h1></body></html>";
@@ -309,6 +314,11 @@ impl Inner {
             Fate::AnswerDropped => {
                 self.pass(request, bus).await?;
                 return Ok(None);
+            }
+            Fate::Throttled => return Ok(Some((fate, own_answer(OWN_ANSWERS[1])))),
+            Fate::AnswerReplaced => {
+                self.pass(request, bus).await?;
+                return Ok(Some((fate, own_answer(("200 OK", "", HTML)))));
             }
             Fate::AnswerCut => {
                 let mut answer = self.pass(request, bus).await?;

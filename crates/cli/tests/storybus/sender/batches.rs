@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{consumed, id, send};
+use super::{consumed, id, outbox, send};
 use crate::bus::Home;
 use crate::chaos::proxy::{Fate, Proxy};
 use crate::client::snapshot;
@@ -142,6 +142,7 @@ fn the_sender_joins_stories_whatever_happens_to_a_batch() {
     for fate in [
         Fate::Passed,
         Fate::AnswerDropped,
+        Fate::AnswerReplaced,
         Fate::RequestDropped,
         Fate::Busy,
         Fate::TooLarge,
@@ -165,5 +166,57 @@ fn the_sender_joins_stories_whatever_happens_to_a_batch() {
             "{fate:?}"
         );
         assert_once_and_in_order(&consumed(&home, &bus), &envelopes);
+    }
+}
+
+#[test]
+fn publish_calls_no_message_unsent_that_a_batch_may_have_published() {
+    for (fates, published, unknown) in [
+        (&[Fate::AnswerReplaced][..], 4, 4),
+        (&[Fate::AnswerDropped, Fate::TooLarge], 4, 4),
+        (&[Fate::TooLarge], 0, 1),
+    ] {
+        let (home, bus) = with_bus(&["--demo"]);
+        let proxy = Proxy::scripted(bus.address(), fates, Fate::Throttled);
+        write_lines(&home, &day(4, 1));
+        let (code, out, _) = publish(&home, &proxy, &["--patience", "1"]);
+        assert_eq!(
+            (code, out.matches("the result is unknown").count()),
+            (4, unknown),
+            "{out}"
+        );
+        assert_eq!(consumed(&home, &bus).len(), published);
+    }
+}
+
+#[test]
+fn the_outbox_doubts_a_batch_only_if_the_bus_may_have_it() {
+    for (fate, arrival) in [
+        (Fate::AnswerReplaced, "may_have_arrived"),
+        (Fate::TooLarge, "not_arrived"),
+    ] {
+        let (home, bus) = with_bus(&["--demo"]);
+        // The first message goes alone, and brings the token that offers batches.
+        let proxy = Proxy::scripted(bus.address(), &[Fate::Passed], Fate::Throttled);
+        proxy.first_batch(fate);
+        let envelopes = day(6, 1);
+        let files: Vec<_> = (0..envelopes.len()).map(|n| format!("{n}.json")).collect();
+        let mut words = vec!["--url", &proxy.url];
+        for (file, envelope) in files.iter().zip(&envelopes) {
+            std::fs::write(home.path(file), envelope.to_string()).unwrap();
+            words.push(file);
+        }
+        send(&home, &words);
+        let batch = proxy
+            .bodies()
+            .into_iter()
+            .find(|body| body.contains(&b'\n'))
+            .unwrap();
+        let published = consumed(&home, &bus);
+        for line in batch.split(|byte| *byte == b'\n') {
+            let key = id(&serde_json::from_slice(line).unwrap());
+            assert_eq!(published.contains(&key), fate == Fate::AnswerReplaced);
+            assert_eq!(outbox(&home, &["show", &key])["arrival"], arrival);
+        }
     }
 }
