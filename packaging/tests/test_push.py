@@ -323,3 +323,17 @@ def test_listen_has_the_bytes_and_the_dead_letters_of_push(desk):
         bodies = [body for _, body in requests]
         assert set(bodies) == set(published)
         assert (bodies.count(published[0]), bodies.count(published[2])) == (2, 1)
+
+
+def test_listen_names_a_way_to_trust_a_private_certificate(desk):
+    log = desk.folder / "listen.log"
+    with desk.bus(), recording(certificate=TLS / "server.pem") as (port, requests):
+        listen = [PROGRAM, "listen", "--forward", f"https://localhost:{port}/"]
+        desk.publish(1, 1)
+        with log.open("w") as out, running(*listen, cwd=desk.folder, stdout=out, stderr=out):
+            wait_for(lambda: "trusted authority" in log.read_text())
+        assert "SSL_CERT_FILE" in log.read_text() and "push_trust" not in log.read_text()
+        desk.publish(1, 1)
+        trusting = os.environ | {"SSL_CERT_FILE": str(TLS / "ca.pem")}
+        with running(*listen, cwd=desk.folder, env=trusting, stdout=subprocess.DEVNULL):
+            wait_for(lambda: requests)

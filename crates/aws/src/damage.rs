@@ -29,7 +29,7 @@ pub(crate) fn checksum(parts: &[&[u8]]) -> Checksum {
 pub(crate) fn report(kind: &str, place: &str, what: &str) -> StoreError {
     tracing::error!(target: LOG_TARGET, kind, place, what, "a stored message is damaged");
     StoreError::Internal {
-        reason: format!("{kind} {place} is damaged: {what}; restore the table"),
+        reason: format!("{kind} {place} is damaged: {what}; see docs/aws-recover.md#damaged-messages"),
     }
 }
 

@@ -191,6 +191,19 @@ impl Who {
     }
 }
 
+/// The error if no flag, variable or file names a bus.
+#[derive(Debug)]
+pub(crate) struct NoBusGiven;
+
+impl std::fmt::Display for NoBusGiven {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(
+            "which bus? This directory has no storybus-data/credentials.json. Give --url, STORYBUS_URL, \
+             --credentials-file or STORYBUS_CREDENTIALS",
+        )
+    }
+}
+
 fn unusable(error: anyhow::Error) -> Failure {
     Failure::new(exit::UNUSABLE, error)
 }
@@ -316,10 +329,7 @@ impl Sources {
             if given_id.is_some() {
                 bail!("which bus? With a client id, also give --url or STORYBUS_URL");
             }
-            bail!(
-                "which bus? This directory has no storybus-data/credentials.json. Give --url, STORYBUS_URL, \
-                 --credentials-file or STORYBUS_CREDENTIALS"
-            );
+            bail!(NoBusGiven);
         };
         let (id_origin, given_id) = given_id.unzip();
         let Some(client_id) = given_id.or_else(|| known.as_ref().map(|k| k.client_id.clone())) else {

@@ -228,7 +228,7 @@ impl Setup {
         let probed = self.aws.send_probe(self.clock.now()).await;
         let dropping = self.aws.dropping_topics(self.clock.now()).await?;
         for (workspace, metric) in &dropping {
-            tracing::error!(%workspace, metric, "a topic has dropped messages; correct the cause, then replay");
+            tracing::error!(%workspace, metric, "a topic has dropped messages; see docs/aws-recover.md#messages-have-reached-no-queue");
         }
         if !dropping.is_empty() {
             self.meter.count("TopicsDropping", dropping.len());

@@ -29,6 +29,7 @@ pub struct HttpEndpoints {
     networks: Arc<Networks>,
     resolver: Arc<dyn Resolver>,
     pool: Pool,
+    trust_setting: &'static str,
 }
 
 impl HttpEndpoints {
@@ -45,6 +46,7 @@ impl HttpEndpoints {
             networks: Arc::new(networks),
             resolver,
             pool: Pool::new(CONNECTIONS),
+            trust_setting: "the consumer's push_trust",
         }
     }
 
@@ -53,6 +55,15 @@ impl HttpEndpoints {
     pub fn with_connections(self, most: usize) -> Self {
         Self {
             pool: Pool::new(most),
+            ..self
+        }
+    }
+
+    /// Names the setting that the error for an unknown certificate advises, in place of `push_trust`.
+    #[must_use]
+    pub fn with_trust_setting(self, trust_setting: &'static str) -> Self {
+        Self {
+            trust_setting,
             ..self
         }
     }
@@ -96,7 +107,9 @@ impl HttpEndpoints {
         let request = request.map_err(|error| error.without_url().to_string())?;
         // A secret that begins within the part that is kept must be found whole.
         let reply = client.exchange_for_status(request, ANSWER_KEPT + LONGEST_VALUE, timeout);
-        let reply = reply.await.map_err(in_words)?;
+        let reply = reply
+            .await
+            .map_err(|failed| in_words(failed, self.trust_setting))?;
         // The name of a failing endpoint may lead to another server by now. A new connection looks it up.
         if reply.status < 500 {
             lease.keep(peer, client);
@@ -118,15 +131,17 @@ fn sensitive(headers: &[PushHeader]) -> HeaderMap {
     headers.iter().filter_map(header).collect()
 }
 
-fn in_words(failed: NoReply) -> String {
+fn in_words(failed: NoReply, trust_setting: &str) -> String {
     let own = [NOT_PUBLIC, NOT_HTTPS]
         .into_iter()
         .find(|why| failed.detail.ends_with(why));
     match (own, failed.kind) {
         (Some(why), _) => why.to_owned(),
         (None, NoReplyKind::Untrusted) => {
-            let advice = "give its certificate or its authority in the consumer's push_trust, or let the server send its intermediate certificates";
-            format!("{}; {advice}", failed.detail)
+            format!(
+                "{}; give its certificate or its authority in {trust_setting}, or let the server send its intermediate certificates",
+                failed.detail
+            )
         }
         (None, _) => failed.detail,
     }

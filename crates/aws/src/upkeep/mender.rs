@@ -127,7 +127,7 @@ impl Mender {
         if !subscribed.has(&self.aws, &config.archive_queue_name()) {
             match self.aws.feed_archive(&workspace).await {
                 Ok(()) => {
-                    tracing::error!(%workspace, "the archive was not subscribed to a topic, and is again; what was published meanwhile is in no archive");
+                    tracing::error!(%workspace, "the archive was not subscribed to a topic, and is again; what was published meanwhile is in no archive: see docs/aws-recover.md#messages-have-reached-no-queue");
                     mended.topics.push(workspace.clone());
                 }
                 Err(error) => {
@@ -144,7 +144,7 @@ impl Mender {
             match self.consumer_anew(&workspace, &consumer).await {
                 Ok(false) => {}
                 Ok(true) => {
-                    tracing::error!(%workspace, %consumer, "a queue or subscription of a consumer was not there, and was made anew; replay what was published meanwhile");
+                    tracing::error!(%workspace, %consumer, "a queue or subscription of a consumer was not there, and was made anew; see docs/aws-recover.md#a-consumer-has-missed-messages");
                     mended.consumers.push(consumer);
                 }
                 Err(error) => {

@@ -56,7 +56,8 @@ impl<'a> Forwarder<'a> {
         Self {
             consumer: (consumer.max(1).visibility(VISIBILITY).patience(Duration::MAX))
                 .on_retry(|retry| output::again(retry.reason, retry.pause)),
-            endpoints: HttpEndpoints::new(Networks::all()),
+            endpoints: HttpEndpoints::new(Networks::all())
+                .with_trust_setting("the file that SSL_CERT_FILE names"),
             url,
             keys: [key],
             endpoint: RefCell::default(),

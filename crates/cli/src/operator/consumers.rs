@@ -109,7 +109,7 @@ pub struct Settings {
     /// Receives without acknowledgment after which a message becomes a dead letter, 1 to 1,000; initially 5
     #[arg(long, value_name = "N")]
     max_receives: Option<u32>,
-    /// Visibility timeout: time until an unacknowledged message is delivered again, in seconds or as 5m, from 1s to 12h; initially 60s
+    /// Visibility timeout: time until an unacknowledged message is delivered again, in seconds or as 5m, from 1s to 12h; initially 60s. The libraries' loops use their own option `visibility` instead
     #[arg(long = "visibility", value_name = "SPAN", value_parser = output::times::seconds)]
     visibility_seconds: Option<u32>,
     /// AWS role that may read the SQS queue directly; in an update an empty value ('') removes it

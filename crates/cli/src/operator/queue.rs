@@ -318,6 +318,10 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
             api.carried
         ));
     }
+    output::note(&format!(
+        "the purge may have deleted kills; if the consumer is still in use, end with: storybus replay {id} --latest --wait{}",
+        api.carried
+    ));
     if json {
         return output::answer(answer.json());
     }

@@ -28,7 +28,7 @@ use crate::logging::{self, LogArgs, NonBlockingWriter};
 use crate::output::times::{Span, patience_span};
 use crate::runtime::block_on;
 use crate::serve::TlsArgs;
-use crate::settings::BusArgs;
+use crate::settings::{BusArgs, NoBusGiven};
 
 /// Between a message's rounds.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -160,7 +160,10 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         concurrency: usize::from(args.concurrency),
         bus: match args.no_bus {
             true => None,
-            false => Some((settings::target(BUS)?, Arc::new(settings::bus(&args.bus)?))),
+            false => Some((
+                settings::target(BUS)?,
+                Arc::new(settings::bus(&args.bus).map_err(suggest_no_bus)?),
+            )),
         },
     };
     let path = args.partners.clone().unwrap_or_default();
@@ -230,6 +233,15 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
             exit::FAILED,
             settings::failed(&outbox, &error).error,
         )),
+    }
+}
+
+fn suggest_no_bus(failure: Failure) -> Failure {
+    match failure.error.is::<NoBusGiven>() {
+        true => Failure::unusable(format_args!(
+            "{NoBusGiven}. To send only to partners, give --partners FILE and --no-bus"
+        )),
+        false => failure,
     }
 }
 

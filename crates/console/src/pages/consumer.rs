@@ -93,7 +93,7 @@ pub(crate) async fn purge(v: &Visit) -> Answer {
         .says(format!(
             "This deletes the {messages} in the queue, and any that arrive before you confirm."
         ))
-        .says("Dead letters stay. A replay can deliver the messages again from the archive.");
+        .says("Dead letters stay. A replay can deliver the messages again from the archive. Kills are deleted too, so replay the last snapshots afterwards.");
     if !v.bus.ports().capabilities.purge_lasts.is_zero() {
         form = form.says(SLOW_PURGE);
     }

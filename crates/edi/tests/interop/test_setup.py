@@ -121,3 +121,14 @@ def test_check_says_what_the_partner_does_with_a_repetition(hub, peer):
     peer.dedupes = False
     output = hub.run("partners check --send-test acme")
     assert "warning  acme: repetition: answered like a new message; set dedupes = false" in output
+
+
+def test_check_offers_no_retries_after_a_failed_repetition(hub, peer):
+    def fail(request):
+        request.answer(*request.mdn("processed/error: unexpected-processing-error"))
+
+    for dedupes, advice in [(True, "set dedupes = false"), (False, "keep dedupes = false")]:
+        hub.configure(dedupes=dedupes)
+        peer.script = [lambda request: request.serve(), fail]
+        output = hub.run("partners check --send-test acme")
+        assert "repetition: failed" in output and advice in output and "unless" not in output

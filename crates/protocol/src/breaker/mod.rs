@@ -7,7 +7,7 @@
 //! 3. A receiver that takes a message after *n* rejections rejects good messages. For 15 minutes every
 //!    message gets 2 × *n* more attempts.
 //!
-//! Push, `storybus listen` and the relay use it. `scenarios.json` has examples.
+//! Push and `storybus listen` use it. `scenarios.json` has examples.
 
 use std::time::Duration;
 

@@ -31,6 +31,6 @@ pub(super) async fn warning(mut conn: Conn<'_>) -> Result<Option<String>, sqlx::
     Ok(Some(format!(
         "row-level security on sender_log may hide messages from the role {role}, which then neither sends nor \
          counts them: as the table's owner, run `CREATE POLICY {role} ON sender_log TO {role} USING (true)`, and \
-         exempt the role from restrictive policies"
+         exempt the role from restrictive policies. Do the same for each other table of the outbox that has row-level security"
     )))
 }

@@ -111,7 +111,17 @@ fn judge(partner: &Partner, repetition: &Repetition) -> (&'static str, String) {
         Repetition::NewReceipt => (false, "answered like a new message".to_owned()),
         Repetition::Failed(why) => (false, format!("failed: {why}")),
     };
+    let has_failed = matches!(repetition, Repetition::Failed(_));
     let (word, advice) = match (is_known, partner.dedupes()) {
+        // Even if the partner drops the copy, a retry would make a delivered document look rejected.
+        (_, true) if has_failed => (
+            "warning",
+            "; set dedupes = false, because a retry could fail in the same way",
+        ),
+        (_, false) if has_failed => (
+            "ok",
+            "; keep dedupes = false, because a retry could fail in the same way",
+        ),
         (true, true) => ("ok", ""),
         (true, false) => (
             "ok",

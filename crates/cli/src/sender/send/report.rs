@@ -65,7 +65,7 @@ impl Report {
             json: args.json,
             one_by_one: args.files.iter().all(|file| file.as_os_str() != "-"),
             target: args.target.clone(),
-            relay: relay_command(args, edi),
+            relay: relay_command(args),
             is_edi: edi.is_some(),
             awaiting: 0,
             needs_operator: false,
@@ -356,7 +356,7 @@ impl Report {
 }
 
 /// The command that sends what is left.
-fn relay_command(args: &SendArgs, edi: Option<&Partner>) -> String {
+fn relay_command(args: &SendArgs) -> String {
     let outbox = args.outbox.carried();
     if args.target == BUS {
         return format!("storybus relay{outbox}{}", args.bus.carried());
@@ -365,9 +365,8 @@ fn relay_command(args: &SendArgs, edi: Option<&Partner>) -> String {
         .partners
         .as_deref()
         .unwrap_or(partners::DEFAULT_FILE.as_ref());
-    let only = if edi.is_some() { " --no-bus" } else { "" };
     format!(
-        "storybus relay --partners {}{only}{outbox}",
+        "storybus relay --partners {} --no-bus{outbox}",
         quoted(&file.to_string_lossy())
     )
 }

@@ -101,6 +101,33 @@ fn a_partner_gets_the_key_in_the_header_until_it_says_yes() {
 }
 
 #[test]
+fn the_commands_that_send_prints_after_a_failure_need_no_bus() {
+    let (url, asked) = partner(&[500, 201]);
+    let home = home(&url);
+    let run = |line: &str| {
+        let mut command = bare(&home, &Vec::from_iter(line.split_whitespace()));
+        told(&command.env("ACME_TOKEN", "t").output().unwrap())
+    };
+    let (_, _, advice) = run("send order --target acme --key k1 --max-attempts 1");
+    let printed = |verb: &str| {
+        let mut commands = advice
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("storybus "));
+        commands
+            .find(|it| it.starts_with(verb))
+            .unwrap()
+            .split("    ")
+            .next()
+            .unwrap()
+    };
+    assert_eq!(run(printed("outbox resend")).0, 0);
+    let (code, _, err) = run(&format!("{} --no-listen --until-empty", printed("relay")));
+    assert_eq!((code, asked.lock().unwrap().len()), (0, 2), "{err}");
+    let (_, _, err) = run("relay --partners partners.toml");
+    assert!(err.contains("which bus?") && err.contains("--no-bus"), "{err}");
+}
+
+#[test]
 fn a_relay_serves_partners_without_a_bus() {
     let (url, asked) = partner(&[500, 422]);
     let home = home(&url);
