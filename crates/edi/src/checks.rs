@@ -170,6 +170,11 @@ impl Checks {
         }
     }
 
+    /// Whether the setting `unique` replaces the default.
+    pub(crate) fn names_unique_references(&self) -> bool {
+        self.unique.is_some()
+    }
+
     pub(crate) fn is_unique(&self, name: &str) -> bool {
         match &self.unique {
             Some(names) => names.iter().any(|unique| unique.0 == name),

@@ -22,6 +22,18 @@ pub(super) async fn prepare(outbox: &Outbox, store: &Store) -> Result<(), Failur
     prepared.map_err(|error| failed(&outbox.address(), &error))
 }
 
+/// After a failover or a restore. An outbox without the EDI tables has nothing to reserve.
+pub(super) async fn reserve_lost_attempts(outbox: &Outbox, store: &Store) -> Result<(), Failure> {
+    match store.reserve_lost_attempts(None).await {
+        Ok(_) | Err(Error::NoTables) => Ok(()),
+        Err(error) => Err(anyhow!(
+            "{}: cannot reserve the numbers of the EDI documents that may have arrived: {error}\n  \
+             to do: before you send another document, start or restart a relay with --partners, which reserves them",
+            outbox.address()
+        ).into()),
+    }
+}
+
 /// The messages that an acknowledgment has rejected. An outbox without the EDI tables has none.
 pub(super) async fn rejections(outbox: &Outbox) -> Result<Vec<Rejection>, Failure> {
     match Store::new(outbox.clone()).rejections().await {

@@ -6,11 +6,8 @@ use storybus_sender::outbox::{Conn, Entry};
 use storybus_sender::{Key, Target};
 
 use super::Store;
-use super::references::{Reservation, keep_if_ok, savepoint};
-use crate::checks::Checks;
 use crate::decision::rejection;
 use crate::error::Error;
-use crate::interchange::{Interchange, Standard};
 
 /// The answer in place of a receipt, if an acknowledgment proves that an unfinished message has arrived.
 pub(crate) async fn proof_of_arrival(conn: &mut Conn<'_>, id: i64) -> Result<Option<Answer>, Error> {
@@ -75,29 +72,6 @@ pub(crate) async fn undo_release(conn: &mut Conn<'_>, id: i64) -> Result<bool, E
     Ok(true)
 }
 
-/// After a plain `INSERT`, the first attempt reserves the references, and a failover may have lost it.
-async fn reserve(conn: &mut Conn<'_>, id: i64) -> Result<(), Error> {
-    let select = sql!(
-        "SELECT target, key, payload FROM sender_log WHERE id = $1
-            AND NOT EXISTS (SELECT 1 FROM edi_requests WHERE message_id = id)
-            AND NOT EXISTS (SELECT 1 FROM edi_references WHERE message_key = key AND message_id = id)"
-    );
-    let Some(row) = conn.row(select, &[Arg::Int(id)]).await? else {
-        return Ok(());
-    };
-    let (Ok(target), Ok(sent)) = (Target::new(row.text(0)?), Interchange::parse(&row.bytes(2)?)) else {
-        return Ok(());
-    };
-    savepoint(conn).await?;
-    let reserved = Reservation::new(&sent, &Checks::default())
-        .insert(conn, &target, id, &row.text(1)?)
-        .await;
-    match keep_if_ok(conn, reserved).await {
-        Err(Error::Refused { .. }) => Ok(()),
-        other => other,
-    }
-}
-
 impl Store {
     /// Call it before an operator resends, drops or confirms a message. It delivers the message if a
     /// stored acknowledgment proves its arrival, and returns whether it did. Otherwise it makes sure
@@ -106,41 +80,10 @@ impl Store {
         let mut turn = self.writer.turn().await?;
         let (now, conn) = (turn.now, &mut turn.conn());
         if entry.unsure_since.is_some() {
-            reserve(conn, entry.id).await?;
+            self.lost_attempts.reserve(conn, entry.id).await?;
         }
         let is_delivered = settle(conn, entry.id, (&entry.target, &entry.key), now).await?;
         turn.commit().await?;
         Ok(is_delivered)
-    }
-
-    /// Lets acknowledgments find the interchanges whose attempts are lost. Returns whether there were any.
-    pub(crate) async fn reserve_lost_attempts(&self, target: Option<&Target>) -> Result<bool, Error> {
-        let select = sql!(
-            "SELECT id, substr(payload, 1, 64) FROM sender_log
-            WHERE state IN ('pending', 'parked') AND target <> 'bus' AND $1 IN ('', target) AND unsure_since IS NOT NULL
-                AND NOT EXISTS (SELECT 1 FROM edi_requests WHERE message_id = id)
-                AND NOT EXISTS (SELECT 1 FROM edi_references WHERE message_key = key AND message_id = id)
-            ORDER BY id"
-        );
-        let mut turn = self.writer.turn().await?;
-        let mut ids = Vec::new();
-        for row in turn
-            .conn()
-            .rows(select, &[Arg::Text(target.map_or("", Target::as_str))])
-            .await?
-        {
-            if Standard::of(&row.bytes(1)?).is_some() {
-                ids.push(row.int(0)?);
-            }
-        }
-        turn.commit().await?;
-        for part in ids.chunks(100) {
-            let mut turn = self.writer.turn().await?;
-            for id in part {
-                reserve(&mut turn.conn(), *id).await?;
-            }
-            turn.commit().await?;
-        }
-        Ok(!ids.is_empty())
     }
 }

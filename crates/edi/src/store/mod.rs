@@ -13,6 +13,7 @@ pub(crate) use sql;
 pub(crate) mod documents;
 pub(crate) mod doubts;
 pub(crate) mod history;
+mod lost_attempts;
 pub(crate) mod numbers;
 pub(crate) mod originals;
 pub(crate) mod own_tables;
@@ -23,10 +24,13 @@ pub(crate) mod requests;
 pub(crate) mod unmatched;
 pub(crate) mod writer;
 
+use std::sync::Arc;
+
 use storybus_sender::Outbox;
 use storybus_sender::outbox::extension::Session;
 
 use crate::error::Error;
+use lost_attempts::LostAttempts;
 use own_tables::open_own_tables;
 use writer::Writer;
 
@@ -41,14 +45,17 @@ pub const SCHEMA: &str = concat!(
 pub struct Store {
     pub(crate) outbox: Outbox,
     pub(crate) writer: Writer,
+    pub(crate) lost_attempts: Arc<LostAttempts>,
 }
 
 impl Store {
     /// The tables next to this outbox. It needs a Tokio runtime, and connects when it is first used.
     #[must_use]
     pub fn new(outbox: Outbox) -> Self {
+        let writer = Writer::start(outbox.clone());
         Self {
-            writer: Writer::start(outbox.clone()),
+            lost_attempts: Arc::new(LostAttempts::new(outbox.clone(), writer.clone())),
+            writer,
             outbox,
         }
     }

@@ -153,7 +153,8 @@ impl Reservation {
         }
         let select = sql!(
             "SELECT DISTINCT r.name, r.reference, r.series, r.message_key, r.message_id,
-                (SELECT s.state FROM sender_log AS s WHERE s.id = r.message_id)
+                (SELECT s.state FROM sender_log AS s WHERE s.id = r.message_id),
+                (SELECT count(*) FROM edi_requests AS q WHERE q.message_id = r.message_id)
              FROM {rows} CROSS JOIN edi_references AS r
              WHERE r.reference = value ->> 0 AND r.name = value ->> 1
                AND r.target = $2 AND r.sender = $3 AND r.recipient = $4 AND r.released = 0 AND r.message_id <> $5
@@ -181,9 +182,11 @@ impl Reservation {
                 series: held.original_series().to_owned(),
                 ..held.clone()
             };
-            // A later correction that is still pending waits for this very message.
-            let is_waiting =
-                state.as_deref() == Some("pending") && matches!(message, [.., Arg::Int(id)] if other > *id);
+            // A later correction that is still pending waits for this very message. So will one that a failover
+            // has parked before its first request.
+            let is_unsent = state.as_deref() == Some("pending")
+                || (state.as_deref() == Some("parked") && row.int(6)? == 0);
+            let is_waiting = is_unsent && matches!(message, [.., Arg::Int(id)] if other > *id);
             let is_corrected = is_change(&held.series) && self.numbers.contains(&unmarked) && !is_waiting;
             if is_corrected || (has_corrections && self.former_numbers.contains(&held)) {
                 return Ok(Some([held.name, held.value, row.text(3)?]));

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_client::http::LONGEST_WAIT;
 use storybus_sender::answer::{About, Answer, Left, Retry};
+use storybus_sender::outbox::extension::AttemptRecovery;
 use storybus_sender::transport::connection::prevent_retry;
 use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
 
@@ -34,6 +35,9 @@ impl EdiTransport {
     /// Nothing is sent or read before the first attempt.
     #[must_use]
     pub fn new(partner: Arc<Partner>, store: Store) -> Self {
+        store
+            .lost_attempts
+            .set_checks(&partner.target, partner.checks.as_ref());
         Self { partner, store }
     }
 
@@ -178,6 +182,10 @@ impl Transport for EdiTransport {
 
     async fn probe(&self) -> Result<(), Answer> {
         self.partner.probe().await
+    }
+
+    fn attempt_recovery(&self) -> Option<Arc<dyn AttemptRecovery>> {
+        Some(self.store.lost_attempts.clone())
     }
 
     fn schedule(&self) -> Option<Schedule> {

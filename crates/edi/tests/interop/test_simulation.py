@@ -126,6 +126,23 @@ def move(hub, between):
     (hub.folder / "backup.db").rename(hub.folder / "hub.db")
 
 
+def build_again(hub, books, batches):
+    """After a restore, the application builds some invoices again. None of them may leave."""
+    dice = random.Random(f"{books.seed} copies")
+    if first_command := dice.choice([None, "outbox restored --yes", "outbox list"]):
+        hub.run(first_command)
+    if dice.random() < 0.5 or not first_command:
+        hub.drain(None)
+    copies = dict(enumerate(dice.sample(batches, 3), 901))
+    books.sent |= copies
+    hub.insert({control: build(control, documents) for control, documents in copies.items()})
+    hub.drain(None)
+    assert not set(copies) & set(books.attempts)
+    hub.sql("DELETE FROM sender_log WHERE CAST(key AS INTEGER) > 900")
+    for control in copies:
+        del books.sent[control]
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_is_booked_twice_and_only_doubts_and_rejections_need_a_person(hub, peer, seed):
     books, dice = Books(seed), random.Random(seed)
@@ -140,6 +157,7 @@ def test_nothing_is_booked_twice_and_only_doubts_and_rejections_need_a_person(hu
         # The stored requests are lost too, so a resend has other bytes.
         peer.requests.clear()
         books.doubtful |= set(books.sent)
+        build_again(hub, books, batches)
     else:
         # The application is back before the relay. The creation time of a file cannot be set.
         move(hub, lambda: time.sleep(1.1))

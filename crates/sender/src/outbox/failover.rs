@@ -74,6 +74,8 @@ pub(crate) struct FailoverWatch {
 pub(super) struct FailoverCheck {
     identity: String,
     has_changed: bool,
+    /// It has changed since this process last looked, even if another one has marked the messages.
+    pub(super) is_new_to_process: bool,
     /// A claim is lost, although the identity is the same.
     is_undone: bool,
     needs_storing: bool,
@@ -129,11 +131,13 @@ impl FailoverWatch {
             parts.any(|(was, is)| was != is && !was.is_empty() && !is.is_empty())
         };
         // With a new identity, the stored one tells whether another process has dealt with it.
-        let is_undone = row.int(2)? > 0 && !self.seen.as_ref().is_some_and(differs);
+        let has_new_identity = self.seen.as_ref().is_some_and(differs);
+        let is_undone = row.int(2)? > 0 && !has_new_identity;
         let has_changed = is_undone || stored.as_ref().or(self.seen.as_ref()).is_some_and(differs);
         Ok(FailoverCheck {
             needs_storing: self.has_tables && (has_changed || stored.is_none()),
             has_changed,
+            is_new_to_process: has_changed || has_new_identity,
             is_undone,
             identity,
             marked: None,

@@ -228,6 +228,7 @@ impl World {
     async fn step(&mut self, owner: &str, settle: &[step::Settling], slots: usize) -> step::Stepped {
         let want = Want {
             prefers_newest: false,
+            has_recovery: false,
             target: "bus",
             slots,
             bytes: 1 << 20,

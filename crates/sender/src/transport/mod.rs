@@ -6,6 +6,7 @@ pub mod connection;
 mod delivery;
 pub mod rest;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,6 +17,7 @@ pub use rest::{RestConfig, RestConfigError, RestTransport};
 pub use storybus_client::{NoSecret, Secret, SecretSource, verdict};
 
 use crate::answer::Answer;
+use crate::outbox::extension::AttemptRecovery;
 
 /// What a transport is given of a message.
 #[derive(Debug, Clone, Copy)]
@@ -61,6 +63,12 @@ pub trait Transport: Send + Sync {
     /// The client of the bus, if this is a transport to one. Only then does a relay send delivered messages
     /// again, after a restore of that bus.
     fn bus(&self) -> Option<&storybus_client::Producer> {
+        None
+    }
+
+    /// For a transport that stores something at each first attempt, which a failover or a restore can lose.
+    /// Transports that share their tables return the same object, so that a relay runs it once.
+    fn attempt_recovery(&self) -> Option<Arc<dyn AttemptRecovery>> {
         None
     }
 

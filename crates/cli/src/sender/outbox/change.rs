@@ -199,6 +199,7 @@ pub(super) async fn restored(yes: &Confirmation, outbox: &Outbox, json: bool) ->
         .mark_restored()
         .await
         .map_err(|error| failed(outbox, &error))?;
+    edi::reserve_lost_attempts(outbox, &Store::new(outbox.clone())).await?;
     match json {
         true => output::value(&json!({"marked": marked}))?,
         false => output::text(&format!(

@@ -17,6 +17,7 @@ mod upkeep;
 pub(super) use list::time;
 
 use clap::{Args, Subcommand};
+use storybus_edi::Store;
 
 use super::settings::{self, BUS, OutboxArgs};
 use crate::exit::{self, Failure};
@@ -187,7 +188,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         _ => noun.outbox.open().await?,
     };
     if !matches!(noun.verb, OutboxVerb::Migrate { .. } | OutboxVerb::Restored(_)) {
-        settings::check_database(&outbox, output::note).await?;
+        settings::check_database(&outbox, &Store::new(outbox.clone()), output::note).await?;
     }
     let carried = noun.outbox.carried();
     let code = match &noun.verb {

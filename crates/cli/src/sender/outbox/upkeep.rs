@@ -68,6 +68,10 @@ pub(super) async fn migrate(
             flags.push("--edi");
         }
     }
+    // A migration notices a restore too, and a backup may be older than the EDI tables.
+    if migrated == Migrated::Updated {
+        edi::reserve_lost_attempts(outbox, &Store::new(outbox.clone())).await?;
+    }
     let (word, text) = match migrated {
         // The outbox works without them, and scripts of earlier releases expect success here.
         _ if !missing.is_empty() => (

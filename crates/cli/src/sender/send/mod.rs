@@ -163,11 +163,11 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
         printer.note(&format!("created a new outbox: {}", outbox.address()));
     }
 
-    // Before anything is enqueued, which would be in doubt too.
-    settings::check_database(&outbox, |text| printer.note(text)).await?;
     if edi.is_some() {
         edi::prepare(&outbox, &store).await?;
     }
+    // Before anything is enqueued, which would be in doubt too.
+    settings::check_database(&outbox, &store, |text| printer.note(text)).await?;
     let mut sending = Sending {
         outbox,
         relay,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_sender::Outbox;
 use storybus_sender::answer::Answer;
+use storybus_sender::outbox::extension::AttemptRecovery;
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
 
@@ -78,6 +79,10 @@ impl Transport for InstantTransport {
 
     async fn probe(&self) -> Result<(), Answer> {
         self.clock.standing_still(self.inner.probe()).await
+    }
+
+    fn attempt_recovery(&self) -> Option<Arc<dyn AttemptRecovery>> {
+        self.inner.attempt_recovery()
     }
 
     fn schedule(&self) -> Option<Schedule> {

@@ -8,7 +8,7 @@ mod rewind;
 mod singly;
 mod targets;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -59,6 +59,8 @@ pub(crate) struct Want<'a> {
     pub(crate) parked_turn: Option<Turn>,
     /// Whether the target has paused, perhaps for bad messages. Then the newest message goes first.
     pub(crate) prefers_newest: bool,
+    /// Whether its transport has an [`AttemptRecovery`](super::extension::AttemptRecovery).
+    pub(crate) has_recovery: bool,
 }
 
 /// What a step is to do.
@@ -86,7 +88,20 @@ pub(crate) struct DatabaseWatch {
     pub(crate) failover: FailoverWatch,
     /// By target. `None`: the outbox lacks the tables for resends.
     pub(crate) known_restores: Option<BTreeMap<String, KnownRestore>>,
+    pub(crate) recovery: RecoveryProgress,
     clock: rewind::ClockWatch,
+}
+
+/// How far a relay is with the [`AttemptRecovery`](super::extension::AttemptRecovery) of its transports.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum RecoveryProgress {
+    /// A step must first put all messages from before the change in doubt.
+    AwaitsMarking,
+    Due,
+    /// The parts that are left, each with the index of its recovery.
+    Running(VecDeque<(usize, Vec<i64>)>),
+    #[default]
+    Done,
 }
 
 /// What came of a claim.
@@ -258,6 +273,11 @@ pub(crate) async fn step(
     }
     let check = watches.failover.check(conn, false).await?;
     (done.doubted, done.more) = (check.marked, !check.is_complete());
+    // Before the commit, whose answer may be lost.
+    if check.is_new_to_process {
+        watches.recovery = RecoveryProgress::AwaitsMarking;
+    }
+    let is_recovered = watches.recovery == RecoveryProgress::Done;
     done.rewound = watches.clock.rewind(conn, now).await?;
 
     let lines = match step.only {
@@ -272,7 +292,7 @@ pub(crate) async fn step(
     let wants = step
         .wants
         .iter()
-        .filter(|want| want.slots > 0 && check.is_complete());
+        .filter(|want| want.slots > 0 && check.is_complete() && (is_recovered || !want.has_recovery));
     match lines {
         Some(lines) => {
             for want in wants {
@@ -306,6 +326,9 @@ pub(crate) async fn step(
         if let (Some(known), Some(workspace)) = (&mut watches.known_restores, &receipt.other_workspace) {
             known.insert(target.clone(), KnownRestore::new(workspace, 0));
         }
+    }
+    if watches.recovery == RecoveryProgress::AwaitsMarking && check.is_complete() {
+        watches.recovery = RecoveryProgress::Due;
     }
     watches
         .failover

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Run;
-use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
+use crate::outbox::step::{self, DatabaseWatch, RecoveryProgress, Step, Stepped};
 use crate::outbox::{OutboxError, Own, Trouble, resends};
 use crate::relay::Relay;
 use crate::relay::attempt::Made;
@@ -37,7 +37,9 @@ impl Relay {
                     own
                 }
             };
-            let stepped = step::step(own.conn(), step, watches).await?;
+            self.recover_part(&mut watches.recovery).await?;
+            let mut stepped = step::step(own.conn(), step, watches).await?;
+            stepped.more |= watches.recovery != RecoveryProgress::Done && !self.recoveries().is_empty();
             if let Some(messages) = stepped.doubted {
                 self.observer.database_changed(messages);
             }

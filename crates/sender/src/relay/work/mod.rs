@@ -6,6 +6,7 @@
 mod database;
 mod learn;
 mod probes;
+mod recovery;
 mod restore_watch;
 mod restores;
 mod state;
@@ -31,7 +32,7 @@ use super::goal::Goal;
 use super::observer::StepTaken;
 use super::policy::{Policy, Rounds};
 use super::traffic::Traffic;
-use crate::outbox::step::{DatabaseWatch, Step, Stepped};
+use crate::outbox::step::{DatabaseWatch, RecoveryProgress, Step, Stepped};
 use crate::outbox::{FAR, OutboxError};
 
 /// A relay at work.
@@ -88,6 +89,10 @@ impl Relay {
                 ..Work::default()
             },
         };
+        // The process that noticed a failover may have ended before the recovery did.
+        if matches!(run.goal, Goal::Everything) {
+            run.watches.recovery = RecoveryProgress::AwaitsMarking;
+        }
         run.resume_probes().await;
         run.watch_restores().await;
         while !run.is_done() {

@@ -53,6 +53,7 @@ impl Relay {
                     ),
                     parked_turn: self.policy.parked_turn(),
                     prefers_newest: traffic.prefers_newest(),
+                    has_recovery: transport.attempt_recovery().is_some(),
                 })
             })
             .filter(|want| want.slots > 0 && want.bytes > 0)
