@@ -157,6 +157,37 @@ async fn check(scenario: Scenario, scale: u32) {
     assert_eq!(scenario.pauses.unwrap_or(has_paused), has_paused, "{name}");
 }
 
+#[tokio::test]
+async fn the_health_recovers_when_an_outage_ends() {
+    let queue = SimulatedQueue::start([0.0; 8].into_iter(), 50).await;
+    queue.state.lock().unwrap().away = 300.0..400.0;
+    let worker = Worker::new(queue.consumer());
+    let handle = |_| {
+        ready(if queue.clock.seconds() < 100.0 {
+            Err("away")
+        } else {
+            Ok(())
+        })
+    };
+    let watch = async {
+        for (at, state) in [
+            (99.0, ConsumerState::Paused),
+            (299.0, ConsumerState::Running),
+            (399.0, ConsumerState::Disconnected),
+            (500.0, ConsumerState::Running),
+        ] {
+            until(&queue, || queue.clock.seconds() >= at).await;
+            let health = worker.health();
+            assert_eq!(
+                (health.state, health.reason.is_none()),
+                (state, state == ConsumerState::Running),
+                "at {at} s"
+            );
+        }
+    };
+    queue.clock.drive(worker.run(handle, watch)).await.unwrap();
+}
+
 fn scenarios() -> Vec<Scenario> {
     let mut file: Value = serde_json::from_str(include_str!("loop-scenarios.json")).unwrap();
     serde_json::from_value(file["scenarios"].take()).unwrap()

@@ -229,6 +229,15 @@ async fn a_changed_filter_takes_the_next_message(world: &mut World) {
     world.send(&workspace, &letter(2, "a.b", "som.x", "s")).await;
     world.send(&workspace, &letter(3, "a.c", "som.x", "s")).await;
     assert_eq!(numbers(&world.drain(&queue).await), [1, 3]);
+
+    connection.version += 1;
+    if let Role::Consumer(Consumer { filter: stored, .. }) = &mut connection.role {
+        *stored = Filter::default();
+    }
+    world.connections().update(&connection, &audit).await.unwrap();
+    world.settle().await;
+    world.send(&workspace, &letter(4, "a.b", "som.x", "s")).await;
+    assert_eq!(numbers(&world.drain(&queue).await), [4], "the filter was removed");
 }
 
 /// A publication does not meet a consumer that is gone.
