@@ -46,7 +46,7 @@ Parameters:
     Default: 60
     MinValue: 1
     MaxValue: 300
-    Description: The seconds until the archive queue's message counts include a new message. A replay up to the present waits this long.
+    Description: The seconds until the archive queue's message counts include a new message. A replay up to the present waits this long. Keep the default on AWS.
   GrantsSeconds:
     Type: Number
     Default: 60
@@ -1828,7 +1828,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-topic-drops
-      AlarmDescription: SNS accepted messages and did not deliver them. The log of `setup` names the workspace. Check the KMS key and the queues' policies, then replay.
+      AlarmDescription: SNS accepted messages and did not deliver them. The log of `setup` names the workspace. Check the KMS key and the queues' policies. If the archive has missed messages too, no replay has them. Their producers must then save those stories again, and send their events with new ids. Replay only after that. See docs/aws-recover.md#messages-have-reached-no-queue.
       Namespace: StoryBus
       MetricName: TopicsDropping
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
@@ -2179,7 +2179,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2195,7 +2195,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-undelivered
-      AlarmDescription: SNS could not deliver to the archive, so these published messages cannot be replayed. Correct the archive's queue or its policy. Then send it each message of `STACK-archive-undelivered.fifo`, with its group and attributes.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-undelivered.fifo"}]
@@ -2211,7 +2211,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-dead-letters-failed
-      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
+      AlarmDescription: Dead letters could not be stored, and are in `STACK-dead-letters-failed.fifo`. Use no move task, because the bus would discard them. Save them to a file, find their consumers, and replay them by their ids. See docs/aws-recover.md#dead-letters-were-not-stored.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-dead-letters-failed.fifo"}]
@@ -2227,7 +2227,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-replay-failed
-      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
+      AlarmDescription: A job's step failed many times. Read that function's log and correct the cause. The sweep continues the job, so you only need to empty the queue that this alarm watches. See docs/aws-recover.md#a-job-was-set-aside.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-replay-failed.fifo"}]
@@ -2243,7 +2243,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-redrive-failed
-      AlarmDescription: A message failed many times, and is now in the queue that this alarm watches, `STACK-FUNCTION-failed.fifo`. Read that function's log and correct the cause. Then move it back with `aws sqs start-message-move-task --source-arn QUEUE-ARN`.
+      AlarmDescription: A job's step failed many times. Read that function's log and correct the cause. The sweep continues the job, so you only need to empty the queue that this alarm watches. See docs/aws-recover.md#a-job-was-set-aside.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-redrive-failed.fifo"}]
@@ -2388,7 +2388,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-messages-damaged
-      AlarmDescription: A stored message does not match its checksum, and was left out. Search the functions' logs for `storybus::damaged`. Replay a damaged dead letter; restore a damaged archive.
+      AlarmDescription: A stored message does not match its checksum, and was left out. Search the functions' logs for `storybus::damaged`. A restore of the archive loses all later messages, so it is the last resort. See docs/aws-recover.md#damaged-messages.
       Namespace: StoryBus
       MetricName: MessagesDamaged
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}]
@@ -2554,7 +2554,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-made-anew
-      AlarmDescription: The bus replaced a topic, queue or subscription that had been deleted. The log of `setup` names it. Replay the period.
+      AlarmDescription: The bus replaced a topic, queue or subscription that had been deleted. The log of `setup` names it. If the archive has missed messages too, no replay has them. Their producers must then save those stories again, and send their events with new ids. Replay only after that. See docs/aws-recover.md#messages-have-reached-no-queue.
       Namespace: StoryBus
       MetricName: MadeAnew
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]

@@ -1,4 +1,4 @@
-"""An upgrade from the bundle, with the commands of docs/aws-operate.md."""
+"""An upgrade from the bundle, with the commands of docs/aws.md."""
 
 import functools
 import pathlib
@@ -27,11 +27,11 @@ TAGS = {"Cost Center": "Büro Süd", "team": "news"}
 REPLACEABLE = ["AWS::Lambda::Version", "AWS::ApiGatewayV2::Route", "AWS::CloudWatch::Dashboard"]
 
 
-def command_of(bundle: pathlib.Path, heading: str, stack: Stack) -> list[str]:
-    """The first `sam deploy` of a section of the guide, without its parameters."""
-    section = (bundle / "docs/aws-operate.md").read_text().partition(f"# {heading}\n")[2]
-    line = re.search(r"^sam deploy.*", section, re.M)
-    check(line, f"docs/aws-operate.md has no `sam deploy` below '{heading}'")
+def command_of(bundle: pathlib.Path, task: str, stack: Stack) -> list[str]:
+    """The first `sam deploy` for a task of the guide, without its parameters."""
+    section = (bundle / "docs/aws.md").read_text().partition("# Update with plain SAM\n")[2]
+    line = re.search(r"^sam deploy.*", section.partition(f"[{task}]")[2], re.M)
+    check(line, f"docs/aws.md has no `sam deploy` to {task}")
     words = shlex.split(line[0] if line else "", comments=True)
     return [stack.name if word == "STACK" else word for word in words if "=" not in word]
 
@@ -75,7 +75,7 @@ def upgrade_by_deploy_up(stack: Stack, bundle: pathlib.Path) -> None:
 
 
 def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.Path) -> None:
-    change = command_of(new, "Change a parameter", stack)
+    change = command_of(new, "change a parameter", stack)
     sam(stack, old or new, change, {k: v for k, v in source.parameters().items() if k in LOCAL})
     stack.check_bus()
     began, workspace = rfc3339(time.time() - 1), Workspace(stack)
@@ -98,7 +98,7 @@ def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.
     if old:
         upgrade_by_deploy_up(stack, new)
     else:
-        sam(stack, new, [*command_of(new, "Upgrade", stack), "--tags"], TAGS)
+        sam(stack, new, [*command_of(new, "upgrade", stack), "--tags"], TAGS)
 
     setup = stack.aws("lambda").get_function_configuration(FunctionName=f"{stack.name}-setup")
     check("NEW" in setup["Environment"]["Variables"], "the stack was not updated")
