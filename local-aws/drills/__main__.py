@@ -11,7 +11,8 @@
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
   catch-up    a push consumer gets the instances of its `push_concurrency`, if the account has them
-  health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms
+  health      refusals, slow consumers, dead letters and failing pushes reach `status` and alarms;
+              the commands that alarms name bring a missed kill to its consumer; needs jq
   reader      disabling a consumer denies its role, even if that role's own policy allows a receive
   late-retry  a retry that the topic has forgotten is not delivered again
   retention   a receive lasts 12 hours at most, and messages and dead letters 14 days
@@ -28,7 +29,8 @@ Three more drills run only when they are named, as the nightly jobs do:
   cdk         the bundle's example with CDK: bootstrap, deploy, upgrade and destroy; needs Node.js
 
 With --long, the replay takes 30 minutes, the endpoint is away for an hour, the first day includes
-profiles, a sandbox and the tables of a deleted stack, and deployments really fail.
+profiles, a sandbox and the tables of a deleted stack, deployments really fail, and `health` follows
+the advice of more alarms.
 """
 
 import argparse
@@ -118,7 +120,7 @@ def main() -> None:
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,
         "catch-up": catch_up.run,
-        "health": health.run,
+        "health": lambda stack: health.run(stack, options.long),
         "reader": reader.run,
         "late-retry": late_retry.run,
         "retention": retention.run,

@@ -12,6 +12,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from . import advice
 from .bus import Client, Workspace, unique_name
 from .checks import Failure, check, wait_for
 from .push import Endpoint
@@ -266,11 +267,14 @@ def reader_role(stack: Stack) -> str:
     return str(stack.aws("iam").create_role(**request)["Role"]["Arn"])
 
 
-def run(stack: Stack) -> str:
+def run(stack: Stack, is_long: bool) -> str:
     workspace = Workspace(stack)
     with failing_push(stack):
         refused_producer(stack, workspace)
         refused_kill(stack)
         slow_consumers(stack, workspace)
         one_message(stack)
-    return "refusals, a refused kill, slow consumers, a dead letter and a failing push are named"
+        advice.run(stack)
+    if is_long:
+        advice.run(stack, advice.LONG)
+    return "refusals, slow consumers and failures are named, and the alarms' advice works"

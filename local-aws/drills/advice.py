@@ -1,0 +1,200 @@
+"""A story is killed during a fault, and an operator pastes the commands that the alarm names.
+
+Afterwards the consumer has the kill last, and the alarm's condition has ended.
+"""
+
+import json
+import pathlib
+import re
+import tempfile
+from collections.abc import Callable, Iterable
+
+from . import faults
+from .checks import check, wait_for
+from .desk import Desk
+from .runbook import Alarm, Section
+from .stack import Stack
+
+STORY = "-the mayor's trial \\ Büro"
+
+
+def save_queue(desk: Desk, alarm: Alarm) -> list[str]:
+    """Returns the ids that the commands list for the desk's workspace."""
+    wait_for(alarm.name, alarm.queued)
+    desk.shell.env["QUEUE"] = alarm.name.removeprefix("set-aside-")
+    listed = desk.shell.paste(*alarm.section().link("Save the queue").blocks)
+    check(not alarm.queued(), f"{alarm.name} goes on")
+    return re.findall(rf"^{desk.workspace.id}\t(\S+)", listed, re.M)
+
+
+def outdated_stories(desk: Desk, section: Section) -> set[str]:
+    desk.wait_for_archive()
+    listed = desk.shell.paste(*section.blocks)
+    return set(re.findall(rf"^outdated: (.*) of {desk.producer.id}$", listed, re.M))
+
+
+def save_again_and_replay(desk: Desk, section: Section, *expected: str) -> None:
+    stories = outdated_stories(desk, section)
+    check(stories == set(expected), f"the commands list {stories} as outdated")
+    for story in stories:
+        desk.save(story, desk.newest[story]["payload"]["story_type"])
+    desk.shell.paste(*section.link("Replay to each consumer").blocks)
+
+
+def repair_archive(desk: Desk, alarm: Alarm) -> None:
+    save_queue(desk, alarm)
+    desk.shell.paste(*alarm.section().blocks)
+    stories = outdated_stories(desk, alarm.section().link("look for outdated"))
+    check(not stories, f"after {alarm.name}, the archive has outdated snapshots of {stories}")
+
+
+def undelivered(desk: Desk) -> None:
+    """The archive and the consumer miss the same messages."""
+    alarm = Alarm(desk.stack, f"{desk.consumer.id}-undelivered")
+    with faults.refusing(desk.stack, "archive", desk.consumer.id):
+        desk.save("killed later")
+        # More than one receive returns, and more than one argument of a command holds.
+        for _ in range(10):
+            desk.save(STORY)
+        event = desk.note(STORY, "ü\\ " * 40_000)
+        desk.save(STORY, "KILLED")
+        wait_for(alarm.name, lambda: alarm.queued() == 13)
+    desk.save("killed later", "KILLED")
+    repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"))
+    desk.shell.paste(*alarm.section().blocks)
+    desk.check_consumer(event)
+    check(not alarm.queued(), f"{alarm.name} goes on")
+
+
+def letters_set_aside(desk: Desk) -> None:
+    alarm = Alarm(desk.stack, "set-aside-dead-letters-failed")
+    with faults.failing(desk.stack, "dead-letters"):
+        desk.save("killed later")
+        event = desk.note(STORY)
+        desk.save(STORY, "KILLED")
+        desk.fail()
+    desk.save("killed later", "KILLED")
+    ids = save_queue(desk, alarm)
+    desk.wait_for_archive()
+    find, replay = alarm.section().blocks
+    check(desk.consumer.id in desk.shell.paste(find, ID=ids[0]), "the consumer is not named")
+    desk.shell.paste(replay, IDS=",".join(ids))
+    desk.check_consumer(event)
+
+
+def subscriptions_deleted(desk: Desk) -> None:
+    alarm = Alarm(desk.stack, "made-anew")
+    drops = Alarm(desk.stack, "topic-drops")
+    check(drops.section().text == alarm.section().text, "topic-drops has other advice")
+    desk.save("weather")
+    desk.save(STORY)
+    faults.unsubscribe_all(desk.stack, desk.workspace.id)
+    desk.save(STORY, "KILLED")
+    desk.save("begun meanwhile")
+    before = sum(alarm.values())
+    # The sweep repairs nothing that is less than five minutes old.
+    faults.backdate(desk.stack, "WORKSPACES", desk.workspace.id)
+    desk.stack.sweep()
+    wait_for(alarm.name, lambda: sum(alarm.values()) > before)
+    save_again_and_replay(desk, alarm.section(), STORY, "begun meanwhile")
+    desk.check_consumer()
+    desk.stack.sweep()
+    wait_for(f"the end of {alarm.name}", lambda: not alarm.values()[-1])
+
+
+def topic_drops(desk: Desk) -> None:
+    """The emulator has no metric of failed deliveries, so this alarm does not fire."""
+    desk.save(STORY)
+    queues = ["archive", desk.consumer.id]
+    with faults.refusing(desk.stack, *queues, *(f"{queue}-undelivered" for queue in queues)):
+        desk.save(STORY, "KILLED")
+    save_again_and_replay(desk, Alarm(desk.stack, "topic-drops").section(), STORY)
+    desk.check_consumer()
+
+
+def archive_failed(desk: Desk) -> None:
+    """The queue also has a probe, and the messages of a story that is then erased."""
+    alarm = Alarm(desk.stack, "set-aside-archive-failed")
+    erase = "storybus stories erase erased --yes --wait"
+    desk.save(STORY)
+    desk.save("erased")
+    with faults.failing(desk.stack, "archive"):
+        desk.save("killed later")
+        desk.save(STORY, "KILLED")
+        erased = [desk.save("erased"), desk.note("erased")]
+        desk.stack.sweep()
+    desk.save("killed later", "KILLED")
+    desk.shell.paste(erase)
+    del desk.newest["erased"]
+    repair_archive(desk, alarm)
+    if alarm.section().says("erase it again"):
+        desk.shell.paste(erase)
+    desk.shell.paste('storybus replay "$CONSUMER" --latest --wait')
+    desk.check_consumer()
+    archived = desk.shell.paste('storybus message list --from "$FROM"')
+    check(all(one["message_id"] not in archived for one in erased), "an erased message is back")
+
+
+def logged_places(stack: Stack) -> set[str]:
+    group = f"/aws/lambda/{stack.name}-admin"
+    lines = stack.search("logs", "filter_log_events", "events[].message", logGroupName=group)
+    return {json.loads(line)["fields"]["place"] for line in lines if "storybus::damaged" in line}
+
+
+def letter_damaged(desk: Desk) -> None:
+    earlier = logged_places(desk.stack)
+    letters = [desk.save(STORY), desk.note(STORY)]
+    desk.fail()
+    wait_for("the dead letters", lambda: desk.dead_letters() == len(letters))
+    faults.damage_dead_letters(desk.stack, desk.consumer.id)
+    desk.save(STORY, "KILLED")
+    desk.wait_for_archive()
+    desk.shell.paste('storybus dead-letters list "$CONSUMER"')
+    wait_for("the log", lambda: logged_places(desk.stack) - earlier)
+    for place in logged_places(desk.stack) - earlier:
+        desk.shell.paste(*Alarm(desk.stack, "messages-damaged").section().blocks, PLACE=place)
+    desk.check_consumer(*letters)
+    check(not desk.dead_letters(), "a damaged letter stays")
+
+
+def archive_restored(desk: Desk) -> None:
+    desk.save(STORY)
+    desk.wait_for_archive()
+    table = f"{desk.stack.name}-archive"
+    backup = desk.stack.aws("dynamodb").create_backup(TableName=table, BackupName=desk.system)
+    desk.save(STORY, "KILLED")
+    desk.wait_for_archive()
+    arn = backup["BackupDetails"]["BackupArn"]
+    desk.stack.storybus("restore-stack", "--table", "archive", "--backup", arn, "--yes")
+    restore = Alarm(desk.stack, "messages-damaged").section().link("Restore")
+    save_again_and_replay(desk, restore.link("have those stories saved"), STORY)
+    desk.check_consumer()
+
+
+def job_set_aside(desk: Desk) -> None:
+    """The sweep waits three minutes before it continues a job."""
+    alarm = Alarm(desk.stack, "set-aside-replay-failed")
+    desk.save(STORY, "KILLED")
+    desk.workspace.drain(desk.consumer)
+    with faults.failing(desk.stack, "replay"):
+        job = json.loads(desk.shell.paste('storybus replay "$CONSUMER" --latest --json'))["job_id"]
+    wait_for(alarm.name, alarm.queued)
+    desk.shell.paste(*alarm.section().blocks, QUEUE="replay-failed")
+
+    def is_done() -> bool:
+        desk.stack.sweep()
+        return bool(desk.workspace.admin(f"jobs/{job}")["state"] == "done")
+
+    wait_for("the end of the job", is_done)
+    desk.check_consumer()
+    check(not alarm.queued(), f"{alarm.name} goes on")
+
+
+SHORT = (undelivered, letters_set_aside, subscriptions_deleted)
+LONG = (topic_drops, archive_failed, letter_damaged, archive_restored, job_set_aside)
+
+
+def run(stack: Stack, cases: Iterable[Callable[[Desk], None]] = SHORT) -> None:
+    for case in cases:
+        with tempfile.TemporaryDirectory() as directory:
+            case(Desk(stack, pathlib.Path(directory)))
