@@ -46,4 +46,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Messages for {{ $labels.target }} were refused or dropped, and will never be sent"
-          runbook: docs/sender.md#what-happens-to-a-message
+          runbook: docs/troubleshooting.md#an-outbox-has-given-up-a-message

@@ -124,6 +124,9 @@ class Newsroom(contextlib.ExitStack):
             self.handled += [json.loads(line)["envelope"]["payload"] for line in lines if not flags]
 
     def switch_to_push(self, status):
+        self.program.run("consumers", "update", CONSUMER, "--push", self.start_endpoint(status))
+
+    def start_endpoint(self, status: int) -> str:
         newsroom = self
         self.endpoint_status = status
 
@@ -142,8 +145,7 @@ class Newsroom(contextlib.ExitStack):
         server = self.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Endpoint))
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.callback(server.shutdown)
-        url = f"http://127.0.0.1:{server.server_port}/"
-        self.program.run("consumers", "update", CONSUMER, "--push", url)
+        return f"http://127.0.0.1:{server.server_port}/"
 
     def follow(self, commands, **values):
         """Runs commands as a trusting operator does: confirms each, and takes every suggested step.

@@ -27,12 +27,16 @@ class Alert:
         return sum(map(self.exceeds, self.samples.findall(metrics)))
 
     def commands(self, start="", end=None):
-        """The commands of the runbook between two of its phrases, as they are printed."""
-        text = self.runbook[self.runbook.index(start) :]
-        text = text[: text.index(end)] if end else text
-        found = re.findall(r"`(storybus\s[^`]+)`|^ *(storybus .+)$", text, re.M)
-        assert found, f"the runbook of {self.name} has no command after {start!r}"
-        return [" ".join((inline or line).split()) for inline, line in found]
+        return commands_in(self.runbook, start, end)
+
+
+def commands_in(runbook: str, start: str = "", end: str | None = None) -> list[str]:
+    """The commands of a runbook between two of its phrases, as they are printed."""
+    text = runbook[runbook.index(start) :]
+    text = text[: text.index(end)] if end else text
+    found = re.findall(r"`(storybus\s[^`]+)`|^ *(storybus .+)$", text, re.M)
+    assert found, f"{runbook.splitlines()[0]!r} has no command after {start!r}"
+    return [" ".join((inline or line).split()) for inline, line in found]
 
 
 def section(page, anchor):

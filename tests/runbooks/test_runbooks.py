@@ -9,6 +9,7 @@ for a bystander. It needs libfaketime.
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -18,7 +19,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools"))
 from devtools.servers import free_port
 from newsroom import CONSUMER, Newsroom, scrape, wait_for
-from runbooks import Alert
+from runbooks import Alert, commands_in, section
 
 PROGRAM = Path(os.environ["PROGRAM"]).resolve()
 HOUR = 3600
@@ -144,6 +145,28 @@ class Runbooks(unittest.TestCase):
         self.room.follow(STATUS)
         self.assert_ended_without_harm(alert)
 
+    def reject_a_kill(self):
+        self.room.publish(STORY, 1)
+        self.room.consume()
+        self.room.publish(STORY, 2, "KILLED")
+        self.room.consume("--reject", "the database is down")
+        return self.fires("StorybusDeadLetters")
+
+    def test_dead_letters_with_a_kill_are_given_up(self):
+        alert = self.reject_a_kill()
+        delete, *afterwards = alert.commands("`storybus dead-letters delete CONSUMER` gives")
+        self.room.follow([f"{delete} --all", *afterwards])
+        # The advice replays all stories.
+        self.before["deliveries"] *= 2
+        self.assert_ended_without_harm(alert)
+
+    def test_a_story_was_archived_after_its_kill_failed(self):
+        alert = self.reject_a_kill()
+        self.room.publish(STORY, 3, "ARCHIVED")
+        self.room.publish(STORY, 4, "KILLED")
+        self.room.follow(alert.commands("kill the story again", "Or have"))
+        self.assert_ended_without_harm(alert)
+
     def expire(self, name, provoke):
         self.room.restart_after(2 * DAY)
         provoke()
@@ -182,6 +205,19 @@ class Runbooks(unittest.TestCase):
             room.follow([f"{command} --wait"], ID=old)
             self.assert_ended_without_harm(alert)
             self.assertEqual(len(room.handled) - before, deliveries)
+
+    def test_a_queue_with_a_kill_is_emptied(self):
+        room = self.room
+        room.publish(STORY, 1)
+        room.consume()
+        room.publish(STORY, 2, "KILLED")
+        room.restart_after(HOUR)
+        alert = self.fires("StorybusConsumerStalled")
+        runbook = section("docs/troubleshooting.md", "empty-a-queue")
+        room.follow(commands_in(runbook, end="**On AWS"))
+        # A purge does not say which stories it has touched, so the advice replays all.
+        self.before["deliveries"] *= 2
+        self.assert_ended_without_harm(alert)
 
     def test_a_producer_lacks_a_permission(self):
         self.room.add_producer("vendor", "asset.*")
@@ -226,6 +262,49 @@ class Runbooks(unittest.TestCase):
         alert = self.fires("StorybusBackupOverdue")
         self.room.follow(commands, **{"/var/lib/storybus": "data", "$copy": "backups/second"})
         self.assert_ended_without_harm(alert)
+
+    def test_a_kill_was_dropped_from_an_outbox(self):
+        room = self.room
+        room.publish(STORY, 1)
+        kill = room.snapshot(STORY, 2, "KILLED")
+        (room.folder / "kill.json").write_text(json.dumps(kill))
+        room.running.close()
+        room.program.attempt("send", "kill.json", "--max-attempts=1")
+        room.restart_after(0)
+        room.program.run("outbox", "drop", kill["message_id"], "--yes")
+        find, show = Alert("StorybusOutboxRefused").commands()
+        self.assertIn(kill["message_id"], room.program.run(*find.split()[1:]))
+        words = shlex.split(show.replace("KEY", kill["message_id"]), comments=True)
+        lost = json.loads(room.program.run(*words[1:]))["payload"]
+        again = room.snapshot(lost["story_id"], 3, lost["story_type"])
+        (room.folder / "kill.json").write_text(json.dumps(again))
+        room.program.run("send", "kill.json")
+        room.consume()
+        self.assertEqual(room.handled[-1]["story_type"], "KILLED")
+
+    def test_an_outbox_is_restored(self):
+        """A script sends invoices to a partner that does not recognise a repetition."""
+        room = self.room
+        runbook = section("docs/sender.md", "recover-from-a-failover-or-a-restore")
+        partner = f'[partners.acme]\nurl = "{room.start_endpoint(204)}"\ndedupes = false\n'
+        (room.folder / "partners.toml").write_text(partner)
+        room.program.env["STORYBUS_OUTBOX"] = "outbox.db"
+        room.handled.clear()
+
+        def send(invoice):
+            (room.folder / invoice).write_text(json.dumps({"payload": invoice}))
+            room.program.run("send", "--target=acme", f"--key={invoice}", invoice)
+
+        room.program.run("outbox", "migrate")
+        backup = (room.folder / "outbox.db").read_bytes()
+        send("INV-1")
+        (room.folder / "outbox.db").write_bytes(backup)
+        room.follow(commands_in(runbook, "1. Stop", "2. Ask"))
+        is_warned = "only the files that the partner lacks" in " ".join(runbook.split())
+        for invoice in ("INV-1", "INV-2"):
+            if not (is_warned and invoice in room.handled):
+                send(invoice)
+        self.assertEqual(room.handled, ["INV-1", "INV-2"])
 
     def test_an_outbox_message_is_parked(self):
         room = self.room
