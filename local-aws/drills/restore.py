@@ -19,6 +19,7 @@ from . import newer_stack
 from .bus import Workspace, operator, rfc3339
 from .checks import check, wait_for
 from .deployment import Deployment
+from .health import reader_role
 from .stack import Stack, local
 
 
@@ -57,15 +58,31 @@ def backups(stack: Stack) -> dict[str, str]:
     return {b["BackupName"]: b["BackupArn"] for b in found if stack.name in b["BackupName"]}
 
 
+def env_without_listing(stack: Stack) -> dict[str, str]:
+    """As an operator who may not list the account's tables."""
+    role = reader_role(stack)
+    rules = [("Allow", "*"), ("Deny", "dynamodb:ListTables")]
+    statements = [{"Effect": effect, "Action": action, "Resource": "*"} for effect, action in rules]
+    policy = json.dumps({"Version": "2012-10-17", "Statement": statements})
+    name = role.rpartition("/")[2]
+    stack.aws("iam").put_role_policy(RoleName=name, PolicyName="own", PolicyDocument=policy)
+    keys = stack.aws("sts").assume_role(RoleArn=role, RoleSessionName="operator")["Credentials"]
+    return {
+        **local.env(stack.address),
+        "AWS_ACCESS_KEY_ID": keys["AccessKeyId"],
+        "AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"],
+        "AWS_SESSION_TOKEN": keys["SessionToken"],
+    }
+
+
 def run_with_kills(stack: Stack, *words: str) -> tuple[int, str]:
     """Kills the command after each line that is new, until it ends by itself."""
     command = [local.storybus(), "restore-stack", stack.name, *words]
+    env = env_without_listing(stack)
     seen: set[str] = set()
     while True:
         output = ""
-        with subprocess.Popen(
-            command, env=local.env(stack.address), stdout=subprocess.PIPE, text=True
-        ) as process:
+        with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
             for line in process.stdout or []:
                 output += line
                 if (step := line.partition(" as arn:")[0]) not in seen:

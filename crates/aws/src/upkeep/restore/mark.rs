@@ -17,6 +17,9 @@ use crate::dynamodb::writes::Action;
 /// The attribute of that note. It has the copy's name, because a later copy can inherit it from a backup.
 const REPLACING_COPY: &str = "replacing_copy";
 
+const CANNOT_LIST: &str = "warning: without the permission dynamodb:ListTables, this command may miss that a table was \
+    already replaced. If the restore had deleted a table, run it again to its end, so that the producers resend";
+
 impl Aws {
     /// The checked copy that a table is, or comes from.
     pub(super) async fn origin(&self, table: &str) -> Result<Option<String>, StoreError> {
@@ -54,14 +57,24 @@ impl Aws {
     }
 
     /// Marks the tables that an interrupted restore has replaced. It waits until they are ready.
+    /// A caller that may not list tables looks only at `known_copies`.
     ///
     /// # Errors
     ///
     /// A call failed.
-    pub async fn mark_replaced_tables(&self, report: &dyn Fn(&str)) -> Result<(), StoreError> {
+    pub async fn mark_replaced_tables(
+        &self,
+        known_copies: &[&str],
+        report: &dyn Fn(&str),
+    ) -> Result<(), StoreError> {
         let aws = self.in_background();
         let tables = Tables::new(&aws);
-        let names = tables.names().await?;
+        let names = tables.names().await?.unwrap_or_else(|| {
+            if known_copies.is_empty() {
+                report(CANNOT_LIST);
+            }
+            known_copies.iter().map(ToString::to_string).collect()
+        });
         for table in [&self.config.table, &self.config.archive_table] {
             let prefix = format!("{table}-restored-");
             for copy in names.iter().filter(|name| name.starts_with(&prefix)) {

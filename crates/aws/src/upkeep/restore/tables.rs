@@ -92,8 +92,8 @@ impl Tables {
         Ok(answer.and_then(|answer| answer.table))
     }
 
-    /// The names of all tables in the region.
-    pub(super) async fn names(&self) -> Result<Vec<String>, StoreError> {
+    /// The names of all tables in the region. `None` if the caller may not list them.
+    pub(super) async fn names(&self) -> Result<Option<Vec<String>>, StoreError> {
         let list = || {
             self.client
                 .list_tables()
@@ -102,7 +102,7 @@ impl Tables {
                 .send()
                 .try_collect()
         };
-        Ok(call(&[], list).await?.unwrap_or_default())
+        call(&["AccessDeniedException"], list).await
     }
 
     /// Waits until a table and its indexes are active, or it does not exist. A restore can take hours.

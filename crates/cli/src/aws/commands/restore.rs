@@ -54,7 +54,7 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
         .map(|table| stack.aws.restore(*table, source.clone(), &report))
         .collect();
     if traffic::is_stopped(&stack).await? {
-        mark_replaced_tables(&stack).await?;
+        mark_replaced_tables(&stack, &all).await?;
     }
     let mut open = Vec::new();
     for restore in &all {
@@ -248,9 +248,13 @@ async fn resume(stack: &Stack) -> Result<(), Failure> {
     traffic::start(stack).await
 }
 
-async fn mark_replaced_tables(stack: &Stack) -> anyhow::Result<()> {
-    let marked = stack.aws.mark_replaced_tables(&|line| drop(say(line))).await;
-    marked.context("cannot find out whether the interrupted restore has replaced a table; that needs dynamodb:ListTables")
+async fn mark_replaced_tables(stack: &Stack, known: &[Restore<'_>]) -> anyhow::Result<()> {
+    let copies = Vec::from_iter(known.iter().map(Restore::copy));
+    let marked = stack
+        .aws
+        .mark_replaced_tables(&copies, &|line| drop(say(line)))
+        .await;
+    marked.context("cannot find out whether the interrupted restore has replaced a table")
 }
 
 async fn has_tables(stack: &Stack) -> anyhow::Result<bool> {
@@ -269,7 +273,7 @@ async fn abort(stack: &Stack) -> Result<(), Failure> {
             false => "no restore is in progress; nothing was changed",
         });
     }
-    mark_replaced_tables(stack).await?;
+    mark_replaced_tables(stack, &[]).await?;
     for table in [Table::Bus, Table::Archive] {
         let copy = stack.aws.replacing_copy(table).await;
         if let Some(copy) = copy.context("cannot look at the tables")? {
