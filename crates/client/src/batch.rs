@@ -145,13 +145,10 @@ impl Producer {
                 Ok(BatchOutcome::SendSingly { may_have_arrived }) => {
                     for n in open {
                         let result = self.submit(lines[n], restore).await;
-                        if let Err(Error::Unavailable { reason, .. }) = &result
+                        if let Some(reason) = result.as_ref().err().and_then(undecided_because)
                             && (may_have_arrived || retries.lost())
                         {
-                            let error = Error::Unavailable {
-                                reason: reason.clone(),
-                                sent: true,
-                            };
+                            let error = Error::Unavailable { reason, sent: true };
                             for unanswered in results.iter_mut().filter(|result| result.is_none()) {
                                 *unanswered = Some(Err(error.clone()));
                             }
@@ -283,6 +280,17 @@ impl Producer {
         }
         token.stop_batches();
         None
+    }
+}
+
+/// The reason of an error that says nothing about an earlier attempt, such as a firewall's 403.
+fn undecided_because(error: &Error) -> Option<String> {
+    match error {
+        Error::Unavailable { reason, .. } | Error::Login(reason) | Error::NotABus(reason) => {
+            Some(reason.clone())
+        }
+        Error::Rejected(rejection) if rejection.violations.is_empty() => Some(rejection.summary()),
+        _ => None,
     }
 }
 

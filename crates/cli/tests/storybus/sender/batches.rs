@@ -173,6 +173,7 @@ fn the_sender_joins_stories_whatever_happens_to_a_batch() {
 fn publish_calls_no_message_unsent_that_a_batch_may_have_published() {
     for (fates, published, unknown) in [
         (&[Fate::AnswerReplaced][..], 4, 4),
+        (&[Fate::AnswerReplaced, Fate::TooLarge], 4, 4),
         (&[Fate::AnswerDropped, Fate::TooLarge], 4, 4),
         (&[Fate::TooLarge], 0, 1),
     ] {
