@@ -119,9 +119,12 @@ def time_of_move(sandbox: Sandbox) -> str:
     sqs.send_message(QueueUrl=source, MessageBody="{}", **ids)
 
     def moved() -> list[Json]:
-        sqs.receive_message(QueueUrl=source, WaitTimeSeconds=1)
-        found = sqs.receive_message(QueueUrl=target, WaitTimeSeconds=1, AttributeNames=["All"])
-        return list(found.get("Messages", []))
+        # SQS can throttle the first receive of a FIFO queue.
+        with contextlib.suppress(sqs.exceptions.RequestThrottled):
+            sqs.receive_message(QueueUrl=source, WaitTimeSeconds=1)
+            found = sqs.receive_message(QueueUrl=target, WaitTimeSeconds=1, AttributeNames=["All"])
+            return list(found.get("Messages", []))
+        return []
 
     attributes = wait_for("the move", moved)[0]["Attributes"]
     number, sent = int(attributes["SequenceNumber"]), int(attributes["SentTimestamp"])
@@ -403,7 +406,7 @@ def protected_keys(sandbox: Sandbox) -> None:
         )["EvaluationResults"][0]
         decision, organization = result["EvalDecision"], result.get("OrganizationsDecisionDetail")
         if decision != expected and organization and not organization["AllowedByOrganizations"]:
-            raise NotTriedError("in IAM's simulator, a policy of your organization denies the write")
+            raise NotTriedError("in IAM's simulator, your organization's policy denies the write")
         check(decision == expected, f"a write of {key} is {decision}")
 
 
