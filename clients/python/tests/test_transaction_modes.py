@@ -408,7 +408,9 @@ def test_no_task_runs_while_a_blocking_connection_is_in_use(
 
         beside = asyncio.create_task(second_task())
         await check_handle(Program(db, is_async=True), address)
-        pool = types.SimpleNamespace(getconn=lambda: db, putconn=lambda _: events.append("returned"))
+        pool = types.SimpleNamespace(
+            getconn=lambda: db, putconn=lambda _: events.append("returned")
+        )
         assert await AsyncInbox().handle(pool, story("another"), enqueue_async)
         await beside
         getattr(db, "db", db).close()

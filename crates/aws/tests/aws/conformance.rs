@@ -17,7 +17,7 @@ storybus_testkit::conformance_tests!(
     Reopen: "AWS has nothing to close and open again",
     Claims: "SNS cannot check a claim in the same transaction",
     Counts: "the counts of SQS are approximate",
-    Arrivals: "SQS forgets when a dead letter entered its queue",
+    Arrivals: "dead letters are in the order in which they left the queue",
     Traces: "SQS does not show where in a queue a message is",
     Purges: "SQS accepts the deletion of a message that a purge took",
     Turns: "on AWS a job has one runner, so nothing fences its deliveries",

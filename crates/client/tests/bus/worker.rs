@@ -159,11 +159,11 @@ async fn check(scenario: Scenario, scale: u32) {
 
 #[tokio::test]
 async fn the_health_recovers_when_an_outage_ends() {
-    let queue = SimulatedQueue::start([0.0; 8].into_iter(), 50).await;
-    queue.state.lock().unwrap().away = 300.0..400.0;
+    let queue = SimulatedQueue::start([0.0; 8].into_iter(), 5).await;
+    queue.state.lock().unwrap().away = 1000.0..1100.0;
     let worker = Worker::new(queue.consumer());
     let handle = |_| {
-        ready(if queue.clock.seconds() < 100.0 {
+        ready(if queue.clock.seconds() < 600.0 {
             Err("away")
         } else {
             Ok(())
@@ -171,10 +171,10 @@ async fn the_health_recovers_when_an_outage_ends() {
     };
     let watch = async {
         for (at, state) in [
-            (99.0, ConsumerState::Paused),
-            (299.0, ConsumerState::Running),
-            (399.0, ConsumerState::Disconnected),
-            (500.0, ConsumerState::Running),
+            (599.0, ConsumerState::Paused),
+            (999.0, ConsumerState::Running),
+            (1099.0, ConsumerState::Disconnected),
+            (1200.0, ConsumerState::Running),
         ] {
             until(&queue, || queue.clock.seconds() >= at).await;
             let health = worker.health();

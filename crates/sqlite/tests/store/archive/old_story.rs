@@ -46,7 +46,9 @@ async fn lose_message(place: &mut Place, loss: Loss) {
         storybus_sqlite::repair(place.directory.path(), repaired.path(), &[], now).unwrap();
         place.directory = repaired;
     }
-    place.store = open(place.directory.path(), &place.clock, |_| {});
+    place.store = open(place.directory.path(), &place.clock, |it| {
+        it.archive_retention = Some(30 * DAY)
+    });
     place.clock.advance(DAY);
 }
 

@@ -89,8 +89,7 @@ pub enum Ability {
     Claims,
     /// Its counts are exact.
     Counts,
-    /// It knows when a message that died came into its queue: SQS forgets that when it moves one to a FIFO queue of dead letters, so
-    /// the letters are in the order in which they died.
+    /// Its dead letters are in the order in which they came into the queue. On AWS, they are in the order in which they left it.
     Arrivals,
     /// It sees where in a queue a message is: nobody can look into an SQS queue. Dead letters and purges it tells.
     Traces,
