@@ -183,6 +183,7 @@ impl Proxy {
         self.inner.script.lock().expect("no panic").next.clear();
     }
 
+    /// Gives the first batch this fate. The script begins after it.
     pub(crate) fn first_batch(&self, fate: Fate) {
         self.inner.script.lock().expect("no panic").next_batch = Some(fate);
     }
@@ -265,7 +266,10 @@ impl Inner {
                 let mut script = self.script.lock().expect("no panic");
                 script.bodies.push(request.body().to_vec());
                 let of_batch = script.next_batch.take_if(|_| head.contains(":batch "));
-                fate = of_batch.or_else(|| script.next.pop_front()).unwrap_or(then);
+                fate = match script.next_batch {
+                    Some(_) => then,
+                    None => of_batch.or_else(|| script.next.pop_front()).unwrap_or(then),
+                };
             }
             match self.answer(fate, &request, &mut bus).await {
                 Ok(Some((fate, answer))) => {

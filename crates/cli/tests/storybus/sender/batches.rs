@@ -194,13 +194,12 @@ fn publish_calls_no_message_unsent_that_a_batch_may_have_published() {
 fn the_outbox_doubts_a_batch_only_if_the_bus_may_have_it() {
     for (fate, arrival) in [
         (Fate::AnswerReplaced, "may_have_arrived"),
-        (Fate::TooLarge, "not_arrived"),
+        (Fate::TooLarge, "rejected"),
     ] {
         let (home, bus) = with_bus(&["--demo"]);
-        // The first message goes alone, and brings the token that offers batches.
-        let proxy = Proxy::scripted(bus.address(), &[Fate::Passed], Fate::Throttled);
+        let proxy = Proxy::scripted(bus.address(), &[Fate::TooLarge; 100], Fate::Passed);
         proxy.first_batch(fate);
-        let envelopes = day(6, 1);
+        let envelopes = day(20, 4);
         let files: Vec<_> = (0..envelopes.len()).map(|n| format!("{n}.json")).collect();
         let mut words = vec!["--url", &proxy.url];
         for (file, envelope) in files.iter().zip(&envelopes) {
