@@ -5,12 +5,13 @@ use std::time::Duration;
 use serde_json::json;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::Job;
+use storybus_core::domain::restore::RestoreRecord;
 use storybus_core::ops::history::OpenEventsGap;
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::{Bus, Settings};
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::Message;
-use storybus_testkit::suite::sample::Letter;
+use storybus_testkit::suite::sample::{self, Letter};
 use tempfile::TempDir;
 
 use super::place::{Place, number, open};
@@ -134,4 +135,29 @@ fn after_a_trimming_only_an_older_story_is_in_doubt() {
 fn after_damage_only_an_older_story_is_in_doubt() {
     run(check(Loss::DroppedAsDamaged));
     run(check(Loss::Repair));
+}
+
+#[test]
+fn closing_ends_the_doubt_after_a_restore_but_not_after_a_repair() {
+    for is_repair in [false, true] {
+        run(async {
+            let place = Place::new();
+            let world = place.world();
+            let id = world.workspace("w1").await;
+            let bus = Bus::new(world.ports(), Settings::default());
+            Message::snapshot_of(1, 1).publish_on(&bus).await.unwrap();
+            let mut workspace = world.workspaces().get(&id).await.unwrap().unwrap();
+            workspace.note_restore(RestoreRecord::new(world.now(), (!is_repair).then(|| world.now())));
+            workspace.version += 1;
+            let audit = sample::audit("bus.restore", &[], world.now());
+            world.workspaces().update(&workspace, &audit).await.unwrap();
+
+            let operator = bus.as_host();
+            let has_gap = async || operator.story_status("w1", "s1").await.unwrap().gap.is_some();
+            assert!(has_gap().await);
+            operator.restore_close("w1").await.unwrap();
+            assert_eq!(has_gap().await, is_repair);
+            place.store.close().await;
+        });
+    }
 }
