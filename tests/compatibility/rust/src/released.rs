@@ -2514,3 +2514,8 @@ const _: () = { async fn f(a0: &storybus_client::OwnQueue, a1: &storybus_protoco
 const _: () = { async fn f(a0: &mut storybus_sender::outbox::extension::Session, a1: &str) -> Result<bool, storybus_sender::outbox::OutboxError> { storybus_sender::outbox::extension::Session::is_of_another_outbox(a0, a1).await } };
 // 0.10.0
 const _: () = { fn f(v: &storybus_protocol::admin::StoryStatus) { let _: &Option<storybus_protocol::id::ConnectionId> = &v.interrupted_producer_id; } };
+// 0.11.0
+const _: () = { async fn f(a0: &mut storybus_sender::outbox::Conn<'_>, a1: &str) -> Result<bool, sqlx::error::Error> { storybus_sender::outbox::extension::is_of_another_outbox(a0, a1).await } };
+const _: () = { fn f(a0: &storybus_sender::outbox::Trouble) -> bool { storybus_sender::outbox::Trouble::is_tls(a0) } };
+const _: () = { async fn f(a0: &storybus_sender::Outbox) -> Result<Option<String>, storybus_sender::outbox::OutboxError> { storybus_sender::outbox::Outbox::row_security_warning(a0).await } };
+const _: () = { async fn f(a0: &storybus_sender::Outbox) -> Result<Option<String>, storybus_sender::outbox::OutboxError> { storybus_sender::Outbox::row_security_warning(a0).await } };
