@@ -9,7 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use storybus_sender::outbox::Conn;
-use storybus_sender::outbox::extension::{Arg, AttemptRecovery};
+use storybus_sender::outbox::extension::Arg;
+use storybus_sender::transport::AttemptRecovery;
 use storybus_sender::{Outbox, Target};
 
 use super::Store;

@@ -10,9 +10,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_client::http::LONGEST_WAIT;
 use storybus_sender::answer::{About, Answer, Left, Retry};
-use storybus_sender::outbox::extension::AttemptRecovery;
 use storybus_sender::transport::connection::prevent_retry;
-use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
+use storybus_sender::transport::{
+    Attempt, AttemptRecovery, Claimed, Delivery, Outgoing, Schedule, Transport,
+};
 
 use self::prepare::Prepared;
 use self::reply::Heard;

@@ -1,7 +1,5 @@
 //! For transports that keep tables of their own next to the outbox, as `storybus-edi` does.
 
-use async_trait::async_trait;
-
 pub use super::additions::is_of_another_outbox;
 use super::conn::Conn;
 pub use super::conn::{Arg, Row, Sql};
@@ -9,19 +7,6 @@ use super::lock::{self, Lock};
 pub use super::operator::{Conclusion, conclude};
 use super::place::Own;
 use super::{Outbox, OutboxError, migrate};
-
-/// Stores again what a transport has stored in attempts that the database has lost.
-///
-/// A relay runs it at its start, and after a failover or a restore. Until it has ended, the relay claims
-/// no message for that transport.
-#[async_trait]
-pub trait AttemptRecovery: Send + Sync {
-    /// The ids of the messages that need it. After an error, the relay repeats a call.
-    async fn find_messages(&self) -> Result<Vec<i64>, Box<dyn std::error::Error + Send + Sync>>;
-
-    /// Does it for a few of those messages.
-    async fn recover(&self, ids: &[i64]) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
-}
 
 /// A connection to the outbox's database. Drop it after an error: that rolls back.
 #[derive(Debug)]

@@ -17,7 +17,6 @@ pub use rest::{RestConfig, RestConfigError, RestTransport};
 pub use storybus_client::{NoSecret, Secret, SecretSource, verdict};
 
 use crate::answer::Answer;
-use crate::outbox::extension::AttemptRecovery;
 
 /// What a transport is given of a message.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +37,19 @@ pub struct Attempt {
     /// Whether the credentials of the last attempt were rejected, so that new ones are needed.
     /// Transports without credentials ignore it.
     pub new_credentials: bool,
+}
+
+/// Stores again what a transport has stored in attempts that the database has lost.
+///
+/// A relay runs it at its start, and after a failover or a restore. Until it has ended, the relay claims
+/// no message for that transport.
+#[async_trait]
+pub trait AttemptRecovery: Send + Sync {
+    /// The ids of the messages that need it. After an error, the relay repeats a call.
+    async fn find_messages(&self) -> Result<Vec<i64>, Box<dyn std::error::Error + Send + Sync>>;
+
+    /// Does it for a few of those messages.
+    async fn recover(&self, ids: &[i64]) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
 }
 
 /// A kind of partner.

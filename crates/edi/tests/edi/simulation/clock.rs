@@ -7,9 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_sender::Outbox;
 use storybus_sender::answer::Answer;
-use storybus_sender::outbox::extension::AttemptRecovery;
 use storybus_sender::ports::{Clock, SystemClock};
-use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
+use storybus_sender::transport::{
+    Attempt, AttemptRecovery, Claimed, Delivery, Outgoing, Schedule, Transport,
+};
 
 /// How long an idle relay sleeps. Its only longer sleep with no request under way is the time limit of a step.
 pub(super) const POLL: Duration = Duration::from_secs(50);

@@ -59,7 +59,7 @@ pub(crate) struct Want<'a> {
     pub(crate) parked_turn: Option<Turn>,
     /// Whether the target has paused, perhaps for bad messages. Then the newest message goes first.
     pub(crate) prefers_newest: bool,
-    /// Whether its transport has an [`AttemptRecovery`](super::extension::AttemptRecovery).
+    /// Whether its transport has an [`AttemptRecovery`](crate::transport::AttemptRecovery).
     pub(crate) has_recovery: bool,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct DatabaseWatch {
     clock: rewind::ClockWatch,
 }
 
-/// How far a relay is with the [`AttemptRecovery`](super::extension::AttemptRecovery) of its transports.
+/// How far a relay is with the [`AttemptRecovery`](crate::transport::AttemptRecovery) of its transports.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) enum RecoveryProgress {
     /// A step must first put all messages from before the change in doubt.

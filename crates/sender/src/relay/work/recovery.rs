@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::outbox::extension::AttemptRecovery;
 use crate::outbox::step::RecoveryProgress;
 use crate::outbox::{OutboxError, Trouble};
 use crate::relay::Relay;
+use crate::transport::AttemptRecovery;
 
 const MESSAGES_PER_STEP: usize = 100;
 
