@@ -60,9 +60,15 @@ def undelivered(desk: Desk) -> None:
         desk.save(STORY, "KILLED")
         wait_for(alarm.name, lambda: alarm.queued() == 13)
     desk.save("killed later", "KILLED")
+    desk.note(STORY, "overrides")
     repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"))
     desk.shell.paste(*alarm.section().blocks)
+    if alarm.section().says("with a new id, **after the replay**"):
+        desk.note(STORY, "overrides")
     desk.check_consumer(event)
+    # As in an inbox, only the first delivery of each id counts.
+    notes = {it["message_id"]: it["payload"] for it in desk.handled if "text" in it["payload"]}
+    check([*notes.values()][-1]["text"] == "overrides", "an inbox ends with the overridden event")
     check(not alarm.queued(), f"{alarm.name} goes on")
 
 

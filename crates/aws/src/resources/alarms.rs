@@ -64,6 +64,7 @@ fn alarms(aws: &Aws, consumer: &Connection) -> [Alarm; 2] {
                 "SNS could not deliver to the queue of the consumer {}. Correct the cause, and replay \
                  the missed messages. Then empty `{}` with `aws sqs purge-queue`, which ends this alarm. \
                  Do not use `storybus queue purge`, which empties the live queue. \
+                 If an alarm of the archive fires too, settle that one first. \
                  See docs/aws-recover.md#a-consumer-has-missed-messages.",
                 consumer.name,
                 config.undelivered_name(&consumer.id)
