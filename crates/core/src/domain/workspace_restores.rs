@@ -30,14 +30,14 @@ impl Workspace {
         })
     }
 
-    /// Messages up to this time may be lost. An operator closes a restore when the producers have resent theirs.
-    /// A repair can lose a story's early snapshots, which the bus does not accept again.
+    /// Any message up to this time may be lost, as after a repair. Resends do not end that, because the bus
+    /// does not accept a story's early snapshots again.
     pub(crate) fn lost_until(&self) -> Option<Millis> {
-        let with_loss = self
+        let repairs = self
             .restore_records
             .iter()
-            .filter(|restore| !restore.is_closed || restore.backed_up_at.is_none());
-        with_loss.map(|restore| restore.restored_at).max()
+            .filter(|restore| restore.backed_up_at.is_none());
+        repairs.map(|repair| repair.restored_at).max()
     }
 
     /// Whether a restore is open, and so recent that producers may still resend what it has lost.

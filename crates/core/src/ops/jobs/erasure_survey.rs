@@ -189,7 +189,11 @@ impl Bus {
         }
         let begun_at = story.as_ref().and_then(|named| named.begun_at);
         let has_first = self.archive_reaches(&key.workspace, begun_at).await?;
-        survey.has_all_routes = survey.is_complete && has_first && has_last;
+        // A consumer may have a snapshot that a restore has lost, and that its producer has not resent yet.
+        let workspace = self.ports.workspaces.get(&key.workspace).await?;
+        let open_restore = workspace.and_then(|it| it.open_restore());
+        let awaits_resends = open_restore.is_some_and(|it| begun_at <= Some(it.restored_at));
+        survey.has_all_routes = survey.is_complete && has_first && has_last && !awaits_resends;
         survey.last_correlation = survey.last_correlation.or(first_correlation);
         Ok(StorySurvey { story, ..survey })
     }

@@ -26,6 +26,13 @@ enum Loss {
     Repair,
 }
 
+fn only_crime() -> Filter {
+    Filter {
+        topic_prefixes: vec!["som.crime".to_owned()],
+        ..Filter::default()
+    }
+}
+
 /// Loses the one archived message, and goes on with the default settings.
 async fn lose_message(place: &mut Place, loss: Loss) {
     place.clock.advance(2 * DAY);
@@ -71,11 +78,7 @@ async fn check(loss: Loss) {
     });
     let world = place.world();
     let (workspace, began) = (world.workspace("w1").await, world.now());
-    let only_crime = Filter {
-        topic_prefixes: vec!["som.crime".to_owned()],
-        ..Filter::default()
-    };
-    let crime_desk = world.consumer("c1", &workspace, only_crime).await;
+    let crime_desk = world.consumer("c1", &workspace, only_crime()).await;
     let mut first = Message::snapshot_of(1, 1);
     first.body = String::from_utf8_lossy(&first.body)
         .replace("som.x", "som.crime")
@@ -139,11 +142,12 @@ fn after_damage_only_an_older_story_is_in_doubt() {
 
 #[test]
 fn closing_ends_the_doubt_after_a_restore_but_not_after_a_repair() {
-    for is_repair in [false, true] {
+    for (is_repair, is_closed, kills) in [(false, false, 1), (false, true, 0), (true, true, 1)] {
         run(async {
             let place = Place::new();
             let world = place.world();
             let id = world.workspace("w1").await;
+            let crime_desk = world.consumer("c1", &id, only_crime()).await;
             let bus = Bus::new(world.ports(), Settings::default());
             Message::snapshot_of(1, 1).publish_on(&bus).await.unwrap();
             let mut workspace = world.workspaces().get(&id).await.unwrap().unwrap();
@@ -153,10 +157,13 @@ fn closing_ends_the_doubt_after_a_restore_but_not_after_a_repair() {
             world.workspaces().update(&workspace, &audit).await.unwrap();
 
             let operator = bus.as_host();
-            let has_gap = async || operator.story_status("w1", "s1").await.unwrap().gap.is_some();
-            assert!(has_gap().await);
-            operator.restore_close("w1").await.unwrap();
-            assert_eq!(has_gap().await, is_repair);
+            if is_closed {
+                operator.restore_close("w1").await.unwrap();
+            }
+            let status = operator.story_status("w1", "s1").await.unwrap();
+            assert_eq!(status.gap.is_some(), is_repair);
+            finish(&place, &bus, operator.erasure_start("w1", "s1").await.unwrap()).await;
+            assert_eq!(world.drain(&crime_desk).await.len(), kills);
             place.store.close().await;
         });
     }
