@@ -39,7 +39,8 @@ def test_a_running_relay_on_postgres_sends_no_copy(hub, peer, postgres, is_notic
     if is_noticed_by_another:
         # As a relay without EDI partners does.
         then += "; UPDATE sender_log SET unsure_since = enqueued_at WHERE key = '1'"
-        then += "; UPDATE sender_database SET identity = enqueued_on FROM sender_log WHERE id = 3"
+        then += "; UPDATE sender_database SET identity = enqueued_on"
+        then += " FROM sender_log WHERE key = '3'"
     restore(then)
     hub.reaches(3, "delivered")
     hub.reaches(2, "edi.reference_reused")
