@@ -8,6 +8,7 @@
 //!
 //! All of them are a shell over [`storybus_sender`] and [`storybus_relay::relay`]: what is promised is kept there.
 
+mod database;
 mod edi;
 mod outbox;
 mod partners;

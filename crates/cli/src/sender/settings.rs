@@ -10,7 +10,6 @@ use anyhow::anyhow;
 use clap::Args;
 use clap::builder::StringValueParser;
 use storybus_client::Producer;
-use storybus_edi::Store;
 pub(super) use storybus_relay::relay::BUS;
 use storybus_sender::call::Limits;
 use storybus_sender::message::Target;
@@ -123,30 +122,6 @@ impl OutboxArgs {
         }
         outbox.migrate().await.map_err(|error| failed(outbox, &error))
     }
-}
-
-/// Tells if a failover or a restore has put messages in doubt, or if the database hides messages. Most
-/// failures are left to the command itself, which may only need to read.
-pub(super) async fn check_database(
-    outbox: &Outbox,
-    store: &Store,
-    tell: impl Fn(&str),
-) -> Result<(), Failure> {
-    match outbox.notice_failover().await {
-        Ok(marked @ 1..) => {
-            tell(&format!(
-                "the database has failed over, or was restored or moved: {} may have arrived",
-                output::count(marked, "unfinished message", "unfinished messages")
-            ));
-            super::edi::reserve_lost_attempts(outbox, store).await?;
-        }
-        Err(error @ OutboxError::Unreachable(_)) => return Err(failed(outbox, &error)),
-        Ok(0) | Err(_) => {}
-    }
-    if let Ok(Some(warning)) = outbox.row_security_warning().await {
-        tell(&plain(&warning));
-    }
-    Ok(())
 }
 
 /// Whether an address has a password in it.

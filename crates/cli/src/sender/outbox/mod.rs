@@ -19,7 +19,7 @@ pub(super) use list::time;
 use clap::{Args, Subcommand};
 use storybus_edi::Store;
 
-use super::settings::{self, BUS, OutboxArgs};
+use super::settings::{BUS, OutboxArgs};
 use crate::exit::{self, Failure};
 use crate::output;
 use crate::output::Yes;
@@ -188,7 +188,7 @@ async fn ran(noun: &OutboxNoun) -> Result<u8, Failure> {
         _ => noun.outbox.open().await?,
     };
     if !matches!(noun.verb, OutboxVerb::Migrate { .. } | OutboxVerb::Restored(_)) {
-        settings::check_database(&outbox, &Store::new(outbox.clone()), output::note).await?;
+        super::database::check_database(&outbox, &Store::new(outbox.clone()), output::note).await?;
     }
     let carried = noun.outbox.carried();
     let code = match &noun.verb {

@@ -167,7 +167,7 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
         edi::prepare(&outbox, &store).await?;
     }
     // Before anything is enqueued, which would be in doubt too.
-    settings::check_database(&outbox, &store, |text| printer.note(text)).await?;
+    super::database::check_database(&outbox, &store, |text| printer.note(text)).await?;
     let mut sending = Sending {
         outbox,
         relay,
