@@ -101,7 +101,7 @@ impl LostAttempts {
             Value::from_iter(self.own_checks().keys().map(|name| json!([name]))).to_string();
         let args = [with_own_checks.as_str(), target.map_or("", Target::as_str)].map(Arg::Text);
         let mut session = open_own_tables(&self.outbox).await?;
-        let rows = session.conn().rows(select, &args).await;
+        let rows = session.search(select, &args).await;
         session.close().await;
         let mut ids = Vec::new();
         for row in rows? {

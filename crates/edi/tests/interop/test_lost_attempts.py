@@ -4,9 +4,10 @@ The invoice keeps its number, whichever program notices the change.
 """
 
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from hub import psql
+from hub import psql, until
 from interchanges import edifact, invoic
 from test_recovery import copy_in_place
 
@@ -104,3 +105,21 @@ def test_a_restore_needs_no_rights_on_the_edi_tables(hub, postgres, tables):
     hub.sql(f"GRANT ALL ON sender_log, sender_evidence, sender_database TO {role}")
     hub.outbox = postgres.replace("owner@", f"{role}@")
     assert "1 more message is now in doubt" in hub.run("outbox restored --yes")
+
+
+@pytest.mark.parametrize("limit", ["statement_timeout", "lock_timeout"])
+def test_the_search_outlasts_the_time_limits_of_an_application(hub, postgres, limit):
+    hub.outbox = postgres
+    back_up(hub, {1: FIRST})
+    hub.sql(f"ALTER DATABASE {postgres.rpartition('/')[2]} SET {limit} = '1s'")
+    waiting = "SELECT 1 FROM pg_locks WHERE relation = 'edi_references'::regclass"
+    waiting += " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+    # A lock makes the search slow, as a large backlog does.
+    locker = subprocess.Popen(["psql", "-Xq", postgres], stdin=subprocess.PIPE, bufsize=0)
+    with ThreadPoolExecutor() as threads, locker:
+        locker.stdin.write(b"BEGIN; LOCK edi_references;\n")
+        until(lambda: hub.sql(waiting))
+        command = threads.submit(hub.run, "outbox restored --yes")
+        until(lambda: command.done() or hub.sql(f"{waiting} AND now() - waitstart > '1.5s'"))
+    command.result()
+    assert "edi.reference_reused" in hub.send(COPY, None)

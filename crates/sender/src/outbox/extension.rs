@@ -29,6 +29,16 @@ impl Session {
         self.own.conn()
     }
 
+    /// Runs a long query in a transaction of its own, while relays and applications go on. It has a relay's
+    /// time limit, whatever that of the role or the database is.
+    pub async fn search(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<Vec<Row>, OutboxError> {
+        let mut conn = self.own.conn();
+        lock::begin_reading(&mut conn).await?;
+        let rows = conn.rows(sql, args).await;
+        let ended = conn.roll_back().await;
+        Ok(rows.and_then(|rows| ended.map(|()| rows))?)
+    }
+
     /// Begins a transaction during which no relay or operator changes a message. Returns the
     /// database's time in milliseconds.
     pub async fn begin(&mut self) -> Result<i64, OutboxError> {

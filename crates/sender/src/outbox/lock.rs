@@ -58,6 +58,13 @@ pub(crate) async fn begin(conn: &mut Conn<'_>, lock: Lock) -> Result<i64, sqlx::
     row.ok_or(sqlx::Error::RowNotFound)?.int(0)
 }
 
+/// Begins a transaction that takes no lock, with the same time limits.
+pub(crate) async fn begin_reading(conn: &mut Conn<'_>) -> Result<(), sqlx::Error> {
+    let postgres = "BEGIN ISOLATION LEVEL READ COMMITTED, READ ONLY;
+                    SET LOCAL lock_timeout = '25s'; SET LOCAL statement_timeout = '30s'; SET LOCAL jit = off";
+    conn.begin("BEGIN", postgres).await
+}
+
 /// Begins a part of the transaction that may fail alone.
 pub(crate) async fn part(conn: &mut Conn<'_>) -> Result<(), sqlx::Error> {
     conn.script("SAVEPOINT sender_part", "SAVEPOINT sender_part")

@@ -2,6 +2,7 @@
 
 mod support;
 
+mod attempt_recovery;
 mod clock_set_back;
 mod crash;
 mod database;

@@ -209,7 +209,7 @@ pub(crate) struct Stepped {
 
 impl Stepped {
     /// The next of a target is due in so many milliseconds.
-    fn is_due_in(&mut self, due_in: i64) {
+    pub(crate) fn is_due_in(&mut self, due_in: i64) {
         self.due_in = Some(self.due_in.map_or(due_in, |known| known.min(due_in)));
     }
 }

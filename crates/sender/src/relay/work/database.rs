@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::Run;
-use crate::outbox::step::{self, DatabaseWatch, RecoveryProgress, Step, Stepped};
+use super::recovery::RecoveryFailure;
+use crate::outbox::step::{self, DatabaseWatch, Step, Stepped};
 use crate::outbox::{OutboxError, Own, Trouble, resends};
 use crate::relay::Relay;
 use crate::relay::attempt::Made;
@@ -12,7 +13,7 @@ use crate::relay::goal::Goal;
 /// How long a step may take before its connection is given up.
 const STEP: Duration = Duration::from_secs(60);
 /// The pause after a step that failed; doubled each time, up to [`LONGEST_PAUSE`].
-const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a failing database is waited for when there is an end to wait for.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -23,6 +24,7 @@ impl Relay {
         session: &mut Option<Own>,
         step: &Step<'_>,
         watches: &mut DatabaseWatch,
+        recovery_failure: &mut Option<RecoveryFailure>,
     ) -> Result<Stepped, OutboxError> {
         let work = async {
             let mut own = match session.take() {
@@ -37,9 +39,10 @@ impl Relay {
                     own
                 }
             };
-            self.recover_part(&mut watches.recovery).await?;
+            self.continue_recovery(&mut watches.recovery, recovery_failure)
+                .await;
             let mut stepped = step::step(own.conn(), step, watches).await?;
-            stepped.more |= watches.recovery != RecoveryProgress::Done && !self.recoveries().is_empty();
+            self.schedule_recovery(&watches.recovery, recovery_failure.as_ref(), &mut stepped);
             if let Some(messages) = stepped.doubted {
                 self.observer.database_changed(messages);
             }
@@ -77,12 +80,17 @@ impl Run<'_> {
         work.back.splice(0..0, settling);
         let now = self.relay.clock.elapsed();
         let since = *work.failing_since.get_or_insert(now);
-        let waited_for = self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_));
-        if waited_for && idle && now.saturating_sub(since) >= PATIENCE {
-            return Err(error);
-        }
         let pause = (PAUSE * 2_u32.saturating_pow(work.failures.min(10))).min(LONGEST_PAUSE);
         work.failures += 1;
+        if self.is_out_of_patience(since) {
+            return Err(error);
+        }
         Ok(pause)
+    }
+
+    /// Whether a failure that began at this time must end the run, because somebody waits for its end.
+    pub(super) fn is_out_of_patience(&self, since: Duration) -> bool {
+        let waited_for = self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_));
+        waited_for && self.running.is_empty() && self.relay.clock.elapsed() >= since + PATIENCE
     }
 }

@@ -22,6 +22,7 @@ use futures::future::{BoxFuture, FusedFuture};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use self::database::LONGEST_PAUSE;
+use self::recovery::RecoveryFailure;
 use self::restore_watch::RestoreWatch;
 use self::state::{FinishedRequest, Work};
 use self::wait::rest_after;
@@ -47,6 +48,7 @@ struct Run<'a> {
     running: FuturesUnordered<BoxFuture<'a, FinishedRequest>>,
     work: Work,
     watches: DatabaseWatch,
+    recovery_failure: Option<RecoveryFailure>,
     drain: DrainProgress,
 }
 
@@ -82,6 +84,7 @@ impl Relay {
             stop: pin!(stop.fuse()),
             stopping: false,
             watches: DatabaseWatch::default(),
+            recovery_failure: None,
             drain: DrainProgress::default(),
             running: FuturesUnordered::new(),
             work: Work {
@@ -155,7 +158,8 @@ impl Run<'_> {
                     .map(|it| millis(relay.far(&**it)))
                     .fold(millis(FAR), i64::max),
             };
-            let mut step = pin!(relay.step(&mut session, &step, &mut self.watches));
+            let mut step =
+                pin!(relay.step(&mut session, &step, &mut self.watches, &mut self.recovery_failure));
             loop {
                 tokio::select! {
                     biased;
@@ -170,6 +174,7 @@ impl Run<'_> {
                 self.work.session = session;
                 let next = self.after_step(stepped, began, asked.as_deref(), &settling);
                 if !self.is_over() {
+                    self.check_recovery()?;
                     self.begin_probes();
                 }
                 Ok(next)
@@ -226,10 +231,13 @@ impl Run<'_> {
                 .drain
                 .is_over(settling, work_in.into_iter().flatten().min(), now);
         }
-        relay.observer.stepped(&StepTaken {
-            took,
-            under_way: work.busy.len(),
-        });
+        match &self.recovery_failure {
+            Some(failure) => relay.observer.troubled(&failure.error()),
+            None => relay.observer.stepped(&StepTaken {
+                took,
+                under_way: work.busy.len(),
+            }),
+        }
         for claim in claims {
             let Some(transport) = relay.transports.get(&claim.target) else {
                 continue;
