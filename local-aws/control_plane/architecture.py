@@ -35,7 +35,9 @@ def unpack_for_qemu(inner: Function, code: bytes) -> str:
     with functions._provided_code_lock:
         if script.exists() and not program.exists():
             script.rename(program)
-            command = shlex.join(["qemu-aarch64-static", "-L", QEMU_LIBRARIES, str(program)])
+            # Graviton2's core. By default, QEMU also runs instructions that Lambda may lack.
+            qemu = ["qemu-aarch64-static", "-cpu", "neoverse-n1"]
+            command = shlex.join([*qemu, "-L", QEMU_LIBRARIES, str(program)])
             script.write_text(f"#!/bin/sh\nexec {command}\n")
             script.chmod(0o755)
     return str(folder)
