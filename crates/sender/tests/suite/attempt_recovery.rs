@@ -31,7 +31,7 @@ struct Recovering {
 
 impl Recovering {
     fn call<T>(&self, work: impl FnOnce(&mut Vec<i64>) -> T) -> Result<T, Box<dyn Error + Send + Sync>> {
-        let mut tables = self.tables.lock().unwrap();
+        let mut tables = self.tables.lock().expect("no panic");
         if tables.calls_left == Some(0) {
             tables.failures += 1;
             return Err("too many connections".into());
@@ -55,7 +55,7 @@ impl AttemptRecovery for Recovering {
 #[async_trait]
 impl Transport for Recovering {
     async fn attempt(&self, message: Outgoing<'_>, how: Attempt) -> Answer {
-        assert!(self.tables.lock().unwrap().lost.is_empty());
+        assert!(self.tables.lock().expect("no panic").lost.is_empty());
         self.partner.attempt(message, how).await
     }
 
@@ -70,7 +70,7 @@ impl Transport for Recovering {
 
 /// A target with one pending message, whose recovery takes at least four calls.
 async fn recovering(db: &Db, name: &str, calls_left: Option<usize>) -> (Target, Arc<Recovering>) {
-    let target = Target::new(name).unwrap();
+    let target = Target::new(name).expect("a target");
     let invoice = Message {
         target: target.clone(),
         ..message("invoice")
@@ -98,10 +98,10 @@ on_both! {
         let mut runner = TestRunner::deterministic();
         for case in 0..12 {
             let settings = (proptest::option::weighted(0.8, 0..4_usize), 1..5_usize, 8..30_usize, proptest::bool::ANY);
-            let (calls_left, concurrency, count, ends_when_empty) = settings.new_tree(&mut runner).unwrap().current();
+            let (calls_left, concurrency, count, ends_when_empty) = settings.new_tree(&mut runner).expect("settings").current();
             let (target, edi) = recovering(&db, &format!("edi{case}"), calls_left).await;
             let stories = Vec::from_iter((0..count).map(|n| message(&format!("{case}-{n}"))));
-            db.outbox.enqueue_together(&stories).await.unwrap();
+            db.outbox.enqueue_together(&stories).await.expect("enqueued");
             let (bus, recorder) = (Partner::new(), Recorder::new());
             let relay = db.relay(&bus, &recorder).transport(target, edi.clone()).concurrency(concurrency);
             let relay = Running::start(if ends_when_empty { relay.until_empty() } else { relay });
@@ -110,7 +110,7 @@ on_both! {
             if calls_left.is_some() {
                 recorder.until(is_troubled).await;
                 assert!(edi.partner.got().is_empty());
-                let mut tables = edi.tables.lock().unwrap();
+                let mut tables = edi.tables.lock().expect("no panic");
                 assert_eq!(tables.failures, 1);
                 tables.calls_left = None;
             }
@@ -125,8 +125,8 @@ on_both! {
         let (target, edi) = recovering(&db, "edi", Some(0)).await;
         let relay = db.relay(&Partner::new(), &Recorder::new()).transport(target, edi.clone()).until_empty();
         let run = tokio::time::timeout(SOON, relay.run(std::future::pending()));
-        let ended = db.while_time_passes_by(Duration::from_millis(50), run).await.unwrap();
-        assert!(ended.unwrap_err().to_string().contains("too many connections"));
+        let ended = db.while_time_passes_by(Duration::from_millis(50), run).await.expect("it ends");
+        assert!(ended.expect_err("it fails").to_string().contains("too many connections"));
         assert!(edi.partner.got().is_empty());
     }
 }
