@@ -283,6 +283,45 @@ fn archiving_does_not_make_up_for_a_kill() {
 }
 
 #[test]
+fn a_refused_archiving_does_not_hide_a_refused_kill() {
+    for (delay, kill, archiving_desk, pause) in [
+        (0, "KILLED", 1, 0),
+        (70, "SPIKED", 1, 0),
+        (70, "KILLED", 1, 300),
+        (0, "SPIKED", 2, 300),
+    ] {
+        let mut it = Newsroom::new(delay);
+        assert!(it.send(1, 1, json!({})));
+        assert!(!it.send(1, 1, wrong(ending(kill))));
+        it.pass(pause * SECOND);
+        assert!(!it.send(1, archiving_desk, wrong(ending("ARCHIVED"))));
+        assert_eq!(it.mark(), kill);
+        assert!(it.send(1, 2, ending("ARCHIVED")));
+        assert_eq!(it.mark(), kill);
+        assert!(it.send(1, 1, ending(kill)));
+        assert_eq!(it.mark(), "");
+    }
+}
+
+#[test]
+fn a_kill_that_was_withdrawn_or_dismissed_does_not_hide_a_refused_archiving() {
+    for is_dismissed in [false, true] {
+        let mut it = Newsroom::new(70);
+        assert!(it.send(1, 1, json!({})));
+        assert!(!it.send(1, 1, wrong(ending("KILLED"))));
+        if is_dismissed {
+            it.dismiss(1);
+        } else {
+            assert!(it.send(1, 1, json!({})));
+        }
+        assert!(!it.send(1, 1, wrong(ending("ARCHIVED"))));
+        assert_eq!(it.mark(), "ARCHIVED");
+        assert!(it.send(1, 2, ending("ARCHIVED")));
+        assert_eq!(it.mark(), "");
+    }
+}
+
+#[test]
 fn a_late_copy_of_a_kill_does_not_mark_the_story_after_its_archiving() {
     let mut it = Newsroom::new(0);
     assert!(it.send(1, 1, ending("KILLED")) && it.send(1, 2, ending("ARCHIVED")));

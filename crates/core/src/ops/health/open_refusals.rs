@@ -33,8 +33,8 @@ pub(super) struct OpenRefusals {
     /// By the digest of the story's id, which may quote the story. The ledger has the last word on
     /// whether a snapshot was accepted since.
     stories: BTreeMap<String, RefusedSnapshot>,
-    /// The refused kills and other endings, by the same key: the newest of each producer. They outlast
-    /// the snapshots of other producers, so no other refusal may replace them.
+    /// The refused kills and other endings, by the same key: each producer's newest kill or spike, and its
+    /// newest archiving. They outlast the snapshots of other producers, so no other refusal may replace them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     endings: BTreeMap<String, Vec<RefusedSnapshot>>,
 }
@@ -63,9 +63,16 @@ impl StoryRefusals {
 
     /// The refusal that operators see: a kill comes before any other.
     pub(super) fn mark(self) -> Option<RefusedSnapshot> {
-        let ending = self.endings.into_iter().max_by_key(|refused| refused.at);
+        let ending = self
+            .endings
+            .into_iter()
+            .max_by_key(|refused| (is_takedown(refused), refused.at));
         ending.or(self.newest)
     }
+}
+
+fn is_takedown(refused: &RefusedSnapshot) -> bool {
+    is_urgent(refused.ending.as_deref())
 }
 
 pub(super) fn story_key(digest: [u8; 16]) -> String {
@@ -105,7 +112,8 @@ impl OpenRefusals {
         if refused.ending.is_some() {
             snapshot.ending.clone_from(&refused.ending);
             let endings = self.endings.entry(key).or_default();
-            match endings.iter_mut().find(|it| it.producer_id == refused.producer) {
+            let mut of_producer = endings.iter_mut().filter(|it| it.producer_id == refused.producer);
+            match of_producer.find(|it| is_takedown(it) == is_takedown(&snapshot)) {
                 Some(own) if own.at < refused.at => *own = snapshot,
                 Some(_) => {}
                 None => endings.push(snapshot),
@@ -160,7 +168,7 @@ fn fair_share(
     most: usize,
 ) -> impl Iterator<Item = (String, RefusedSnapshot)> {
     let mut all = Vec::from_iter(refusals);
-    all.sort_by_key(|(_, refused)| Reverse((is_urgent(refused.ending.as_deref()), refused.at)));
+    all.sort_by_key(|(_, refused)| Reverse((is_takedown(refused), refused.at)));
     let mut counts = BTreeMap::<ConnectionId, usize>::new();
     let mut ranked = Vec::with_capacity(all.len());
     for (key, refused) in all {
