@@ -13,7 +13,7 @@ use crate::relay::goal::Goal;
 /// How long a step may take before its connection is given up.
 const STEP: Duration = Duration::from_secs(60);
 /// The pause after a step that failed; doubled each time, up to [`LONGEST_PAUSE`].
-pub(super) const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(100);
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a failing database is waited for when there is an end to wait for.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Run;
-use super::database::{LONGEST_PAUSE, PAUSE};
 use crate::outbox::step::{RecoveryProgress, Stepped};
 use crate::outbox::{OutboxError, Trouble};
 use crate::relay::Relay;
@@ -13,6 +12,9 @@ use crate::relay::attempt::millis;
 use crate::transport::AttemptRecovery;
 
 const MESSAGES_PER_STEP: usize = 100;
+/// Within these bounds, the pause before a retry is as long as the failure has lasted.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// The recovery's last call has failed. The relay is not healthy, but its other targets go on.
 pub(super) struct RecoveryFailure {
@@ -54,7 +56,7 @@ impl Relay {
         let result = self.recover_part(progress).await;
         let now = self.clock.elapsed();
         let since = failure.as_ref().map_or(now, |it| it.since);
-        let retry_at = now + now.saturating_sub(since).clamp(PAUSE, LONGEST_PAUSE);
+        let retry_at = now + now.saturating_sub(since).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         *failure = result.err().map(|trouble| RecoveryFailure {
             trouble,
             since,
