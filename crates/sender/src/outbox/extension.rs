@@ -29,7 +29,7 @@ impl Session {
         self.own.conn()
     }
 
-    /// Runs a long query in a transaction of its own, while relays and applications go on. It has a relay's
+    /// Runs a long query in a separate transaction, while relays and applications go on. It has a relay's
     /// time limit, whatever that of the role or the database is.
     pub async fn search(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<Vec<Row>, OutboxError> {
         let mut conn = self.own.conn();

@@ -1,4 +1,4 @@
-//! A recovery that fails holds back the messages of its own transport, and no others.
+//! When the recovery of a transport fails, targets that need no recovery go on.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
