@@ -6,6 +6,7 @@
   rehearsal   deploy/rehearse reports a failed deployment; with --long, it runs to its end
   denied      deploy/up names a missing permission; with --long, rehearsals do for five services
   restore     a restore is killed after each step and ends well; a stack without tables is deleted
+  restores    through a seeded sequence of finished and aborted restores, the bus knows its backup
   held        after a restore, producers and consumers wait until changes and erasures are repeated
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
@@ -55,6 +56,7 @@ from . import (
     rehearsal,
     replay,
     restore,
+    restore_sequence,
     retention,
     teardown,
     upgrade,
@@ -62,8 +64,8 @@ from . import (
 from .checks import Failure
 from .stack import Stack, local
 
-DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "held", "replay"]
-DRILLS += ["recursion", "push", "catch-up", "health", "reader"]
+DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "restores", "held"]
+DRILLS += ["replay", "recursion", "push", "catch-up", "health", "reader"]
 DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
 
@@ -115,6 +117,7 @@ def main() -> None:
         "rehearsal": lambda stack: rehearsal.run(stack, options.long),
         "denied": lambda _: denied.run(options.long),
         "restore": restore.run,
+        "restores": lambda stack: restore_sequence.run(stack, options.long),
         "held": lambda stack: held_restore.run(stack, options.long),
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,

@@ -10,12 +10,14 @@ use storybus_core::ports::StoreError;
 
 use super::tables::Tables;
 use crate::Aws;
-use crate::dynamodb::item::{Attributes as _, s};
+use crate::dynamodb::item::{Attributes as _, n, s};
 use crate::dynamodb::keys;
 use crate::dynamodb::writes::Action;
 
 /// The attribute of that note. It has the copy's name, because a later copy can inherit it from a backup.
 const REPLACING_COPY: &str = "replacing_copy";
+/// The attribute that orders the replacements of a table: the time of the copy's backup, by DynamoDB's clock.
+const REPLACED_AT: &str = "replaced_at";
 
 const CANNOT_LIST: &str = "warning: without the permission dynamodb:ListTables, this command may miss that a table was \
     already replaced. If the restore had deleted a table, run it again to its end, so that the producers resend";
@@ -34,9 +36,12 @@ impl Aws {
     }
 
     /// Notes that the old table is gone, so that the next table of its name comes from this copy.
-    pub(super) async fn note_replacement(&self, copy: &str) -> Result<(), StoreError> {
-        let note = Action::update(keys::restored(), format!("SET {REPLACING_COPY} = :copy"));
-        self.write_one(copy, note.value(":copy", s(copy))).await.map(drop)
+    pub(super) async fn note_replacement(&self, copy: &str, at: Millis) -> Result<(), StoreError> {
+        let expression = format!("SET {REPLACING_COPY} = :copy, {REPLACED_AT} = :at");
+        let note = Action::update(keys::restored(), expression)
+            .value(":copy", s(copy))
+            .value(":at", n(at.0));
+        self.write_one(copy, note).await.map(drop)
     }
 
     /// If the copy has that note, gives its mark to the new table, and removes the note.
@@ -51,7 +56,11 @@ impl Aws {
             return Ok(());
         }
         if Tables::new(self).settled(table, report).await?.is_some() {
-            self.write_one(table, Action::put(mark.clone())).await?;
+            // The note of an abandoned restore can outlive the table that it was meant for.
+            let present = self.item_of(table, keys::restored()).await?.unwrap_or_default();
+            if present.number::<i64>(REPLACED_AT) <= mark.number(REPLACED_AT) {
+                self.write_one(table, Action::put(mark.clone())).await?;
+            }
         }
         self.write_one(copy, Action::put(mark)).await.map(drop)
     }

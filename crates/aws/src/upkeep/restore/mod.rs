@@ -243,10 +243,14 @@ impl Restore<'_> {
     ///
     /// DynamoDB does not answer.
     pub async fn is_replaced(&self) -> Result<bool, RestoreError> {
+        Ok(self.table_comes_from(&self.copy).await?)
+    }
+
+    async fn table_comes_from(&self, copy: &str) -> Result<bool, StoreError> {
         if self.tables.settled(&self.name, self.report).await?.is_none() {
             return Ok(false);
         }
-        Ok(self.aws.origin(&self.name).await?.as_ref() == Some(&self.copy))
+        Ok(self.aws.origin(&self.name).await?.as_deref() == Some(copy))
     }
 
     /// Checks that the source exists. It changes nothing.
@@ -318,14 +322,16 @@ impl Restore<'_> {
 
     /// The time whose state the copy has.
     async fn source_time(&self) -> Result<Option<Millis>, StoreError> {
-        match &self.source {
-            Source::Time(at) => Ok(Some(*at)),
-            Source::Backup(arn) if self.tables.table_of_backup(arn).await?.as_ref() == Some(&self.name) => {
-                self.tables.time_of_backup(arn).await
-            }
-            // The backup of an earlier restore's copy is younger than its content. If it lacks that copy's
-            // mark, the time is too early or unknown, and producers only resend more than they need to.
-            Source::Backup(_) => self.aws.origin_time(&self.copy).await,
+        let arn = match &self.source {
+            Source::Time(at) => return Ok(Some(*at)),
+            Source::Backup(arn) => arn,
+        };
+        match self.tables.table_of_backup(arn).await? {
+            Some(table) if table == self.name => self.tables.time_of_backup(arn).await,
+            // The backup of an earlier restore's copy is younger than its content, so only a mark has the time.
+            Some(copy) if self.table_comes_from(&copy).await? => self.aws.origin_time(&self.name).await,
+            // If the backup lacks its mark, the time is too early or unknown, so the bus overestimates its loss.
+            _ => self.aws.origin_time(&self.copy).await,
         }
     }
 
@@ -340,15 +346,15 @@ impl Restore<'_> {
             return Err(RestoreError::Unusable(format!("{copy} was not checked")));
         }
         // Always a new backup: the operator may have corrected the copy since an earlier run.
-        let backup = self.tables.back_up(copy, copy).await?;
+        let (backup, backed_up_at) = self.tables.back_up(copy, copy).await?;
         report(&format!("backed up the copy as {backup}"));
         if self.tables.settled(name, report).await?.is_some() {
             let before = format!("{name}-before-{}", self.source.label());
-            let before = self.tables.back_up(name, &before).await?;
+            let (before, _) = self.tables.back_up(name, &before).await?;
             report(&format!("backed up the present {name} as {before}"));
             self.tables.delete(name, report).await?;
         }
-        self.aws.note_replacement(copy).await?;
+        self.aws.note_replacement(copy, backed_up_at).await?;
         report(&format!("restoring {name} from the copy's backup"));
         self.tables.restore_backup(&backup, name).await?;
         self.tables

@@ -248,16 +248,19 @@ impl Tables {
         }
     }
 
-    /// Backs up a table, and returns the backup's ARN when it is available.
-    pub(super) async fn back_up(&self, table: &str, name: &str) -> Result<String, StoreError> {
+    /// Backs up a table, and returns the backup's ARN and time when it is available.
+    pub(super) async fn back_up(&self, table: &str, name: &str) -> Result<(String, Millis), StoreError> {
         let create = self.client.create_backup().table_name(table).backup_name(name);
         let mut details = call(&[], || create.clone().send())
             .await?
             .and_then(|answer| answer.backup_details);
         loop {
-            let arn = match details.map(|it| (it.backup_status, it.backup_arn)) {
-                Some((BackupStatus::Available, arn)) => return Ok(arn),
-                Some((BackupStatus::Creating, arn)) => arn,
+            let arn = match details.map(|it| (it.backup_status, it.backup_arn, it.backup_creation_date_time))
+            {
+                Some((BackupStatus::Available, arn, at)) => {
+                    return Ok((arn, Millis(at.to_millis().map_err(unreadable)?)));
+                }
+                Some((BackupStatus::Creating, arn, _)) => arn,
                 _ => return Err(gone(&format!("the backup {name}"))),
             };
             rest(FIRST_POLL).await;
