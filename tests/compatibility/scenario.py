@@ -190,6 +190,10 @@ class Scenario(Newsroom):
     def erase_story(self) -> None:
         """On AWS, its snapshot stays in the queue of the consumer `story`."""
         self.finish(self.admin("stories/erased", method="DELETE"))
+        # During an open restore, every consumer gets the kill. Later steps need these queues empty.
+        for name in ("rundown", "partner", "former", "failing", "late", "retry", "exhausted"):
+            kinds = {envelope["payload"]["story_type"] for envelope in self.drain(name)}
+            assert kinds == {"KILLED"}, f"after the erasure, {name} got {kinds}"
 
     def interrupt_publishes(self) -> None:
         """A kill and an event wait for their retry. A newer snapshot has superseded a third one."""
