@@ -226,6 +226,15 @@ impl Trial {
         )
     }
 
+    /// Whether the attempt made the call that the fault was meant for. A slow attempt removes its record
+    /// instead of publishing, and that call then has the number of the publication.
+    pub(crate) fn has_reached_its_call(&self, calls: &[String]) -> bool {
+        match self.plan().once {
+            Some((Where::Call(number), _)) => calls.get(number) == Some(&self.call_name),
+            _ => calls.contains(&self.call_name),
+        }
+    }
+
     /// What happens to the attempt.
     pub(crate) fn plan(&self) -> Plan {
         if matches!(self.fault, Fault::Stalled(_)) && self.call_name == "Publish" {

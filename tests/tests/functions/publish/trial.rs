@@ -19,8 +19,6 @@ fn time_limit(stack: &Stack) -> Duration {
 /// The time limit of an attempt that meets this fault.
 fn time_limit_with(stack: &Stack, fault: Fault) -> Duration {
     match fault {
-        // It is ended while it waits for the answer.
-        Fault::Hang => Duration::from_secs(3),
         // Lambda would end it, as other faults do. Here it wakes up after its window, which is worse.
         Fault::Frozen(_, span) if span > stack.window => time_limit(stack) + span,
         _ => time_limit(stack),
@@ -103,7 +101,7 @@ pub(crate) struct Outcome {
     pub(crate) sent: Vec<Sent>,
     /// The last answer to each message.
     pub(crate) last: Vec<Sent>,
-    /// Whether the fault has struck.
+    /// Whether the fault has struck the intended call.
     pub(crate) struck: bool,
     /// How long after everything had ended a message was still not settled, at most, ms.
     pub(crate) stuck: i64,
@@ -235,7 +233,7 @@ pub(crate) async fn run(stack: &Stack, pool: &Pool, trial: Trial, number: u32) -
     } else {
         futures::join!(first, retried)
     };
-    let struck = *function.struck().borrow();
+    let struck = *function.struck().borrow() && trial.has_reached_its_call(&function.calls());
     drop(function);
     let mut sent = vec![first];
     sent.extend(retried);
