@@ -111,6 +111,7 @@ async fn whatever_happens_to_an_attempt_the_guarantees_hold() {
     let all = trials(&stack, &pool).await;
     let (whole, chosen) = (all.len(), chosen(all, length));
     println!("{} of {whole} trials", chosen.len());
+    assert!(!chosen.is_empty(), "no trial's name contains STORYBUS_PROOF_ONLY");
     let mut broken = Vec::new();
     let mut late = Vec::new();
     let (mut struck, mut sent, count) = (0, 0, chosen.len());
@@ -170,8 +171,10 @@ async fn whatever_happens_to_an_attempt_the_guarantees_hold() {
         late.len(),
         late.join("\n")
     );
+    // The short form shares its machine with other tests. In a long one, 3% could hide a fault that never reaches a call.
+    let required_percent = if length == Length::Short { 97 } else { 100 };
     assert!(
-        struck * 100 >= count * 97,
+        struck * 100 >= count * required_percent,
         "no trial broke a promise, but only {struck} of {count} faults struck; if the machine was busy, run the proof again on a quiet one"
     );
 }
