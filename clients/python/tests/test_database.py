@@ -76,7 +76,7 @@ def test_rows_commit_and_roll_back_with_the_transaction(driver, request, bus):
         db.rollback()
         assert [enqueue(db, it) for it in (FIRST, FIRST, SECOND)] == [True, False, True]
         for changed in (CHANGED, FIRST.envelope):
-            with pytest.raises(KeyReused):
+            with pytest.raises(KeyReused, match="or to correct one"):
                 enqueue(db, changed)
         upper = Message({"message_id": FIRST.message_id.upper()})
         assert [inbox.record(db, it) for it in (FIRST, upper)] == [True, False]

@@ -84,7 +84,8 @@ export function* writeToOutbox(driver: Driver, message: Message, target: string)
   if (yield [same, target, key, payload]) return false;
   throw new KeyReusedError(
     `the outbox has ${key} with other bytes; a new timestamp counts as different.` +
-      " Use a new id only for a new message, or consumers get it twice",
+      " To retry, use the original bytes, or consumers may get the message twice." +
+      " Use a new id only for a new message, or to correct one that the bus has refused",
   );
 }
 

@@ -80,6 +80,7 @@ test("the same with pg, whose pool is no transaction", async (t) => {
   await Promise.all([db.query("BEGIN"), other.query("BEGIN")]);
   assert((await enqueue(db, first)) && !(await enqueue(db, first)) && (await enqueue(db, second)));
   await assert.rejects(enqueue(db, changed), KeyReusedError);
+  await assert.rejects(enqueue(db, changed), /or to correct one/);
   assert(await inbox.record(db, first));
   const [atTheSameTime] = await Promise.all([inbox.record(older, upper), db.query("COMMIT")]);
   await other.query("COMMIT");

@@ -209,7 +209,8 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
         return False
     raise KeyReused(
         f"the outbox has {key} with other bytes; a new timestamp counts as different."
-        " Use a new id only for a new message, or consumers get it twice"
+        " To retry, use the original bytes, or consumers may get the message twice."
+        " Use a new id only for a new message, or to correct one that the bus has refused"
     )
 
 

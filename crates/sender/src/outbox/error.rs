@@ -204,7 +204,8 @@ pub enum EnqueueError {
     /// The key was already used with other content. Derive each key from its message, and never reuse it.
     #[error(
         "the key {key} of {target} was already used for different content (stored: SHA-256 {kept}, new: {given}); \
-         to retry, use the original bytes. Use a new key only for a new message, or it arrives twice"
+         to retry, use the original bytes, or the message may arrive twice. \
+         Use a new key only for a new message, or to correct one that its receiver has rejected"
     )]
     KeyReused {
         /// Whom it is for.

@@ -148,6 +148,27 @@ fn a_refusal_is_three_and_goes_before_the_rest() {
 }
 
 #[test]
+fn the_correction_of_a_refused_message_needs_a_new_id() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut corrected = snapshot("s", 1);
+    let mut wrong = corrected.clone();
+    wrong["payload"]["story_type"] = "NONE".into();
+    write(&home, "story.json", &wrong);
+    assert_eq!(send(&home, &["story.json"]).0, 3);
+
+    write(&home, "story.json", &corrected);
+    let (code, _, err) = send(&home, &["story.json"]);
+    assert!(code != 0 && err.contains("or to correct one"), "{err}");
+    assert_eq!(outbox(&home, &["show", &id(&wrong)])["state"], "refused");
+
+    corrected["message_id"] = id(&snapshot("s", 1)).into();
+    write(&home, "story.json", &corrected);
+    let (code, out, err) = send(&home, &["story.json"]);
+    assert_eq!(code, 0, "{out}{err}");
+    assert_eq!(consumed(&home, &bus), [id(&corrected)]);
+}
+
+#[test]
 fn a_bus_that_is_away_parks_and_the_same_command_goes_on() {
     let (home, bus) = with_bus(&["--demo"]);
     let address = bus.address().to_owned();

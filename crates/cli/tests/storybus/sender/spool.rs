@@ -103,6 +103,7 @@ fn a_file_ends_in_done_or_failed_with_its_answer() {
     put(&home, "other.json", other.to_string());
     let reused = answer(&home, "in/failed/other.json");
     assert_eq!(reused["rule"], "outbox.key_reused", "{reused}");
+    assert!(reused.to_string().contains("or to correct one"), "{reused}");
     assert_eq!(running.stop(), 0);
     assert_eq!(consumed(&home, &bus), [id(&first)]);
     assert!(home.path("in/half.tmp").exists() && home.path("in/folder").is_dir());
