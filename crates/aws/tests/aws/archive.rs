@@ -111,7 +111,7 @@ impl World {
             archive_settle: settle,
             ..aws.config().clone()
         };
-        let aws = Aws::new(&engine::shared(), config);
+        let aws = Aws::for_slow_calls(&engine::shared(), config);
         let clock = FakeClock::new();
         Self {
             archive: aws.archive(Arc::new(clock.clone())),
@@ -675,7 +675,10 @@ async fn what_cannot_be_archived_comes_again_with_all_behind_it() {
         archive_table: "no-such-table".to_owned(),
         ..world.aws.config().clone()
     };
-    let again = Aws::new(&engine::shared(), lost).archiver().archive(&batch).await;
+    let again = Aws::for_slow_calls(&engine::shared(), lost)
+        .archiver()
+        .archive(&batch)
+        .await;
     assert_eq!(again.len(), 10);
 }
 

@@ -75,7 +75,7 @@ async fn replays_and_stories_know_where_a_shorter_retention_has_removed_messages
         archive_retention: 90 * DAY,
         ..deployed.aws.config().clone()
     };
-    deployed.aws = Aws::new(&engine::shared(), raised);
+    deployed.aws = Aws::for_slow_calls(&engine::shared(), raised);
     let world = deployed.instance().await;
     world.queue().await;
     let bus = Bus::new(world.ports(), Settings::default());

@@ -46,7 +46,7 @@ impl Factory for Lossy {
     async fn engine(&self, clock: FakeClock) -> Box<dyn Engine> {
         let direct = engine::ledger().await;
         let proxy = Proxy::start(engine::address());
-        let aws = Aws::new(&engine::shared_at(proxy.address()), direct.config().clone());
+        let aws = Aws::for_command(&engine::shared_at(proxy.address()), direct.config().clone());
         let faults = self.0.iter().copied();
         proxy.script(faults.cycle().take(REQUESTS * self.0.len().min(1)));
         let memory = Arc::new(Memory::with_claims(Arc::new(clock), Claims::Trusted));

@@ -18,7 +18,7 @@ impl World {
     pub(super) fn limited(&self) -> Self {
         let shared = engine::shared_as("limited", engine::address());
         Self {
-            aws: Aws::new(&shared, self.aws.config().clone()),
+            aws: Aws::for_slow_calls(&shared, self.aws.config().clone()),
             clock: self.clock.clone(),
             random: self.random.clone(),
         }

@@ -42,7 +42,7 @@ impl World {
             },
         };
         let topic = self.aws.topic();
-        topic.publish(&publication, Duration::from_secs(2)).await
+        topic.publish(&publication, Duration::from_secs(30)).await
     }
 
     /// Takes what is in a queue, and says which numbers.

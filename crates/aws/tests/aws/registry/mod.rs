@@ -52,7 +52,7 @@ impl World {
 
     fn gated(&self, gate: &Gate) -> Aws {
         let shared = engine::shared().to_builder().endpoint_url(gate.address()).build();
-        Aws::new(&shared, self.aws.config().clone())
+        Aws::for_slow_calls(&shared, self.aws.config().clone())
     }
 
     fn workspaces(&self, aws: &Aws) -> storybus_aws::DynamoWorkspaces {

@@ -17,7 +17,7 @@ async fn a_stack_finds_its_own_resources_without_its_table_and_no_others() {
             prefix: format!("{}-{name}", config.prefix),
             ..config.clone()
         };
-        let other = Aws::new(&shared, other);
+        let other = Aws::for_slow_calls(&shared, other);
         let workspace = world.workspace("9").id;
         engine::create_queues(other.config()).await;
         other.make_topic(&workspace).await.unwrap();

@@ -21,7 +21,7 @@ async fn a_new_queue_needs_tls_and_a_change_keeps_the_statements_of_the_operator
         ..world.aws.config().clone()
     };
     let (aws, sqs) = (
-        Aws::new(&engine::shared(), config.clone()),
+        Aws::for_slow_calls(&engine::shared(), config.clone()),
         aws_sdk_sqs::Client::new(&engine::shared()),
     );
     world.make_workspace(&aws, "1").await.unwrap();

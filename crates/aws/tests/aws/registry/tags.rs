@@ -170,7 +170,7 @@ async fn alarms_follow_a_changed_topic() {
             alarm_topic: Some(topic.to_owned()).filter(|topic| !topic.is_empty()),
             ..world.aws.config().clone()
         };
-        world.aws = Aws::new(&engine::shared(), config);
+        world.aws = Aws::for_slow_calls(&engine::shared(), config);
         assert!(world.follow_stack().await.unwrap());
         assert_eq!(world.alarm_actions().await, [topic; 2]);
     }

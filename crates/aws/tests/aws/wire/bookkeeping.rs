@@ -49,7 +49,7 @@ impl Troubled {
             once: None,
             always: Some(("PutItem", fault)),
         });
-        let aws = Aws::new(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
+        let aws = Aws::for_command(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
         let ports = aws.ports(Arc::new(deployed.clock.clone()), random(), Arc::new(PlainHasher));
         Self {
             world,

@@ -21,8 +21,6 @@ use storybus_testaws::{Fault, Proxy};
 
 const NOW: Millis = Millis(1_789_144_860_000);
 const WINDOW: Duration = Duration::from_secs(30);
-/// Longer than one try waits.
-const TOO_LATE: Duration = Duration::from_millis(2_300);
 
 /// A call of the ledger that writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,7 +229,7 @@ async fn all(aws: &Aws) -> Vec<Reading> {
 
 /// What the call leaves behind when nothing goes wrong.
 async fn after(call: Call) -> Vec<Reading> {
-    let aws = engine::deployment().await;
+    let aws = engine::ledger().await;
     call.prepare(&aws.ledger()).await;
     assert_eq!(call.make(&aws.ledger()).await.unwrap(), Made::Done, "{call:?}");
     all(&aws).await
@@ -266,16 +264,16 @@ enum Is {
 
 /// Makes each call with the proxy set up so, on a deployment of its own, and looks at what it says and at what is there then.
 async fn each(set_up: impl AsyncFn(&Proxy), expected: Told, is: Is) {
-    each_of(&CALLS, set_up, expected, is).await;
-}
-
-async fn each_of(calls: &[Call], set_up: impl AsyncFn(&Proxy), expected: Told, is: Is) {
-    join_all(calls.iter().map(async |&call| {
-        let wire = Wire::new().await;
+    join_all(CALLS.iter().map(async |&call| {
+        let wire = Wire::to(engine::ledger().await);
+        let ledger = match expected {
+            Told::Done => wire.aws.ledger(),
+            _ => wire.with_short_retries().ledger(),
+        };
         call.prepare(&wire.direct.ledger()).await;
         let before = all(&wire.direct).await;
         set_up(&wire.proxy).await;
-        let made = call.make(&wire.aws.ledger()).await;
+        let made = call.make(&ledger).await;
         assert_eq!(told(&made), expected, "{call:?}: {made:?}");
         let wanted = match is {
             Is::Written => after(call).await,
@@ -303,13 +301,8 @@ async fn a_write_whose_answer_was_lost_finds_itself() {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_came_too_late_finds_itself() {
-    each(
-        async |proxy| proxy.script([Fault::LateAnswer(TOO_LATE)]),
-        Told::Done,
-        Is::Written,
-    )
-    .await;
+async fn a_write_that_timed_out_finds_itself() {
+    each(async |proxy| proxy.script([Fault::Hang]), Told::Done, Is::Written).await;
 }
 
 #[tokio::test]
@@ -415,7 +408,7 @@ async fn a_table_that_is_not_there_is_our_own_fault() {
     let wire = Wire::new().await;
     let mut config = wire.direct.config().clone();
     config.table = "none".to_owned();
-    let ledger = Aws::new(&engine::shared(), config).ledger();
+    let ledger = Aws::for_slow_calls(&engine::shared(), config).ledger();
     for call in CALLS {
         let made = call.make(&ledger).await;
         assert_eq!(told(&made), Told::Internal, "{call:?}: {made:?}");
@@ -439,7 +432,6 @@ async fn a_read_is_made_again() {
         for fault in [
             Fault::AnswerLost,
             Fault::RequestLost,
-            Fault::LateAnswer(TOO_LATE),
             Fault::Answered(500, "InternalServerError"),
             Fault::Answered(400, "ThrottlingException"),
         ] {
@@ -449,12 +441,39 @@ async fn a_read_is_made_again() {
             assert_eq!(wire.proxy.seen().len(), 3);
         }
     }
+    let ledger = wire.with_short_retries().ledger();
+    let read = async || ledger.read(&key(1), Some(&story), NOW).await;
     wire.proxy.always(Fault::Answered(400, "AccessDeniedException"));
     assert!(matches!(read().await, Err(StoreError::Internal { .. })));
     wire.proxy.always(Fault::AnswerLost);
     assert!(matches!(read().await, Err(StoreError::Unavailable { .. })));
     wire.proxy.refuse().await;
     assert!(matches!(read().await, Err(StoreError::Unavailable { .. })));
+}
+
+/// This pins a function's own time limits. No try needs an answer from the emulator, so its speed does not matter.
+#[tokio::test]
+async fn a_function_has_time_to_retry_after_one_timeout_or_two_lost_requests() {
+    let wire = Wire::to(engine::ledger().await);
+    let shared = engine::shared_at(wire.proxy.address());
+    let ledger = Aws::new(&shared, wire.direct.config().clone()).ledger();
+    let denied = Fault::Answered(400, "AccessDeniedException");
+    for tries in [
+        vec![Fault::Hang, denied],
+        vec![Fault::RequestLost, Fault::RequestLost, denied],
+    ] {
+        wire.proxy.script(tries.clone());
+        assert_eq!(told(&RecordEvent.make(&ledger).await), Told::Unknown, "{tries:?}");
+        assert_eq!(wire.proxy.seen().len(), tries.len(), "{tries:?}");
+
+        wire.proxy.script(tries.clone());
+        let read = ledger.read(&key(1), Some(&story()), NOW).await;
+        assert!(
+            matches!(read, Err(StoreError::Internal { .. })),
+            "{tries:?}: {read:?}"
+        );
+        assert_eq!(wire.proxy.seen().len(), tries.len(), "{tries:?}");
+    }
 }
 
 /// A call that lost to a rival says so, though its own first answer was lost, too.

@@ -27,7 +27,7 @@ use storybus_testaws::Proxy;
 
 /// A fresh deployment, reached through a proxy of its own and past it.
 pub(crate) struct Wire {
-    /// Through the proxy.
+    /// Through the proxy. It has a command's time limits, so a slow emulator neither adds a try nor prevents one.
     pub(crate) aws: Aws,
     /// Past it.
     pub(crate) direct: Aws,
@@ -36,10 +36,21 @@ pub(crate) struct Wire {
 
 impl Wire {
     pub(crate) async fn new() -> Self {
-        let direct = engine::deployment().await;
+        Self::to(engine::deployment().await)
+    }
+
+    fn to(direct: Aws) -> Self {
         let proxy = Proxy::start(engine::address());
-        let aws = Aws::new(&engine::shared_at(proxy.address()), direct.config().clone());
+        let aws = Aws::for_command(&engine::shared_at(proxy.address()), direct.config().clone());
         Self { aws, direct, proxy }
+    }
+
+    /// Clients through the proxy that stop retrying as soon as a function does. Use them for a fault that never ends.
+    fn with_short_retries(&self) -> Aws {
+        Aws::for_slow_calls(
+            &engine::shared_at(self.proxy.address()),
+            self.direct.config().clone(),
+        )
     }
 
     /// Makes a workspace's topic.

@@ -107,6 +107,7 @@ async fn a_take_whose_answer_was_lost_takes_one_at_least() {
         assert_eq!(rates.take(code, rate(1, 1), NOW).await.unwrap(), None);
         assert!(rates.take(code, rate(1, 1), NOW).await.unwrap().is_some());
     }
+    let rates = wire.with_short_retries().rates();
     wire.proxy.always(Fault::Answered(400, "ThrottlingException"));
     let refused = rates.take("b", rate(1, 1), NOW).await;
     assert!(

@@ -19,7 +19,7 @@ async fn a_first_delivery_reads_no_orders_and_writes_no_notes() {
     let queue = world.queue().await;
     let receive = world.limited(&queue, 5).await;
     let proxy = Proxy::start(engine::address());
-    let aws = Aws::new(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
+    let aws = Aws::for_command(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
     let ports = aws.ports(Arc::new(deployed.clock.clone()), random(), Arc::new(PlainHasher));
     let mut requests = Vec::new();
     // The first round reads the seal.

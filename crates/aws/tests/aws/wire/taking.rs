@@ -24,7 +24,7 @@ async fn a_letter_that_goes_meanwhile_does_not_keep_the_others_from_being_taken(
     let turn = world.job(&queue, "j1").await;
 
     let proxy = Proxy::start(engine::address());
-    let aws = Aws::new(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
+    let aws = Aws::for_command(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
     let port = aws.dead_letters(Arc::new(deployed.clock.clone()));
     // The letters are read, and then the transaction waits.
     let late = Fault::LateRequest(Duration::from_millis(1_500));
@@ -64,7 +64,7 @@ async fn a_job_goes_on_when_all_letters_of_its_step_go_meanwhile() {
     let turn = world.job(&queue, "j1").await;
 
     let proxy = Proxy::start(engine::address());
-    let aws = Aws::new(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
+    let aws = Aws::for_command(&engine::shared_at(proxy.address()), deployed.aws.config().clone());
     let port = aws.dead_letters(Arc::new(deployed.clock.clone()));
     // The letters are read, and then the transaction waits.
     let late = Fault::LateRequest(Duration::from_millis(1_500));

@@ -1,6 +1,6 @@
 //! What is sure after one try of a publication, and what reaches a queue.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use storybus_core::domain::message::{Claim, Publication};
 use storybus_core::domain::record::Token;
@@ -13,7 +13,8 @@ use crate::engine;
 use crate::wire::Wire;
 use storybus_testaws::Fault;
 
-const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Long enough for an emulator that is busy with other tests.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn publication(workspace: &str, letter: &Letter) -> Publication {
     Publication {
@@ -72,13 +73,13 @@ async fn what_is_sure_of_a_publication_is_told_after_one_try() {
         assert_eq!(wire.proxy.seen(), ["Publish"], "{fault:?}");
     }
     assert_eq!(tell(&wire, "w2").await, Told::Never, "there is no such topic");
-    wire.proxy.script([Fault::LateAnswer(TIMEOUT * 2)]);
-    #[expect(clippy::disallowed_methods, reason = "how long a real request takes")]
-    let begun = Instant::now();
-    assert_eq!(tell(&wire, "w1").await, Told::Unknown);
+    // The answer comes before a client's default limit, so only the given timeout can end the wait.
+    wire.proxy.script([Fault::LateAnswer(Duration::from_secs(3))]);
+    let late = publication("w1", &Letter::new(1, 1));
+    let published = wire.aws.topic().publish(&late, Duration::from_millis(1500)).await;
     assert!(
-        begun.elapsed() < TIMEOUT * 2,
-        "it waits for no answer that comes too late"
+        matches!(published, Err(PublishError::Unknown { .. })),
+        "{published:?}"
     );
     wire.proxy.refuse().await;
     assert_eq!(tell(&wire, "w1").await, Told::Again, "it never left");
