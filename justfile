@@ -21,6 +21,9 @@ test-long: (ci "program_tests" "long_tests" "endurance_tests" "explorations")
 # The tests of the bus on AWS, on an emulator
 test-aws: (ci "aws_tests")
 
+# The steps of a pull request that `.ci/run` leaves out on one machine; as root in a container
+slow-steps: (ci "program" "ecosystem" "edi_interop" "slow_drills")
+
 # Every small schedule of publishes, pushes and jobs, on each engine; `test` tries a part of them
 explore:
     STORYBUS_EXPLORE=whole just ci tests long_tests endurance_tests aws_tests

@@ -53,7 +53,8 @@ jobs:
     timeout-minutes: 300
     container:
       image: rust:1.95-bookworm # rust-version of Cargo.toml
-      options: --init
+      # In `slow-steps`, buildah builds an image.
+      options: --init ${{ matrix.recipe == 'slow-steps' && '--privileged' || '' }}
     env:
       RECIPE: ${{ matrix.recipe }}
       STORYBUS_SOM: target/som

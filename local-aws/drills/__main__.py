@@ -86,6 +86,7 @@ def main() -> None:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("drills", nargs="*", metavar="DRILL")
+    parser.add_argument("--skip", nargs="+", default=[], metavar="DRILL", help="leave these out")
     parser.add_argument("--long", action="store_true", help="run the drills at full size")
     parser.add_argument(
         "--credentials-file",
@@ -100,7 +101,7 @@ def main() -> None:
         help="begin the upgrade with this unpacked bundle, or checkout after `sam build`",
     )
     options = parser.parse_args()
-    if unknown := set(options.drills) - {*DRILLS, *ON_REQUEST}:
+    if unknown := {*options.drills, *options.skip} - {*DRILLS, *ON_REQUEST}:
         parser.error(f"no such drill: {', '.join(sorted(unknown))}")
     state = local.running() or sys.exit("drill: no local stack runs\nStart one with local-aws/up.")
     if "STORYBUS_IN_VENV" not in os.environ:
@@ -138,7 +139,7 @@ def main() -> None:
         order.insert(order.index("late-retry"), "deployment")
     with ThreadPoolExecutor() as pool:
         background = None
-        for name in sorted(set(options.drills or DRILLS), key=order.index):
+        for name in sorted(set(options.drills or DRILLS) - set(options.skip), key=order.index):
             # It has its own emulator. Its long form uses boto3's session, which is not thread-safe.
             if name == "denied" and not options.long:
                 background = pool.submit(run_drill, name, drills[name], stack)
