@@ -14,10 +14,13 @@ use crate::interchange::document::without_zeros;
 use crate::interchange::element::is_document_number;
 use crate::interchange::{self, Acknowledgment, Interchange, Reference, Status};
 use crate::receipts::Applied;
+use crate::receiver::Incoming;
 use crate::rule;
 use crate::store::references::{Holder, holders};
 use crate::store::requests::{self, NO_PROOF, PROOF, Record};
+use crate::store::targets::TargetSet;
 use crate::store::unmatched::ReceivedRejection;
+use crate::store::writer::share_of_turn;
 use crate::store::{Store, documents, doubts, release, sql};
 
 /// An interchange is stored with each message that it names, up to this many bytes for a file.
@@ -32,10 +35,35 @@ impl Store {
     /// arrival an acknowledgment proves is delivered. A rejection without a message is
     /// [kept](Self::unmatched_rejections).
     ///
-    /// `target` limits the search to the partner that the file came from.
+    /// `target` limits the search to one name. For a message of a receiver, call
+    /// [`acknowledge_incoming`](Self::acknowledge_incoming), since a partner may have several names.
     pub async fn acknowledge(
         &self,
         target: Option<&Target>,
+        file: &[u8],
+    ) -> Result<Vec<Result<Applied, Error>>, Error> {
+        self.acknowledge_among(target, &TargetSet::from_iter(target), file)
+            .await
+    }
+
+    /// [`acknowledge`](Self::acknowledge) for a message that a receiver has opened. It searches the messages
+    /// to all of the receiver's partners that have the same parties, and trust the key that has signed.
+    pub async fn acknowledge_incoming(
+        &self,
+        message: &Incoming,
+    ) -> Result<Vec<Result<Applied, Error>>, Error> {
+        let targets = std::iter::once(message.partner())
+            .chain(&message.other_targets)
+            .collect();
+        self.acknowledge_among(Some(message.partner()), &targets, &message.payload)
+            .await
+    }
+
+    /// An unmatched rejection is kept under the name `source`.
+    async fn acknowledge_among(
+        &self,
+        source: Option<&Target>,
+        targets: &TargetSet,
         file: &[u8],
     ) -> Result<Vec<Result<Applied, Error>>, Error> {
         let copy = file.to_vec();
@@ -69,12 +97,12 @@ impl Store {
                     room = left.unwrap_or(room);
                     let content = if left.is_some() { bytes } else { &[] };
                     let hash = PayloadHash::of(bytes);
-                    let mut stored = self.store_all(target, &reply, hash, content).await?;
+                    let mut stored = self.store_all(source, targets, &reply, hash, content).await?;
                     if stored.iter().any(Result::is_err)
                         && !std::mem::replace(&mut has_searched, true)
-                        && self.reserve_lost_attempts(target).await?
+                        && self.lost_attempts.reserve_for(targets).await?
                     {
-                        stored = self.store_all(target, &reply, hash, content).await?;
+                        stored = self.store_all(source, targets, &reply, hash, content).await?;
                     }
                     results.extend(stored);
                 }
@@ -87,7 +115,8 @@ impl Store {
 
     async fn store_all(
         &self,
-        target: Option<&Target>,
+        source: Option<&Target>,
+        targets: &TargetSet,
         reply: &Interchange,
         hash: PayloadHash,
         content: &[u8],
@@ -95,15 +124,17 @@ impl Store {
         let (mut results, mut latest) = (Vec::new(), BTreeMap::new());
         let mut sent = SentValues::default();
         // Short transactions, since relays wait for them. Repeating a part changes nothing.
-        for part in reply.acknowledgments.chunks(100) {
+        let mut left = reply.acknowledgments.iter();
+        while left.len() > 0 {
             let mut turn = self.writer.turn().await?;
             let (now, conn) = (turn.now, &mut turn.conn());
-            for acknowledgment in part {
+            for acknowledgment in share_of_turn(&mut left) {
                 let fingerprint = format!("{hash} {}", results.len());
-                let mut found = subject(conn, target, reply, acknowledgment, &fingerprint, &mut sent).await?;
+                let mut found =
+                    subject(conn, targets, reply, acknowledgment, &fingerprint, &mut sent).await?;
                 if matches!(acknowledgment.status, Status::Rejected | Status::MessagesRejected) {
                     let rejection = ReceivedRejection {
-                        target,
+                        target: source,
                         reply,
                         kind: &acknowledgment.kind,
                         fingerprint: &fingerprint,
@@ -142,9 +173,10 @@ impl Store {
             }
             turn.commit().await?;
         }
-        for part in latest.into_iter().collect::<Vec<_>>().chunks(100) {
+        let mut left = latest.iter();
+        while left.len() > 0 {
             let mut turn = self.writer.turn().await?;
-            for (id, index) in part {
+            for (id, index) in share_of_turn(&mut left) {
                 let Ok(applied) = &mut results[*index] else {
                     continue;
                 };
@@ -187,7 +219,7 @@ struct NumberedMessage<'a> {
 
 async fn candidates<'a>(
     conn: &mut Conn<'_>,
-    target: Option<&Target>,
+    targets: &TargetSet,
     reply: &Interchange,
     reading: &'a Reference,
     (kind, fingerprint): (&str, &str),
@@ -199,11 +231,11 @@ async fn candidates<'a>(
         FROM sender_log WHERE id = $1"
     );
 
-    let mut found = holders(conn, target, reply, reading).await?;
+    let mut found = holders(conn, targets, reply, reading).await?;
     if found.is_empty()
         && let Some(wider) = reading.widened()
     {
-        found = holders(conn, target, reply, &wider).await?;
+        found = holders(conn, targets, reply, &wider).await?;
     }
     let mut all = Vec::new();
     for holder in found {
@@ -258,7 +290,7 @@ async fn names_other_document(
 /// The message that an acknowledgment is about. The outer error is the database's.
 async fn subject(
     conn: &mut Conn<'_>,
-    target: Option<&Target>,
+    targets: &TargetSet,
     reply: &Interchange,
     acknowledgment: &Acknowledgment,
     fingerprint: &str,
@@ -272,15 +304,16 @@ async fn subject(
     {
         let mut found = Vec::new();
         for reading in readings {
-            found
-                .extend(candidates(conn, target, reply, reading, (&acknowledgment.kind, fingerprint)).await?);
+            found.extend(
+                candidates(conn, targets, reply, reading, (&acknowledgment.kind, fingerprint)).await?,
+            );
         }
         // A correction has taken over the number of its original, which may still get acknowledgments.
         if found.len() > 1
             && readings.iter().all(|it| is_document_number(&it.name))
             && let Some(interchange) = &acknowledgment.interchange
         {
-            let named = holders(conn, target, reply, interchange).await?;
+            let named = holders(conn, targets, reply, interchange).await?;
             let is_named = |it: &NumberedMessage<'_>| named.iter().any(|holder| holder.id == it.holder.id);
             if found.iter().any(is_named) {
                 found.retain(is_named);
@@ -305,10 +338,7 @@ async fn subject(
         };
         let mut others = found.iter().filter(|other| other.holder.id != best.holder.id);
         if let Some(other) = others.clone().find(|other| rank(other) == rank(best)) {
-            faults.push(format!(
-                "both {} and {} have the number {}",
-                best.holder.key, other.holder.key, best.reading.value
-            ));
+            faults.push(ambiguity(&best.holder, &other.holder, &best.reading.value));
             continue;
         }
         let is_about_other = names_other_document(conn, acknowledgment, best, sent).await?;
@@ -344,6 +374,17 @@ async fn subject(
         faults.join("; ")
     );
     Ok(Err(Error::refused(rule::UNMATCHED, detail)))
+}
+
+fn ambiguity(one: &Holder, other: &Holder, number: &str) -> String {
+    if one.target == other.target {
+        return format!("both {} and {} have the number {number}", one.key, other.key);
+    }
+    format!(
+        "both {} for {} and {} for {} have the number {number}, so neither is settled: find out which one is meant, \
+         and give the file to `storybus outbox receipt --target NAME`",
+        one.key, one.target, other.key, other.target
+    )
 }
 
 fn applied(acknowledgment: &Acknowledgment, subject: &Reference, holder: &Holder) -> Applied {

@@ -99,6 +99,12 @@ impl Agreement {
         }
     }
 
+    /// Whether both are between the same two parties. AS2 names have no types to compare.
+    pub(crate) fn has_parties_of(&self, other: &Self) -> bool {
+        self.names() == other.names()
+            && (self.protocol() != other.protocol() || self.inbox_names() == other.inbox_names())
+    }
+
     /// Whether a stored request has its protocol and both its names.
     pub(crate) fn has_names_of(&self, request: &[u8]) -> bool {
         let Ok(request) = Entity::parse(request) else {

@@ -78,7 +78,7 @@ pub(crate) enum Signature {
     NotAccepted(&'static str),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Receipt {
     pub(crate) protocol: Protocol,
     pub(crate) disposition: Disposition,

@@ -47,6 +47,12 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the database has failed or was busy, so that the same call may succeed later.
+    #[must_use]
+    pub fn is_of_database(&self) -> bool {
+        matches!(self, Self::Database(_) | Self::Enqueue(EnqueueError::Conflict(_)))
+    }
+
     pub(crate) fn refused(rule: &'static str, detail: impl AsRef<str>) -> Self {
         Self::Refused {
             rule,

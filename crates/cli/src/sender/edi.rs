@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::anyhow;
 use storybus_edi::{Error, Rejection, Store, UnmatchedRejection};
-use storybus_sender::outbox::{EnqueueError, Entry, Outbox};
+use storybus_sender::outbox::{Entry, Outbox};
 use tokio::net::TcpListener;
 
 use crate::exit::{self, Failure};
@@ -63,9 +63,9 @@ pub(super) async fn awaited_original(outbox: &Outbox, entry: &Entry) -> Result<O
 
 /// `subject` is the file or the outbox that the error is about.
 pub(super) fn failed(subject: &str, error: &Error) -> Failure {
-    let code = match error {
-        Error::Database(_) | Error::Enqueue(EnqueueError::Conflict(_)) => exit::FAILED,
-        _ => exit::UNUSABLE,
+    let code = match error.is_of_database() {
+        true => exit::FAILED,
+        false => exit::UNUSABLE,
     };
     Failure::new(code, anyhow!("{subject}: {error}"))
 }

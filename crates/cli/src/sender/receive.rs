@@ -95,7 +95,7 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
     }
     let mut store = None;
     if let Some(outbox) = args.outbox.clone() {
-        let outbox = OutboxArgs { outbox }.open().await?;
+        let outbox = OutboxArgs { outbox }.open().await?.unattended();
         edi::prepare(&outbox, store.insert(Store::new(outbox.clone()))).await?;
         outbox.close().await;
     }

@@ -148,7 +148,10 @@ pub fn run(args: &RelayArgs) -> Result<u8, Failure> {
 
 async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     let stop = stop()?;
-    let outbox = args.outbox.place(|warning| tracing::warn!("{warning}"))?;
+    let outbox = args
+        .outbox
+        .place(|warning| tracing::warn!("{warning}"))?
+        .unattended();
     let store = Store::new(outbox.clone());
     let factory = Factory {
         outbox: outbox.clone(),

@@ -40,6 +40,8 @@ pub(crate) struct Opened {
     pub(crate) content_type: String,
     pub(crate) file_name: Option<String>,
     pub(crate) mic: (String, Digest),
+    /// The public key that has signed it.
+    pub(crate) signer: Option<Vec<u8>>,
 }
 
 /// The layers that have been removed. Each may occur once, and encryption is the outermost.
@@ -49,6 +51,7 @@ struct Layers {
     badly_padded: bool,
     compressed: bool,
     signed: Option<(String, Digest)>,
+    signer: Option<Vec<u8>>,
 }
 
 /// `unsigned_digest` computes the MIC if the message has no signature.
@@ -80,6 +83,7 @@ pub(crate) fn open(
                     mic: layers
                         .signed
                         .unwrap_or_else(|| (unsigned_digest.mic(covered), unsigned_digest)),
+                    signer: layers.signer,
                     file_name: crate::format::file_name::read(&entity),
                     payload,
                     content_type,
@@ -147,11 +151,12 @@ impl Layers {
 
     fn verify(&mut self, entity: &Entity<'_>, profile: &Profile, now: Millis) -> Result<Vec<u8>, Fault> {
         entity.signed_parts().map_err(fault(INTEGRITY))?;
-        let (content, digest) = smime::verify(entity, profile, now).map_err(|why| match why {
+        let (content, digest, signer) = smime::verify(entity, profile, now).map_err(|why| match why {
             Unverified::Altered => Fault(INTEGRITY, why.reason()),
             Unverified::NotAccepted(reason) | Unverified::Because(reason) => Fault(AUTHENTICATION, reason),
         })?;
         self.signed = Some((digest.mic(&content), digest));
+        self.signer = Some(signer.public_key().to_vec());
         Ok(content.into_owned())
     }
 

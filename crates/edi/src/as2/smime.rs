@@ -9,6 +9,7 @@ use storybus_protocol::time::Millis;
 use super::names;
 use super::profile::Profile;
 use crate::crypto::algorithm::Digest;
+use crate::crypto::certificate::Certificate;
 use crate::crypto::identity::base64_lines;
 use crate::crypto::signature::{self, Unverified};
 use crate::format::ber::{CONTEXT, INTEGER, OCTETS, SEQUENCE, der, identified};
@@ -72,12 +73,12 @@ pub(super) fn sign(
     Ok(Part::multipart(&content_type, [content, &signature.to_bytes()]))
 }
 
-/// Verifies a `multipart/signed` entity, and returns the bytes that the partner has signed.
-pub(super) fn verify<'a>(
+/// Verifies a `multipart/signed` entity, and returns the bytes that the partner has signed, and its certificate.
+pub(super) fn verify<'a, 'p>(
     entity: &Entity<'a>,
-    profile: &Profile,
+    profile: &'p Profile,
     now: Millis,
-) -> Result<(Cow<'a, [u8]>, Digest), Unverified> {
+) -> Result<(Cow<'a, [u8]>, Digest, &'p Certificate), Unverified> {
     let (content, signature) = entity.signed_parts()?;
     let (mut content, trusted) = (Cow::Borrowed(content), profile.keys.preferred(now));
     let (digest, certificate) = match signature::verify(&content, &signature, &trusted) {
@@ -96,5 +97,5 @@ pub(super) fn verify<'a>(
     if profile.keys.reject_expired && !certificate.is_valid(now) {
         return Err(signature::EXPIRED_SIGNER);
     }
-    Ok((content, digest))
+    Ok((content, digest, certificate))
 }

@@ -7,6 +7,7 @@ use super::security::{self, GZIP, sha256};
 use super::signal::{
     AUTHENTICATION, Code, DECOMPRESSION, DECRYPTION, Fault, HEADER, MIME, NOT_SUPPORTED, OTHER, POLICY,
 };
+use crate::crypto::certificate::Certificate;
 use crate::crypto::encryption::UNDECRYPTABLE;
 use crate::crypto::keys::Keys;
 use crate::crypto::signature::Unverified;
@@ -40,6 +41,7 @@ pub(crate) struct Authentic<'a> {
     message: &'a Received<'a>,
     keys: &'a Keys,
     pub(crate) signature: &'a Signature,
+    pub(crate) signer: &'a Certificate,
 }
 
 impl<'a> Received<'a> {
@@ -66,11 +68,13 @@ impl<'a> Received<'a> {
         let signature = signature
             .as_ref()
             .ok_or(Fault(POLICY, "the message must be signed"))?;
-        security::verify(signature, keys, now).map_err(|why| Fault(AUTHENTICATION, why.reason()))?;
+        let signer =
+            security::verify(signature, keys, now).map_err(|why| Fault(AUTHENTICATION, why.reason()))?;
         Ok(Authentic {
             message: self,
             keys,
             signature,
+            signer,
         })
     }
 }

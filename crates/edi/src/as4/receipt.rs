@@ -70,7 +70,7 @@ fn verify(envelope: &Envelope<'_>, keys: &Keys, now: Millis) -> decision::Signat
         Err(Malformed(reason)) => decision::Signature::Invalid(reason),
         Ok(None) => decision::Signature::Absent,
         Ok(Some(signature)) => match security::verify(&signature, keys, now) {
-            Ok(()) => decision::Signature::Valid,
+            Ok(_) => decision::Signature::Valid,
             Err(why) => why.into(),
         },
     }

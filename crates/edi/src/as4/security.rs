@@ -73,7 +73,11 @@ pub(super) fn unsigned(signal: Xml) -> String {
 /// Verifies the signature and the digests of its elements. Those of attachments need their content.
 ///
 /// Every pinned certificate is tried. The message's own token is not signed, so it is ignored.
-pub(super) fn verify(signature: &Signature, keys: &Keys, now: Millis) -> Result<(), Unverified> {
+pub(super) fn verify<'k>(
+    signature: &Signature,
+    keys: &'k Keys,
+    now: Millis,
+) -> Result<&'k Certificate, Unverified> {
     let has_signed =
         |it: &&Certificate| xml_security::has_signed(it, &signature.signed_info, &signature.value);
     let signer = keys
@@ -89,7 +93,7 @@ pub(super) fn verify(signature: &Signature, keys: &Keys, now: Millis) -> Result<
             return Err(Unverified::Altered);
         }
     }
-    Ok(())
+    Ok(signer)
 }
 
 /// Digests as one text that does not depend on their order. It is stored in place of a MIC.

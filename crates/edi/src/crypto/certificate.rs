@@ -55,6 +55,10 @@ impl Certificate {
         })
     }
 
+    pub(crate) fn public_key(&self) -> &[u8] {
+        &self.fields.public_key
+    }
+
     /// Its file.
     #[must_use]
     pub fn path(&self) -> &Path {

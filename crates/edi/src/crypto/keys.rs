@@ -75,6 +75,11 @@ impl Keys {
             .chain(&self.encryption_certificate)
     }
 
+    /// Whether one of the partner's certificates has this public key.
+    pub(crate) fn trusts(&self, public_key: &[u8]) -> bool {
+        self.trusted.iter().any(|it| it.public_key() == public_key)
+    }
+
     /// The partner's certificates: valid ones first, and of those the newest first.
     pub(crate) fn preferred(&self, now: Millis) -> Vec<&Certificate> {
         let mut all: Vec<&Certificate> = self.trusted.iter().collect();

@@ -31,6 +31,8 @@ pub struct Incoming {
     pub collaboration: Option<Collaboration>,
     /// The request as it came, with the header fields of MIME and AS2. Its signature proves the origin.
     pub request: Bytes,
+    /// The partner's further names in the configuration, as for other kinds of documents.
+    pub(crate) other_targets: Vec<Target>,
     pub(super) interchanges: Vec<Identity>,
     pub(super) hash: PayloadHash,
     /// Equal bytes from or for other parties, or for another purpose, are no copy. Empty in AS2.

@@ -67,15 +67,14 @@ pub const SCHEMA: &str = concat!(
 pub struct Receiver {
     /// By the partner's AS2 name and ours.
     partners: BTreeMap<(String, String), Arc<Partner>>,
-    as4: Arc<[Arc<Partner>]>,
+    all: Arc<[Arc<Partner>]>,
 }
 
 impl Receiver {
     /// Fails if two partners have the same pair of AS2 names.
     pub fn new(all: &[Arc<Partner>]) -> Result<Self, ConfigError> {
         let mut partners = BTreeMap::new();
-        let (as2, as4): (Vec<_>, _) = all.iter().cloned().partition(|it| it.agreement.as2().is_some());
-        for partner in &as2 {
+        for partner in all.iter().filter(|it| it.agreement.as2().is_some()) {
             if let Some(other) = partners.insert(partner.agreement.inbox_names(), partner.clone()) {
                 let why = format!(
                     "{} and {} have the same AS2 names, so a receiver cannot tell them apart",
@@ -86,7 +85,7 @@ impl Receiver {
         }
         Ok(Self {
             partners,
-            as4: as4.into(),
+            all: all.into(),
         })
     }
 
@@ -97,7 +96,7 @@ impl Receiver {
         if head.header("as2-from").is_some() || !matches!(head.media_type().as_str(), RELATED | SOAP_XML) {
             return self.partner(headers).map(Some);
         }
-        if self.as4.is_empty() {
+        if self.all.iter().all(|it| it.agreement.as4().is_none()) {
             return Err(Rejected::http(
                 StatusCode::FORBIDDEN,
                 "no AS4 partner is configured",
@@ -133,10 +132,10 @@ impl Receiver {
                 "the request is larger than 24 MiB",
             ));
         }
-        let as4 = self.as4.clone();
+        let all = self.all.clone();
         offload(move || match partner {
-            Some(partner) => open::as2(&partner, &entity(&headers, &body)),
-            None => open::as4(&as4, &entity(&headers, &body)),
+            Some(partner) => open::as2(&all, &partner, &entity(&headers, &body)),
+            None => open::as4(&all, &entity(&headers, &body)),
         })
         .await
     }

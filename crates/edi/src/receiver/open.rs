@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use storybus_protocol::time::Millis;
+use storybus_sender::Target;
 use storybus_sender::message::PayloadHash;
 
 use super::interchanges::Identity;
@@ -19,7 +20,11 @@ use crate::format::mime::Entity;
 use crate::format::soap::ebms::UserMessage;
 use crate::partner::Partner;
 
-pub(super) fn as2(partner: &Arc<Partner>, request: &Entity<'_>) -> Result<Incoming, Box<Rejected>> {
+pub(super) fn as2(
+    partners: &[Arc<Partner>],
+    partner: &Arc<Partner>,
+    request: &Entity<'_>,
+) -> Result<Incoming, Box<Rejected>> {
     let id_header = request.header("message-id").unwrap_or_default();
     let Some((wire_id, profile)) = bare_id(id_header).zip(partner.agreement.as2()) else {
         return Err(Rejected::http(
@@ -38,7 +43,11 @@ pub(super) fn as2(partner: &Arc<Partner>, request: &Entity<'_>) -> Result<Incomi
     let digest = wanted.map_or(profile.digest(), |wanted| wanted.digest);
     let opened = incoming::open(request, profile, digest, now).map_err(|fault| origin.reject_as2(fault))?;
     let mdn = wanted.map(|wanted| wanted.build(profile, id_header, Ok(&opened.mic), now));
+    let others = opened
+        .signer
+        .map(|signer| other_targets(partners, partner, &signer));
     Ok(Incoming {
+        other_targets: others.unwrap_or_default(),
         hash: PayloadHash::of(&opened.payload),
         interchanges: Identity::all_in(&opened.payload),
         request: request.to_bytes().into(),
@@ -87,6 +96,7 @@ pub(super) fn as4(partners: &[Arc<Partner>], request: &Entity<'_>) -> Result<Inc
         return Err(test);
     };
     Ok(Incoming {
+        other_targets: other_targets(partners, partner, authentic.signer.public_key()),
         hash: PayloadHash::of(&payload),
         interchanges: Identity::all_in(&payload),
         request: request.to_bytes().into(),
@@ -100,6 +110,17 @@ pub(super) fn as4(partners: &[Arc<Partner>], request: &Entity<'_>) -> Result<Inc
         receipt: receipt.into(),
         origin,
     })
+}
+
+/// The other tables that could have taken a message of this partner. Equal party ids alone may be those of
+/// another partner, or of a test system.
+fn other_targets(partners: &[Arc<Partner>], partner: &Partner, signer: &[u8]) -> Vec<Target> {
+    let same = partners.iter().filter(|other| {
+        other.target != partner.target
+            && other.agreement.has_parties_of(&partner.agreement)
+            && other.agreement.keys().trusts(signer)
+    });
+    same.map(|other| other.target.clone()).collect()
 }
 
 /// A digest of the parties and the purpose. Other properties may change with each attempt.

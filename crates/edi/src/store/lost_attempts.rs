@@ -16,13 +16,11 @@ use storybus_sender::{Outbox, Target};
 use super::Store;
 use super::own_tables::open_own_tables;
 use super::references::{Reservation, keep_if_ok, savepoint};
-use super::writer::Writer;
+use super::targets::TargetSet;
+use super::writer::{Writer, share_of_turn};
 use crate::checks::Checks;
 use crate::error::Error;
 use crate::interchange::{Interchange, Standard};
-
-/// How many messages one transaction reserves for.
-const MESSAGES_AT_ONCE: usize = 100;
 
 #[derive(Debug)]
 pub(crate) struct LostAttempts {
@@ -89,17 +87,18 @@ impl LostAttempts {
     }
 
     /// The interchanges in doubt that may lack references. It reads the whole backlog, so it takes no lock.
-    async fn find(&self, target: Option<&Target>) -> Result<Vec<i64>, Error> {
-        let select = sql!(
+    async fn find(&self, targets: &TargetSet) -> Result<Vec<i64>, Error> {
+        let select = sql!(&format!(
             "SELECT id, substr(payload, 1, 64) FROM sender_log
-            WHERE state IN ('pending', 'parked') AND target <> 'bus' AND $2 IN ('', target) AND unsure_since IS NOT NULL
+            WHERE state IN ('pending', 'parked') AND target <> 'bus' AND {} AND unsure_since IS NOT NULL
                 AND NOT EXISTS (SELECT 1 FROM edi_requests WHERE message_id = id)
-                AND (target IN (SELECT value ->> 0 FROM {rows})
-                    OR NOT EXISTS (SELECT 1 FROM edi_references WHERE message_key = key AND message_id = id))"
-        );
+                AND (target IN (SELECT value ->> 0 FROM {{rows}})
+                    OR NOT EXISTS (SELECT 1 FROM edi_references WHERE message_key = key AND message_id = id))",
+            TargetSet::contains_sql("$2", "target")
+        ));
         let with_own_checks =
             Value::from_iter(self.own_checks().keys().map(|name| json!([name]))).to_string();
-        let args = [with_own_checks.as_str(), target.map_or("", Target::as_str)].map(Arg::Text);
+        let args = [with_own_checks.as_str(), targets.as_parameter()].map(Arg::Text);
         let mut session = open_own_tables(&self.outbox).await?;
         let rows = session.search(select, &args).await;
         session.close().await;
@@ -114,10 +113,18 @@ impl LostAttempts {
         Ok(ids)
     }
 
+    /// Returns whether these targets had such interchanges.
+    pub(crate) async fn reserve_for(&self, targets: &TargetSet) -> Result<bool, Error> {
+        let ids = self.find(targets).await?;
+        self.reserve_all(&ids).await?;
+        Ok(!ids.is_empty())
+    }
+
     async fn reserve_all(&self, ids: &[i64]) -> Result<(), Error> {
-        for part in ids.chunks(MESSAGES_AT_ONCE) {
+        let mut left = ids.iter();
+        while left.len() > 0 {
             let mut turn = self.writer.turn().await?;
-            for id in part {
+            for id in share_of_turn(&mut left) {
                 self.reserve(&mut turn.conn(), *id).await?;
             }
             turn.commit().await?;
@@ -137,7 +144,7 @@ fn allow_missing_tables<T: Default>(result: Result<T, Error>) -> Result<T, Error
 #[async_trait]
 impl AttemptRecovery for LostAttempts {
     async fn find_messages(&self) -> Result<Vec<i64>, Box<dyn std::error::Error + Send + Sync>> {
-        Ok(allow_missing_tables(self.find(None).await)?)
+        Ok(allow_missing_tables(self.find(&TargetSet::default()).await)?)
     }
 
     async fn recover(&self, ids: &[i64]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -151,8 +158,8 @@ impl Store {
     ///
     /// A running relay does that by itself. Call it after [`Outbox::mark_restored`] or [`Outbox::notice_failover`].
     pub async fn reserve_lost_attempts(&self, target: Option<&Target>) -> Result<bool, Error> {
-        let ids = self.lost_attempts.find(target).await?;
-        self.lost_attempts.reserve_all(&ids).await?;
-        Ok(!ids.is_empty())
+        self.lost_attempts
+            .reserve_for(&TargetSet::from_iter(target))
+            .await
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod references;
 pub(crate) mod rejections;
 pub(crate) mod release;
 pub(crate) mod requests;
+pub(crate) mod targets;
 pub(crate) mod unmatched;
 pub(crate) mod writer;
 

@@ -9,6 +9,7 @@ use storybus_sender::{Message, Target};
 
 use super::Store;
 use super::documents::payload;
+use super::targets::TargetSet;
 use crate::checks::{Checks, is_identifying};
 use crate::error::Error;
 use crate::interchange::document::without_zeros;
@@ -272,27 +273,28 @@ pub(crate) struct Holder {
 /// compare as numbers, unless one has the very spelling.
 pub(crate) async fn holders(
     conn: &mut Conn<'_>,
-    target: Option<&Target>,
+    targets: &TargetSet,
     reply: &Interchange,
     subject: &Reference,
 ) -> Result<Vec<Holder>, Error> {
     // `$3` and `$4` are empty to find messages between any parties.
-    let select = sql!(
+    let select = sql!(&format!(
         "SELECT DISTINCT r.message_id, r.target, r.message_key, r.released, r.series, r.reference
-        FROM {rows} CROSS JOIN edi_references AS r
+        FROM {{rows}} CROSS JOIN edi_references AS r
         WHERE r.reference = value ->> 'reference' AND r.name = $2 AND $3 IN ('', r.sender) AND $4 IN ('', r.recipient)
-            AND $5 IN ('', r.target)
+            AND {}
             AND (EXISTS (SELECT 1 FROM edi_requests AS q WHERE q.message_id = r.message_id)
                 OR EXISTS (SELECT 1 FROM sender_log AS s WHERE s.id = r.message_id AND s.unsure_since IS NOT NULL))
-        ORDER BY r.released LIMIT 1000"
-    );
+        ORDER BY r.released LIMIT 1000",
+        TargetSet::contains_sql("$5", "r.target")
+    ));
     let numbers = match subject.name.as_str() {
         name if is_document_number(name) => serde_json::json!([{"reference": subject.value}]).to_string(),
         _ => spellings(&subject.value),
     };
-    let target = target.map_or("", Target::as_str);
+    let targets = targets.as_parameter();
     let args =
-        |sender, recipient| [numbers.as_str(), &subject.name, sender, recipient, target].map(Arg::Text);
+        |sender, recipient| [numbers.as_str(), &subject.name, sender, recipient, targets].map(Arg::Text);
     let mut rows = conn.rows(select, &args(&reply.recipient, &reply.sender)).await?;
     if rows.is_empty() {
         // Only the payload has the ids of its groups.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use storybus_sender::Outbox;
 use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::Session;
+use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -17,9 +18,29 @@ const MAX_TURNS: usize = 32;
 const IDLE: Duration = Duration::from_secs(10);
 /// How long a transaction may take before its connection is given up.
 const STUCK: Duration = Duration::from_secs(120);
+/// What one turn takes of a long list. A distant database reaches the time first.
+const ITEMS_PER_TURN: usize = 100;
+const TIME_PER_TURN: Duration = Duration::from_secs(3);
 
 type Waiter = oneshot::Sender<Result<Turn, Error>>;
-type Committed = oneshot::Sender<Result<(), Error>>;
+type Committed = oneshot::Sender<Result<(), CommitError>>;
+
+#[derive(Debug, Clone)]
+pub(crate) enum CommitError {
+    /// Another turn has failed, so nothing was written.
+    RolledBack,
+    /// The database may have committed, without saying so.
+    Unknown(Error),
+}
+
+impl From<CommitError> for Error {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::RolledBack => aborted(),
+            CommitError::Unknown(error) => error,
+        }
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Writer(mpsc::UnboundedSender<Waiter>);
@@ -40,11 +61,20 @@ impl Turn {
     }
 
     /// Returns when the transaction is on disk.
-    pub(crate) async fn commit(self) -> Result<(), Error> {
+    pub(crate) async fn commit(self) -> Result<(), CommitError> {
         let (committed, result) = oneshot::channel();
-        self.back.send((self.session, committed)).map_err(|_| aborted())?;
-        result.await.map_err(|_| aborted())?
+        self.back
+            .send((self.session, committed))
+            .map_err(|_| CommitError::RolledBack)?;
+        result.await.map_err(|_| CommitError::Unknown(aborted()))?
     }
+}
+
+/// The next items of a long list for a turn that has just begun: at least one. Relays wait for the turn.
+pub(crate) fn share_of_turn<I: Iterator>(items: &mut I) -> impl Iterator<Item = I::Item> {
+    let end = SystemClock.elapsed() + TIME_PER_TURN;
+    let counts = (0..ITEMS_PER_TURN).take_while(move |count| *count == 0 || SystemClock.elapsed() < end);
+    counts.map_while(|_| items.next())
 }
 
 impl Writer {
@@ -110,19 +140,27 @@ async fn transaction(
             return None;
         }
     };
-    let mut finished = Vec::new();
+    let mut finished: Vec<Committed> = Vec::new();
     for waiter in queue.take(MAX_TURNS) {
         let (back, returned) = oneshot::channel();
         session = match waiter.send(Ok(Turn { now, session, back })) {
             Err(unused) => unused.ok()?.session,
             Ok(()) => {
-                let (session, committed) = returned.await.ok()?;
+                let Ok((session, committed)) = returned.await else {
+                    finished
+                        .into_iter()
+                        .for_each(|it| drop(it.send(Err(CommitError::RolledBack))));
+                    return None;
+                };
                 finished.push(committed);
                 session
             }
         };
     }
-    let result = session.commit().await.map_err(Error::from);
+    let result = session
+        .commit()
+        .await
+        .map_err(|error| CommitError::Unknown(error.into()));
     for committed in finished {
         let _ = committed.send(result.clone());
     }

@@ -1,6 +1,7 @@
 //! One attempt for a relay: store the request, post what is stored, record the answer.
 
 mod prepare;
+mod record;
 mod reply;
 pub(crate) mod test;
 
@@ -9,21 +10,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_client::http::LONGEST_WAIT;
-use storybus_sender::answer::{About, Answer, Left, Retry};
+use storybus_sender::answer::{About, Answer, Left};
 use storybus_sender::transport::connection::prevent_retry;
 use storybus_sender::transport::{
     Attempt, AttemptRecovery, Claimed, Delivery, Outgoing, Schedule, Transport,
 };
 
 use self::prepare::Prepared;
+use self::record::may_be_remembered_as_failed;
 use self::reply::Heard;
-use crate::decision::{Disposition, Verdict, rejection};
+use crate::decision::rejection;
 use crate::error::Error;
 use crate::partner::Partner;
-use crate::protocol::Protocol;
+use crate::rule;
 use crate::store::Store;
-use crate::store::requests::Request;
-use crate::{millis, rule};
 
 /// Sends the messages of one partner over AS2 or AS4. Give it to a relay on the store's outbox.
 #[derive(Debug)]
@@ -40,90 +40,6 @@ impl EdiTransport {
             .lost_attempts
             .set_checks(&partner.target, partner.checks.as_ref());
         Self { partner, store }
-    }
-
-    async fn record(&self, id: i64, wire_id: &str, heard: Heard) -> Result<Delivery, Error> {
-        let partner = &self.partner;
-        let mut turn = self.store.writer.turn().await?;
-        let (now, conn) = (turn.now, &mut turn.conn());
-        // Read again: an asynchronous receipt may have arrived meanwhile.
-        let requests = Request::with_wire_id(conn, wire_id).await?;
-        let mut request = requests
-            .into_iter()
-            .find(|request| request.message_id == id)
-            .ok_or(sqlx::Error::RowNotFound)?;
-        let delivery = match heard {
-            Heard::Failure(answer) => {
-                // Even a trusted 503 may follow a request that was passed on. To keep the id costs nothing.
-                let is_unproven = answer.status == Some(503) && partner.dedupes();
-                request.progress.arrivals -= i64::from(answer.left == Left::Nothing && !is_unproven);
-                request.progress.rejections += i64::from(may_be_remembered_as_failed(&answer));
-                Delivery::Answered(answer)
-            }
-            Heard::NoReceipt(status, _) if request.expected.is_async => {
-                let within = partner.schedule.receipt_within;
-                request.unconfirmed += 1;
-                if request.progress.decision.is_none() {
-                    request
-                        .receipt_due_at
-                        .get_or_insert(now.saturating_add(millis(within)));
-                }
-                Delivery::AwaitingReceipt { status, within }
-            }
-            Heard::NoReceipt(_, answer) if answer.about == About::Message => Delivery::Answered(answer),
-            Heard::NoReceipt(_, answer) => Delivery::Answered(self.unconfirmed(&mut request, answer)),
-            Heard::Receipt(status, mut receipt) => {
-                let is_about_sender = receipt.disposition == Disposition::SenderRejected;
-                let decision = request.receive(conn, &mut receipt, partner.rules(), now).await?;
-                let answer = match (decision.verdict, receipt.disposition) {
-                    // A partner that does not know our name cannot sign. That pauses, but proves nothing.
-                    (Verdict::Unverified, Disposition::SenderRejected) => {
-                        let pause = rejection(
-                            rule::SENDER_REJECTED,
-                            &decision.detail,
-                            About::Sender,
-                            Left::Maybe,
-                        );
-                        self.unconfirmed(&mut request, pause)
-                    }
-                    // The relay parks it after the pause. Without one, it would park every other message, too.
-                    (Verdict::Error, _)
-                        if is_about_sender && !partner.dedupes() && receipt.protocol == Protocol::As4 =>
-                    {
-                        rejection(
-                            rule::AS4_SENDER_REJECTED,
-                            &decision.detail,
-                            About::Sender,
-                            Left::Maybe,
-                        )
-                    }
-                    (Verdict::Paused, _) => self.unconfirmed(&mut request, decision.answer()),
-                    (Verdict::Unverified | Verdict::Deferred, _) => decision.answer(),
-                    _ => request.progress.decision.as_ref().unwrap_or(&decision).answer(),
-                };
-                Delivery::Answered(Answer {
-                    status: Some(status),
-                    ..answer
-                })
-            }
-        };
-        request.save(conn).await?;
-        turn.commit().await?;
-        Ok(delivery)
-    }
-
-    /// The partner probably processes every copy that it answers, so these retries are few.
-    fn unconfirmed(&self, request: &mut Request, answer: Answer) -> Answer {
-        request.unconfirmed += 1;
-        if request.unconfirmed <= self.partner.resends {
-            return answer;
-        }
-        request.unconfirmed = 0;
-        Answer {
-            about: About::Message,
-            retry: Retry::No,
-            ..answer
-        }
     }
 }
 
@@ -160,7 +76,7 @@ impl Transport for EdiTransport {
             Heard::Failure(answer) if answer.left == Left::Maybe && !may_be_remembered_as_failed(&answer) => {
                 answer
             }
-            heard => match self.record(claimed.id, &expected.wire_id, heard).await {
+            heard => match self.record(claimed, &expected.wire_id, heard).await {
                 Ok(Delivery::Answered(answer)) => answer,
                 Ok(awaiting) => return awaiting,
                 Err(error) => failure(&error, Left::Maybe),
@@ -210,11 +126,6 @@ impl Transport for EdiTransport {
     fn holds_group(&self, answer: &Answer) -> bool {
         answer.rule.as_deref() != Some(rule::REFERENCE_REUSED)
     }
-}
-
-/// After a status such as 400 or 422, a "duplicate" may only mean that the partner knows the failed id.
-fn may_be_remembered_as_failed(answer: &Answer) -> bool {
-    answer.about == About::Message && answer.left == Left::Maybe
 }
 
 /// A failure on our side, as the answer of an attempt.

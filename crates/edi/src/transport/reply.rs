@@ -9,6 +9,7 @@ use crate::format::soap::package::SOAP_XML;
 use crate::http_entity::entity;
 use crate::partner::Partner;
 
+#[derive(Clone)]
 pub(super) enum Heard {
     /// A receipt or an error for our message. Some partners send an error with an error status.
     Receipt(u16, Receipt),

@@ -5,6 +5,7 @@
 mod acknowledgments;
 mod as4;
 mod corrections;
+mod database_faults;
 mod exchange;
 mod fixture;
 mod interchange;
@@ -13,6 +14,7 @@ mod references;
 mod repetitions;
 mod rules;
 mod second_outbox;
+mod several_tables;
 mod simulation;
 mod support;
 mod tls;

@@ -9,6 +9,7 @@
 //! transaction, since sqlx parses a statement and executes it in two steps.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 #[cfg(feature = "postgres")]
 use sqlx::postgres::{PgConnection, PgRow};
@@ -24,6 +25,8 @@ pub struct Conn<'c> {
     kind: Kind<'c>,
     /// Whether a transaction is known to be open.
     open: bool,
+    /// How long PostgreSQL has for each statement. `None`: as long as it takes.
+    time_limit: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -40,6 +43,7 @@ impl<'c> From<&'c mut SqliteConnection> for Conn<'c> {
         Self {
             open: conn.is_in_transaction(),
             kind: Kind::Sqlite(conn),
+            time_limit: None,
         }
     }
 }
@@ -50,6 +54,7 @@ impl<'c> From<&'c mut PgConnection> for Conn<'c> {
         Self {
             open: conn.is_in_transaction(),
             kind: Kind::Postgres(conn),
+            time_limit: None,
         }
     }
 }
@@ -188,6 +193,21 @@ macro_rules! bound {
     }};
 }
 
+/// sqlx sets no TCP keepalive, so only a time limit ends the wait for a server that was turned off.
+#[cfg(feature = "postgres")]
+async fn within<T>(
+    limit: Option<Duration>,
+    statement: impl Future<Output = Result<T, sqlx::Error>>,
+) -> Result<T, sqlx::Error> {
+    let Some(limit) = limit else {
+        return statement.await;
+    };
+    tokio::time::timeout(limit, statement).await.unwrap_or_else(|_| {
+        let text = format!("no answer within {} s", limit.as_secs());
+        Err(std::io::Error::new(std::io::ErrorKind::TimedOut, text).into())
+    })
+}
+
 impl Conn<'_> {
     /// The same connection, for a call that consumes one.
     pub fn reborrow(&mut self) -> Conn<'_> {
@@ -200,7 +220,12 @@ impl Conn<'_> {
         Conn {
             kind,
             open: self.open,
+            time_limit: self.time_limit,
         }
+    }
+
+    pub(super) fn with_time_limit(self, time_limit: Option<Duration>) -> Self {
+        Self { time_limit, ..self }
     }
 
     /// Declares that a transaction is open, although sqlx has not begun it. Otherwise each statement
@@ -256,7 +281,23 @@ impl Conn<'_> {
         sqlite: &'static str,
         postgres: &'static str,
     ) -> Result<(), sqlx::Error> {
-        self.script(sqlite, postgres).await?;
+        match (&mut self.kind, self.time_limit) {
+            // The server must give up first, because it may not notice that its client has left. Otherwise each
+            // retry behind a lock would take another connection, and an abandoned transaction would keep its locks.
+            #[cfg(feature = "postgres")]
+            (Kind::Postgres(conn), Some(limit)) => {
+                let millis = (limit * 9 / 10).as_millis();
+                let script = format!(
+                    "{postgres}; SET LOCAL statement_timeout = {millis}; SET LOCAL idle_in_transaction_session_timeout = {millis}"
+                );
+                within(
+                    Some(limit),
+                    sqlx::raw_sql(AssertSqlSafe(script)).execute(&mut **conn),
+                )
+                .await?;
+            }
+            _ => self.script(sqlite, postgres).await?,
+        }
         self.open = true;
         Ok(())
     }
@@ -292,7 +333,7 @@ impl Conn<'_> {
             #[cfg(feature = "postgres")]
             Kind::Postgres(conn) => {
                 let query = bound!(Postgres, &sql.postgres, args).persistent(false);
-                let rows = query.fetch_all(&mut **conn).await?;
+                let rows = within(self.time_limit, query.fetch_all(&mut **conn)).await?;
                 rows.into_iter().map(Row::Postgres).collect()
             }
         };
@@ -319,7 +360,9 @@ impl Conn<'_> {
             #[cfg(feature = "postgres")]
             Kind::Postgres(conn) => {
                 let query = bound!(Postgres, &sql.postgres, args).persistent(false);
-                query.execute(&mut **conn).await?.rows_affected()
+                within(self.time_limit, query.execute(&mut **conn))
+                    .await?
+                    .rows_affected()
             }
         };
         if alone {
@@ -355,7 +398,9 @@ impl Conn<'_> {
             #[cfg(feature = "sqlite")]
             Kind::Sqlite(conn) => sqlx::raw_sql(sqlite).execute(&mut **conn).await.map(drop),
             #[cfg(feature = "postgres")]
-            Kind::Postgres(conn) => sqlx::raw_sql(postgres).execute(&mut **conn).await.map(drop),
+            Kind::Postgres(conn) => within(self.time_limit, sqlx::raw_sql(postgres).execute(&mut **conn))
+                .await
+                .map(drop),
         }
     }
 }

@@ -26,13 +26,13 @@ impl Session {
 
     /// For statements outside of a transaction.
     pub fn conn(&mut self) -> Conn<'_> {
-        self.own.conn()
+        self.outbox.limited(&mut self.own)
     }
 
     /// Runs a long query in a separate transaction, while relays and applications go on. It has a relay's
     /// time limit, whatever that of the role or the database is.
     pub async fn search(&mut self, sql: &Sql, args: &[Arg<'_>]) -> Result<Vec<Row>, OutboxError> {
-        let mut conn = self.own.conn();
+        let mut conn = self.conn();
         lock::begin_reading(&mut conn).await?;
         let rows = conn.rows(sql, args).await;
         let ended = conn.roll_back().await;
@@ -42,28 +42,28 @@ impl Session {
     /// Begins a transaction during which no relay or operator changes a message. Returns the
     /// database's time in milliseconds.
     pub async fn begin(&mut self) -> Result<i64, OutboxError> {
-        Ok(lock::begin(&mut self.own.conn(), Lock::Lines).await? + self.outbox.offset())
+        Ok(lock::begin(&mut self.conn(), Lock::Lines).await? + self.outbox.offset())
     }
 
     /// For statements between [`begin`](Self::begin) and [`commit`](Self::commit).
     pub fn transaction(&mut self) -> Conn<'_> {
-        self.own.conn().in_transaction()
+        self.conn().in_transaction()
     }
 
     /// Commits the transaction.
     pub async fn commit(&mut self) -> Result<(), OutboxError> {
-        Ok(self.own.conn().commit().await?)
+        Ok(self.conn().commit().await?)
     }
 
     /// Runs SQL that creates tables, in a transaction of its own. Like the outbox's own migration, it
     /// makes other users of a table wait only for a moment.
     pub async fn create_tables(&mut self, sql: &'static str) -> Result<(), OutboxError> {
-        migrate::create_tables(self.own.conn(), sql).await
+        migrate::create_tables(self.conn(), sql).await
     }
 
     /// Whether PostgreSQL's `search_path` leads from this name to a table or an index of another outbox.
     pub async fn is_of_another_outbox(&mut self, name: &str) -> Result<bool, OutboxError> {
-        Ok(is_of_another_outbox(&mut self.own.conn(), name).await?)
+        Ok(is_of_another_outbox(&mut self.conn(), name).await?)
     }
 
     /// Disconnects.

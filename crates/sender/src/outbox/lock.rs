@@ -60,9 +60,14 @@ pub(crate) async fn begin(conn: &mut Conn<'_>, lock: Lock) -> Result<i64, sqlx::
 
 /// Begins a transaction that takes no lock, with the same time limits.
 pub(crate) async fn begin_reading(conn: &mut Conn<'_>) -> Result<(), sqlx::Error> {
-    let postgres = "BEGIN ISOLATION LEVEL READ COMMITTED, READ ONLY;
-                    SET LOCAL lock_timeout = '25s'; SET LOCAL statement_timeout = '30s'; SET LOCAL jit = off";
-    conn.begin("BEGIN", postgres).await
+    conn.begin("BEGIN", "BEGIN ISOLATION LEVEL READ COMMITTED, READ ONLY")
+        .await?;
+    if conn.is_postgres() {
+        let limits =
+            "SET LOCAL lock_timeout = '25s'; SET LOCAL statement_timeout = '30s'; SET LOCAL jit = off";
+        conn.script("", limits).await?;
+    }
+    Ok(())
 }
 
 /// Begins a part of the transaction that may fail alone.

@@ -80,12 +80,17 @@ pub const MEMORY: Duration = Duration::from_secs(7 * 24 * 3600);
 /// database's clock was set back, and counts as due.
 pub(crate) const FAR: Duration = Duration::from_secs(3600);
 
+const UNATTENDED_STATEMENT_LIMIT: Duration = Duration::from_secs(60);
+
 /// An outbox, from the relays' and the operators' side. Clones are the same outbox.
 ///
 /// It holds one connection to the database for everything but relaying; a relay holds another. Connections are made when they are needed, and made
 /// anew after a failure.
 #[derive(Clone)]
-pub struct Outbox(Arc<Inner>);
+pub struct Outbox {
+    shared: Arc<Inner>,
+    statement_limit: Option<Duration>,
+}
 
 struct Inner {
     place: Place,
@@ -96,32 +101,18 @@ struct Inner {
     offset: AtomicI64,
 }
 
-impl Inner {
-    /// The connection for everything but relaying.
-    async fn connection(&self, desk: &mut Option<Own>) -> Result<Own, OutboxError> {
-        if let Some(mut own) = desk.take()
-            && own.is_alive().await
-        {
-            return Ok(own);
-        }
-        let mut own = self.place.connect().await?;
-        migrate::knows(&mut own.conn()).await?;
-        Ok(own)
-    }
-}
-
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Outbox").field(&self.0.place).finish()
+        f.debug_tuple("Outbox").field(&self.shared.place).finish()
     }
 }
 
 /// Runs a piece of work on the desk's connection, and keeps that only if it went well.
 macro_rules! at_desk {
     ($self:expr, $conn:ident => $work:expr) => {{
-        let mut desk = $self.0.desk.lock().await;
-        let mut own = $self.0.connection(&mut desk).await?;
-        let $conn = own.conn();
+        let mut desk = $self.shared.desk.lock().await;
+        let mut own = $self.connection(&mut desk).await?;
+        let $conn = $self.limited(&mut own);
         let result = $work.await;
         if result.is_ok() {
             *desk = Some(own);
@@ -134,32 +125,47 @@ impl Outbox {
     /// An outbox at `postgres://USER@HOST/DATABASE`, at `sqlite:PATH`, or at a bare path, which is one on SQLite. Nothing is opened yet.
     pub fn open(address: &str) -> Result<Self, OutboxError> {
         let Address { place, warnings } = Address::parse(address)?;
-        Ok(Self(Arc::new(Inner {
+        let shared = Arc::new(Inner {
             place,
             warnings,
             desk: Mutex::new(None),
             woken: Notify::new(),
             offset: AtomicI64::new(0),
-        })))
+        });
+        Ok(Self {
+            shared,
+            statement_limit: None,
+        })
+    }
+
+    /// The same outbox for a process that runs unattended. Through it and its clones, a call fails when
+    /// PostgreSQL has not answered one of its statements within a minute, and the next call connects again.
+    /// A call with many statements may take longer. A [`Relay`](crate::Relay) does this by itself.
+    #[must_use]
+    pub fn unattended(self) -> Self {
+        Self {
+            statement_limit: Some(UNATTENDED_STATEMENT_LIMIT),
+            ..self
+        }
     }
 
     /// Where it lies, for people: without the password.
     #[must_use]
     pub fn address(&self) -> String {
-        format!("{:?}", self.0.place)
+        format!("{:?}", self.shared.place)
     }
 
     /// What is wrong with its address without keeping it from working: settings that have no effect, a server on another machine whose certificate is not
     /// verified. Sentences for people, without the password.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
-        &self.0.warnings
+        &self.shared.warnings
     }
 
     /// The file of an outbox on SQLite.
     #[must_use]
     pub fn file(&self) -> Option<&Path> {
-        match &self.0.place {
+        match &self.shared.place {
             #[cfg(feature = "sqlite")]
             Place::Sqlite(options) => Some(options.get_filename()),
             #[cfg(feature = "postgres")]
@@ -240,14 +246,13 @@ impl Outbox {
         &self,
         messages: &[Message],
     ) -> Result<Vec<Enqueued>, (usize, EnqueueError)> {
-        let mut desk = self.0.desk.lock().await;
+        let mut desk = self.shared.desk.lock().await;
         let mut own = self
-            .0
             .connection(&mut desk)
             .await
             .map_err(|error| (0, error.into()))?;
         // A connection on which this fails is dropped, and with it what it has written.
-        let enqueued = enqueue::together(own.conn(), messages).await?;
+        let enqueued = enqueue::together(self.limited(&mut own), messages).await?;
         *desk = Some(own);
         drop(desk);
         self.wake();
@@ -256,7 +261,7 @@ impl Outbox {
 
     /// Lets the relays of this process look at once, instead of at their next poll: call it after a commit.
     pub fn wake(&self) {
-        self.0.woken.notify_one();
+        self.shared.woken.notify_one();
     }
 
     /// At most `limit` (1–1,000) messages, oldest first unless the filter says otherwise. The last one's number continues the list.
@@ -420,7 +425,7 @@ impl Outbox {
 
     /// Ends the connection in good order.
     pub async fn close(&self) {
-        if let Some(own) = self.0.desk.lock().await.take() {
+        if let Some(own) = self.shared.desk.lock().await.take() {
             own.close().await;
         }
     }
@@ -429,24 +434,40 @@ impl Outbox {
     #[doc(hidden)]
     pub fn advance(&self, by: Duration) {
         let by = i64::try_from(by.as_millis()).unwrap_or(i64::MAX);
-        self.0.offset.fetch_add(by, Ordering::SeqCst);
+        self.shared.offset.fetch_add(by, Ordering::SeqCst);
         self.wake();
     }
 
     pub(crate) fn offset(&self) -> i64 {
-        self.0.offset.load(Ordering::SeqCst)
+        self.shared.offset.load(Ordering::SeqCst)
     }
 
     /// Comes back when somebody has woken the relays.
     pub(crate) async fn woken(&self) {
-        self.0.woken.notified().await;
+        self.shared.woken.notified().await;
     }
 
     /// A connection for a relay.
     pub(crate) async fn connect(&self) -> Result<Own, OutboxError> {
-        let mut own = self.0.place.connect().await?;
-        migrate::suits(&mut own.conn()).await?;
-        migrate::knows(&mut own.conn()).await?;
+        let mut own = self.shared.place.connect().await?;
+        migrate::suits(&mut self.limited(&mut own)).await?;
+        migrate::knows(&mut self.limited(&mut own)).await?;
         Ok(own)
+    }
+
+    /// The connection for everything but relaying.
+    async fn connection(&self, desk: &mut Option<Own>) -> Result<Own, OutboxError> {
+        if let Some(mut own) = desk.take()
+            && own.is_alive().await
+        {
+            return Ok(own);
+        }
+        let mut own = self.shared.place.connect().await?;
+        migrate::knows(&mut self.limited(&mut own)).await?;
+        Ok(own)
+    }
+
+    fn limited<'c>(&self, own: &'c mut Own) -> Conn<'c> {
+        own.conn().with_time_limit(self.statement_limit)
     }
 }

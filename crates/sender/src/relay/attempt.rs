@@ -1,6 +1,7 @@
 //! What is done with one claim: an attempt, or two when the first one's credentials were refused.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -86,6 +87,7 @@ impl Relay {
         policy: &Policy,
         claimed: Duration,
         known_restore: Option<KnownRestore>,
+        has_given_up_database: &AtomicBool,
     ) -> Made {
         let schedule = transport.schedule();
         let made = |settling, sender, kept| Made {
@@ -127,7 +129,13 @@ impl Relay {
             if began + self.timeout(transport) + GRACE >= lease_over {
                 break;
             }
-            let delivery = self.once(&claim, transport, known_restore.as_ref(), last_answer.is_some());
+            let delivery = self.once(
+                &claim,
+                transport,
+                known_restore.as_ref(),
+                has_given_up_database,
+                last_answer.is_some(),
+            );
             let answer = match delivery.await {
                 Delivery::Answered(answer) => answer,
                 Delivery::Published(attempt) => {
@@ -268,6 +276,7 @@ impl Relay {
         claim: &Claim,
         transport: &dyn Transport,
         known_restore: Option<&KnownRestore>,
+        has_given_up_database: &AtomicBool,
         new_credentials: bool,
     ) -> Delivery {
         let outgoing = Outgoing {
@@ -283,6 +292,7 @@ impl Relay {
             is_in_doubt: claim.unsure_before,
             follows_restore: claim.unsure_before && claim.last.rule.as_deref() == Some(DATABASE_CHANGED),
             known_restore,
+            has_given_up_database,
         };
         let how = Attempt {
             timeout: self.timeout(transport),

@@ -84,7 +84,7 @@ impl Relay {
         let mut name = [0; 8];
         random.fill(&mut name);
         Self {
-            outbox,
+            outbox: outbox.unattended(),
             transports: BTreeMap::new(),
             policy: Policy::default(),
             asked_lease: Duration::ZERO,

@@ -1,5 +1,6 @@
 //! What a relay and a transport exchange when the partner confirms messages by receipts.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use storybus_client::resend::{KnownRestore, PublishAttempt};
@@ -26,6 +27,16 @@ pub struct Claimed<'a> {
     pub follows_restore: bool,
     /// For a [bus](super::Transport::bus) to which the relay resends messages after a restore.
     pub known_restore: Option<&'a KnownRestore>,
+    pub(crate) has_given_up_database: &'a AtomicBool,
+}
+
+impl Claimed<'_> {
+    /// Whether the relay still waits for a database that fails. If not, it is about to end, and a
+    /// transport must not wait for that database either.
+    #[must_use]
+    pub fn relay_awaits_database(&self) -> bool {
+        !self.has_given_up_database.load(Ordering::Relaxed)
+    }
 }
 
 /// How an attempt ended.

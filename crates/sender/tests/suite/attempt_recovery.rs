@@ -1,4 +1,4 @@
-//! When the recovery of a transport fails, targets that need no recovery go on.
+//! When the recovery of a transport fails or is slow, targets that need no recovery go on.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -12,6 +12,7 @@ use storybus_sender::message::{Message, Target};
 use storybus_sender::transport::{Attempt, AttemptRecovery, Outgoing, Transport};
 
 use crate::relay::Running;
+use crate::support::clock::HandClock;
 use crate::support::recorder::Told;
 use crate::support::{Db, Partner, Recorder, SOON, message, on_both};
 
@@ -21,6 +22,9 @@ struct Tables {
     /// How many calls succeed before the outage. `None`: all.
     calls_left: Option<usize>,
     failures: usize,
+    /// The time that each message takes, and the clock on which it passes.
+    delay: Option<(Duration, HandClock)>,
+    calls: Vec<usize>,
 }
 
 #[derive(Clone)]
@@ -48,6 +52,13 @@ impl AttemptRecovery for Recovering {
     }
 
     async fn recover(&self, ids: &[i64]) -> Result<(), Box<dyn Error + Send + Sync>> {
+        {
+            let mut tables = self.tables.lock().expect("no panic");
+            tables.calls.push(ids.len());
+            if let Some((each, clock)) = &tables.delay {
+                clock.advance(*each * u32::try_from(ids.len())?);
+            }
+        }
         self.call(|lost| lost.retain(|id| !ids.contains(id)))
     }
 }
@@ -118,6 +129,23 @@ on_both! {
             db.while_time_passes(relay.stop()).await;
             assert_eq!((bus.got().len(), edi.partner.got().len()), (count, 1));
             assert_eq!(is_troubled(&recorder.told()), calls_left.is_some());
+        }
+    }
+
+    async fn a_part_fits_into_the_leases_of_its_step_at_any_distance(db) {
+        for (case, millis) in [0, 2, 900, 4_000].into_iter().enumerate() {
+            let (target, edi) = recovering(&db, &format!("edi{case}"), None).await;
+            let each = Duration::from_millis(millis);
+            edi.tables.lock().expect("no panic").delay = Some((each, db.clock.clone()));
+            let recorder = Recorder::new();
+            let relay = Running::start(db.relay(&Partner::new(), &recorder).transport(target, edi.clone()));
+            recorder.ended(1).await;
+            relay.stop().await;
+            let calls = edi.tables.lock().expect("no panic").calls.clone();
+            let largest = u32::try_from(calls.iter().copied().max().expect("a call")).expect("a few");
+            assert!(each * largest <= Duration::from_secs(4), "{millis} ms: {calls:?}");
+            // A near database needs few steps.
+            assert!(millis > 2 || calls.len() < 10, "{millis} ms: {calls:?}");
         }
     }
 

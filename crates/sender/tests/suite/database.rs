@@ -1,10 +1,19 @@
 //! What the database's side does between two uses of an outbox, and how its address is read.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions as _, Connection as _, PgConnection};
+use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{Enqueued, Outbox, OutboxError, State, enqueue};
+use storybus_sender::ports::Clock as _;
+use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Transport};
+use tokio::sync::Notify;
 
 use crate::relay::Running;
+use crate::support::clock::HandClock;
 use crate::support::recorder::Told;
 use crate::support::{Db, Partner, Recorder, SOON, message};
 
@@ -25,6 +34,64 @@ async fn a_restart_of_the_database_is_no_failure_of_what_comes_after_it() {
     }
     cut_off(&db).await;
     assert_eq!(db.state("before").await, State::Pending);
+}
+
+/// Waits for the database as long as its relay lets it, as a transport does that has a receipt to store.
+struct Storing(HandClock, Notify);
+
+#[async_trait]
+impl Transport for Storing {
+    async fn attempt(&self, message: Outgoing<'_>, how: Attempt) -> Answer {
+        Partner::new().attempt(message, how).await
+    }
+
+    async fn deliver(&self, claimed: Claimed<'_>, how: Attempt) -> Delivery {
+        self.1.notify_one();
+        while claimed.relay_awaits_database() {
+            self.0.sleep(Duration::from_secs(1)).await;
+        }
+        Delivery::Answered(self.attempt(claimed.message, how).await)
+    }
+
+    fn attempt_timeout(&self) -> Option<Duration> {
+        Some(Duration::from_mins(20))
+    }
+
+    fn memory(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_does_not_wait_for_a_transport_that_waits_for_the_database() {
+    let db = Db::sqlite().await;
+    let sent = message("a");
+    db.enqueue(&sent).await;
+    let (transport, recorder) = (
+        Arc::new(Storing(db.clock.clone(), Notify::new())),
+        Recorder::new(),
+    );
+    let relay = db
+        .relay(&Partner::new(), &recorder)
+        .transport(sent.target, transport.clone());
+    let stop = async {
+        transport.1.notified().await;
+        db.caller()
+            .await
+            .run("ALTER TABLE sender_log RENAME TO away")
+            .await;
+    };
+    let run = tokio::time::timeout(SOON, relay.run(stop));
+    let began = db.clock.elapsed();
+    let ended = db
+        .while_time_passes_by(Duration::from_millis(100), run)
+        .await
+        .expect("it ends");
+    assert_eq!(ended, Err(OutboxError::Absent));
+    assert!(
+        db.clock.elapsed() - began < Duration::from_mins(10),
+        "the attempt ran into its time limit"
+    );
 }
 
 #[tokio::test]

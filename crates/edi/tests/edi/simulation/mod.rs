@@ -19,6 +19,8 @@ use storybus_sender::ports::Clock as _;
 
 use self::gateway::{Books, PAGE};
 use self::hub::{CONCURRENCY, Hub};
+pub(crate) use self::parties::write_keys;
+pub(crate) use self::scenario::Dice;
 use self::scenario::{Failure, LARGE_BACKLOG, Scenario};
 
 /// Together they have each protocol with and without `dedupes`, and each kind of event.

@@ -15,7 +15,7 @@ use crate::support::acme;
 
 const AS4_PURPOSE: &str = "as4.service = 'urn:example:billing'\nas4.action = 'invoice'\n";
 
-pub(super) fn write_keys(directory: &Path) {
+pub(crate) fn write_keys(directory: &Path) {
     static KEYS: LazyLock<[(&str, SelfSigned); 4]> = LazyLock::new(|| {
         let generate = |name| SelfSigned::generate(name, now(&SystemClock), Duration::from_hours(30 * 24));
         ["hub", "hub2", "acme", "acme2"].map(|name| (name, generate(name).unwrap()))

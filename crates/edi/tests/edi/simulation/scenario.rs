@@ -11,10 +11,10 @@ use storybus_sender::ports::Random;
 pub(super) const LARGE_BACKLOG: u32 = 3_000;
 
 /// SplitMix64.
-pub(super) struct Dice(AtomicU64);
+pub(crate) struct Dice(AtomicU64);
 
 impl Dice {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(AtomicU64::new(seed))
     }
 
@@ -26,11 +26,11 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    pub(super) fn pick<T: Clone>(&self, choices: &[T]) -> T {
+    pub(crate) fn pick<T: Clone>(&self, choices: &[T]) -> T {
         choices[usize::try_from(self.next() % choices.len() as u64).unwrap()].clone()
     }
 
-    pub(super) fn one_in(&self, count: u64) -> bool {
+    pub(crate) fn one_in(&self, count: u64) -> bool {
         self.next().is_multiple_of(count)
     }
 }

@@ -98,8 +98,12 @@ pub(crate) enum RecoveryProgress {
     /// A step must first put all messages from before the change in doubt.
     AwaitsMarking,
     Due,
-    /// The parts that are left, each with the index of its recovery.
-    Running(VecDeque<(usize, Vec<i64>)>),
+    Running {
+        /// The ids of the messages that are left, each after the index of its recovery.
+        left: VecDeque<(usize, i64)>,
+        /// How many of them the next step takes.
+        part_size: usize,
+    },
     #[default]
     Done,
 }

@@ -1,5 +1,6 @@
 //! A step's connection to the database, and what follows when the database fails.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Run;
@@ -82,6 +83,10 @@ impl Run<'_> {
         let since = *work.failing_since.get_or_insert(now);
         let pause = (PAUSE * 2_u32.saturating_pow(work.failures.min(10))).min(LONGEST_PAUSE);
         work.failures += 1;
+        // One pause early, so that the attempts have ended by the last try.
+        if self.is_end_awaited() && now + LONGEST_PAUSE >= since + PATIENCE {
+            self.has_given_up_database.store(true, Ordering::Relaxed);
+        }
         if self.is_out_of_patience(since) {
             return Err(error);
         }
@@ -90,7 +95,10 @@ impl Run<'_> {
 
     /// Whether a failure that began at this time must end the run, because somebody waits for its end.
     pub(super) fn is_out_of_patience(&self, since: Duration) -> bool {
-        let waited_for = self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_));
-        waited_for && self.running.is_empty() && self.relay.clock.elapsed() >= since + PATIENCE
+        self.is_end_awaited() && self.running.is_empty() && self.relay.clock.elapsed() >= since + PATIENCE
+    }
+
+    fn is_end_awaited(&self) -> bool {
+        self.stopping || self.relay.ends_when_empty || matches!(self.goal, Goal::These(_))
     }
 }

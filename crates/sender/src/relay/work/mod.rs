@@ -15,6 +15,7 @@ mod wants;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -44,6 +45,8 @@ struct Run<'a> {
     foreign: &'a Policy,
     stop: Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>,
     stopping: bool,
+    /// Tells the attempts under way that the run is about to end over a database that fails.
+    has_given_up_database: &'a AtomicBool,
     /// Attempts and probes under way.
     running: FuturesUnordered<BoxFuture<'a, FinishedRequest>>,
     work: Work,
@@ -77,12 +80,14 @@ impl Relay {
             let dedupes = !transport.memory().is_zero();
             (target.clone(), Traffic::new(self.concurrency, dedupes))
         });
+        let has_given_up_database = AtomicBool::new(false);
         let mut run = Run {
             relay: self,
             goal,
             foreign: &foreign,
             stop: pin!(stop.fuse()),
             stopping: false,
+            has_given_up_database: &has_given_up_database,
             watches: DatabaseWatch::default(),
             recovery_failure: None,
             drain: DrainProgress::default(),
@@ -197,6 +202,7 @@ impl Run<'_> {
         let (relay, work) = (self.relay, &mut self.work);
         work.failures = 0;
         work.failing_since = None;
+        self.has_given_up_database.store(false, Ordering::Relaxed);
         work.singly = !stepped.stuck.is_empty();
         let now = relay.clock.elapsed();
         let took = now.saturating_sub(began);
@@ -249,7 +255,14 @@ impl Run<'_> {
             };
             self.work.slow += usize::from(transport.schedule().is_some());
             let known_restore = self.known_restore(&claim.target);
-            let attempt = relay.attempt(claim, &**transport, policy, began, known_restore);
+            let attempt = relay.attempt(
+                claim,
+                &**transport,
+                policy,
+                began,
+                known_restore,
+                self.has_given_up_database,
+            );
             self.running.push(
                 attempt
                     .map(|made| FinishedRequest::Attempt(Box::new(made)))

@@ -11,7 +11,10 @@ use crate::relay::Relay;
 use crate::relay::attempt::millis;
 use crate::transport::AttemptRecovery;
 
-const MESSAGES_PER_STEP: usize = 100;
+/// How long a part should take. It counts against the leases of its step, and each message takes several
+/// round trips, so the size of a part follows the database's speed.
+const PART_TIME: Duration = Duration::from_secs(3);
+const LARGEST_PART: usize = 100;
 /// Within these bounds, the pause before a retry is as long as the failure has lasted.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -90,26 +93,38 @@ impl Relay {
 
     async fn recover_part(&self, progress: &mut RecoveryProgress) -> Result<(), Trouble> {
         if *progress == RecoveryProgress::Due {
-            let mut parts = VecDeque::new();
+            let mut left = VecDeque::new();
             for (index, recovery) in self.recoveries().iter().enumerate() {
                 let ids = recovery.find_messages().await.map_err(failed)?;
-                parts.extend(ids.chunks(MESSAGES_PER_STEP).map(|part| (index, part.to_vec())));
+                left.extend(ids.into_iter().map(|id| (index, id)));
             }
-            *progress = RecoveryProgress::Running(parts);
+            *progress = RecoveryProgress::Running { left, part_size: 1 };
         }
-        if let RecoveryProgress::Running(parts) = progress {
-            if let Some((index, ids)) = parts.front()
-                && let Some(recovery) = self.recoveries().get(*index)
-            {
-                recovery.recover(ids).await.map_err(failed)?;
+        if let RecoveryProgress::Running { left, part_size } = progress {
+            if let Some(&(index, _)) = left.front() {
+                // After a part that fails or outlasts its step, the smallest one follows.
+                let part = left.iter().take(std::mem::replace(part_size, 1));
+                let ids = Vec::from_iter(part.take_while(|it| it.0 == index).map(|it| it.1));
+                let began = self.clock.elapsed();
+                if let Some(recovery) = self.recoveries().get(index) {
+                    recovery.recover(&ids).await.map_err(failed)?;
+                }
+                *part_size = next_part_size(ids.len(), self.clock.elapsed().saturating_sub(began));
+                left.drain(..ids.len());
             }
-            parts.pop_front();
-            if parts.is_empty() {
+            if left.is_empty() {
                 *progress = RecoveryProgress::Done;
             }
         }
         Ok(())
     }
+}
+
+/// It at most doubles, because a quick part may have had only messages with nothing to recover.
+fn next_part_size(size: usize, took: Duration) -> usize {
+    let fitting = size as u128 * PART_TIME.as_millis() / took.as_millis().max(1);
+    let largest = LARGEST_PART.min(size * 2);
+    usize::try_from(fitting).map_or(largest, |fitting| fitting.clamp(1, largest))
 }
 
 fn failed(error: impl std::fmt::Display) -> Trouble {
