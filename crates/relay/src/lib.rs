@@ -7,3 +7,4 @@
 mod partner_endpoint;
 pub mod receive;
 pub mod relay;
+mod root_folder;

@@ -14,8 +14,8 @@ use hyper::body::Body as _;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use storybus_edi::Partner;
-use storybus_sender::ports::SystemClock;
+use storybus_edi::{Error, Partner};
+use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -28,6 +28,9 @@ const STALL: Duration = Duration::from_secs(30);
 const BODY_TIME: Duration = Duration::from_secs(600);
 /// How many of the largest bodies fit into memory at once.
 const LARGEST_AT_ONCE: usize = 8;
+/// How long a request waits for a database that fails. Partners wait about a minute for the answer.
+const DATABASE_PATIENCE: Duration = Duration::from_secs(20);
+const DATABASE_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) fn serve(socket: impl Into<Socket>, router: Router) -> Listener {
     let limits = Limits {
@@ -100,6 +103,23 @@ impl Bodies {
 
 pub(crate) fn text(status: StatusCode, line: &str) -> Response {
     (status, [(X_CONTENT_TYPE_OPTIONS, "nosniff")], format!("{line}\n")).into_response()
+}
+
+/// Repeats the storing of a receipt or an acknowledgment while the database fails, for as long as a restart
+/// takes. Not every partner sends one again after a 503. Both are safe to store twice.
+pub(crate) async fn outlast_restart<T, F>(store: impl Fn() -> F) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    let end = SystemClock.elapsed() + DATABASE_PATIENCE;
+    loop {
+        match store().await {
+            Err(error) if error.is_of_database() && SystemClock.elapsed() < end => {
+                SystemClock.sleep(DATABASE_PAUSE).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 /// The cause is in the log, and not the partner's business.

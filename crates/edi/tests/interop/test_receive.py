@@ -267,3 +267,21 @@ def test_an_expired_signer_is_rejected_if_configured(hub, peer):
     hub.receiver()
     assert b"certificate has expired" in post(hub, peer.build(PAYLOAD))[2]
     assert not hub.received()
+
+
+def test_a_cleanup_of_empty_folders_stops_nothing(hub, peer):
+    receiver, inbox = hub.receiver(), hub.folder / "inbox"
+    # The second invoice has the control number of the first, and is held.
+    for number, payload in enumerate([invoice(1), invoice(1).replace(b"INV-1", b"INV-2")]):
+        subprocess.run(["find", inbox, "-type", "d", "-empty", "-delete"], check=True)
+        assert outcome(hub, peer.build(payload, f"m-{number}")) == PROCESSED
+    assert hub.received() == [invoice(1)] and len(list(inbox.glob(".held/*"))) == 1
+    assert (inbox / ".storybus/staging").stat().st_mode & 0o077 == 0
+
+    # Without its records, a receiver would take each repetition for a new message.
+    for gone in [inbox / ".storybus", inbox]:
+        gone.rename(hub.folder / "away")
+        assert post(hub, peer.build(invoice(3), "m-3"))[0] == 503 and not gone.exists()
+        (hub.folder / "away").rename(gone)
+    receiver.logs("inbox/.storybus/staging")
+    assert outcome(hub, peer.build(invoice(3), "m-3")) == PROCESSED

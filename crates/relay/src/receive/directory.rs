@@ -20,6 +20,7 @@ use storybus_sender::message::PayloadHash;
 use storybus_sender::ports::{Random as _, SystemClock, SystemRandom};
 use tokio::task::spawn_blocking;
 
+use crate::root_folder::{RootFolder, SHARED, again_if_missing, failed_to};
 use storybus_host::private_file;
 
 /// Inside the directory, so that a rename stays on one file system.
@@ -29,10 +30,12 @@ const ORIGIN: &str = ".origin";
 /// What follows a document's name in [`ORIGIN`].
 const ABOUT: &str = ".json";
 const REQUEST: &str = ".request.mime";
+/// The permissions of the folders in [`STATE`].
+const PRIVATE: u32 = 0o700;
 
 #[derive(Clone)]
 struct Paths {
-    visible: PathBuf,
+    visible: RootFolder,
     staging: PathBuf,
     origin: PathBuf,
 }
@@ -63,7 +66,7 @@ impl Directory {
         let directory = Self {
             inbox: Inbox::open(&visible.join(Inbox::FILE)).await?,
             paths: Paths {
-                visible,
+                visible: RootFolder::open(&visible)?,
                 staging,
                 origin,
             },
@@ -94,9 +97,11 @@ impl Directory {
             about["sha256"] = PayloadHash::of(&payload).to_string().into();
             let origin = [(ABOUT, format!("{about:#}\n").into()), (REQUEST, request)];
             // A partial file would keep a full disk full.
-            paths
-                .stage(&staged, &payload, &origin)
-                .inspect_err(|_| drop(paths.discard(&staged)))
+            again_if_missing(|| {
+                paths
+                    .stage(&staged, &payload, &origin)
+                    .inspect_err(|_| drop(paths.discard(&staged)))
+            })
         })
         .await??;
         // After an error the commit may have happened, so the file stays.
@@ -116,7 +121,7 @@ impl Directory {
 
     /// How many documents wait for an operator's decision.
     pub(super) async fn held(&self) -> Result<usize> {
-        let held = self.paths.visible.join(HELD);
+        let held = self.paths.visible.path().join(HELD);
         Ok(spawn_blocking(move || fs::read_dir(held).map_or(0, Iterator::count)).await?)
     }
 
@@ -128,13 +133,17 @@ impl Directory {
             Duration::from_millis(before.0.try_into().unwrap_or(0)),
         );
         spawn_blocking(move || {
-            for entry in fs::read_dir(&paths.origin)? {
+            let entries = match fs::read_dir(&paths.origin) {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+                entries => entries.map_err(failed_to("look into", &paths.origin))?,
+            };
+            for entry in entries {
                 let entry = entry?;
                 let name = entry.file_name().to_string_lossy().into_owned();
                 let is_gone = |document: &str| {
                     let places = [
-                        paths.visible.clone(),
-                        paths.visible.join(HELD),
+                        paths.visible.path().to_owned(),
+                        paths.visible.path().join(HELD),
                         paths.staging.clone(),
                     ];
                     places.iter().all(|place| !place.join(document).exists())
@@ -161,11 +170,12 @@ impl Directory {
 impl Paths {
     fn stage(&self, name: &str, payload: &[u8], origin: &[(&str, Bytes)]) -> io::Result<()> {
         let write = |path: PathBuf, content: &[u8]| {
-            let mut file = File::create_new(path)?;
-            file.write_all(content).map(|()| file)
+            let written = File::create_new(&path).and_then(|mut file| file.write_all(content).map(|()| file));
+            written.map_err(failed_to("write", &path))
         };
-        // An operator may have moved it away, to keep it.
-        fs::create_dir_all(&self.origin)?;
+        // This one first: it fails without the folder of the inbox's records, and then nothing is created.
+        self.visible.ensure(&self.staging, PRIVATE)?;
+        self.visible.ensure(&self.origin, SHARED)?;
         let mut files = vec![write(self.staging.join(name), payload)?];
         for (ending, content) in origin {
             files.push(write(self.origin.join(format!("{name}{ending}")), content)?);
@@ -177,13 +187,19 @@ impl Paths {
     /// Does nothing if the file was renamed before.
     fn publish(&self, location: &str) -> io::Result<()> {
         let held = location.strip_prefix(HELD);
-        if held.is_some() {
-            fs::create_dir_all(self.visible.join(HELD))?;
-        }
-        unless_missing(fs::rename(
+        let (staged, visible) = (
             self.staging.join(held.unwrap_or(location)),
-            self.visible.join(location),
-        ))
+            self.visible.path().join(location),
+        );
+        again_if_missing(|| {
+            if held.is_some() {
+                self.visible.ensure(&self.visible.path().join(HELD), SHARED)?;
+            }
+            match fs::rename(&staged, &visible) {
+                Err(error) if error.kind() == ErrorKind::NotFound && !staged.exists() => Ok(()),
+                renamed => renamed.map_err(failed_to("create", &visible)),
+            }
+        })
     }
 
     /// The staged file goes last, since a start finds the others by it.

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 use self::directory::Directory;
 use self::metrics::{Metrics, Outcome};
-use crate::partner_endpoint::{self, Bodies, text, unavailable};
+use crate::partner_endpoint::{self, Bodies, outlast_restart, text, unavailable};
 use storybus_host::listener::{Client, Socket};
 use storybus_host::signals::Stop;
 
@@ -248,7 +248,7 @@ impl Endpoint {
 }
 
 async fn acknowledge(store: &Store, message: &Incoming) -> Result<(), Error> {
-    let results = match store.acknowledge(Some(message.partner()), &message.payload).await {
+    let results = match outlast_restart(|| store.acknowledge_incoming(message)).await {
         Err(invalid @ Error::Refused { .. }) => vec![Err(invalid)],
         results => results?,
     };

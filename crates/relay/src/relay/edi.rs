@@ -17,6 +17,8 @@ use crate::partner_endpoint::{CertificateMetrics, warn_of_certificates};
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 /// After a count that took long, so many times as long passes before the next.
 const SHARE: u32 = 50;
+/// The alerts wait for the next count, and a count that has waited for a lock has cost the database nothing.
+const LONGEST_PAUSE: Duration = Duration::from_mins(1);
 /// A warning that still holds is logged again after this time.
 const REMIND: Duration = Duration::from_hours(24);
 /// How long a rejection is reported unless its message is released. An alert must end.
@@ -191,7 +193,9 @@ pub(super) async fn watch(
             metrics.set_unmatched(&partners, &unmatched);
         }
         let took = clock.elapsed().saturating_sub(began);
-        clock.sleep(COUNT_EVERY.max(took * SHARE)).await;
+        clock
+            .sleep((took * SHARE).clamp(COUNT_EVERY, LONGEST_PAUSE))
+            .await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whether a relay can do its work: the database answers, every partner is usable, and none refuses the sender itself.
+//! Whether a relay can do its work: the database answers, the spool takes files, every partner is usable, and none refuses the sender itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,6 +12,8 @@ use super::availability::Availability;
 
 /// A relay takes a step every half second, and one step ends within a minute: after this it is stuck.
 const STUCK: Duration = Duration::from_secs(90);
+/// A share or a lock may be away for a moment, and the spool loses nothing meanwhile.
+const SPOOL_FAILING: Duration = Duration::from_mins(1);
 
 /// The health of a relay.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ struct State {
     /// Whether any has.
     started: bool,
     trouble: Option<(String, Duration)>,
+    /// Why the spool takes no files, and since when.
+    spool_trouble: Option<(String, Duration)>,
     /// Which targets refuse the sender: why, and since when.
     refused: BTreeMap<String, (String, Duration)>,
     /// Which targets have taken a message.
@@ -39,7 +43,7 @@ struct State {
 /// Why a relay is not well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Reason {
-    /// `outbox`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
+    /// `outbox`, `spool`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
     pub(super) reason: &'static str,
     /// The partner that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,6 +63,7 @@ impl Health {
                 well_at: clock.elapsed(),
                 started: false,
                 trouble: None,
+                spool_trouble: None,
                 refused: BTreeMap::new(),
                 accepted: BTreeSet::new(),
                 unusable: Default::default(),
@@ -97,6 +102,18 @@ impl Health {
         let since = state.trouble.as_ref().map(|(_, since)| *since);
         state.trouble = Some((error.to_owned(), since.unwrap_or(now)));
         since.is_none()
+    }
+
+    /// The spool has taken the files that were there, if any.
+    pub(super) fn spool_worked(&self) {
+        self.state().spool_trouble = None;
+    }
+
+    /// The spool has failed to take files, in a try that began at this time.
+    pub(super) fn spool_failed(&self, error: &str, began: Duration) {
+        let mut state = self.state();
+        let since = state.spool_trouble.as_ref().map_or(began, |(_, since)| *since);
+        state.spool_trouble = Some((error.to_owned(), since));
     }
 
     pub(super) fn has_accepted(&self, target: &str) -> bool {
@@ -138,7 +155,10 @@ impl Health {
 
     /// Why it is not well; empty when it is.
     pub(super) fn reasons(&self) -> Vec<Reason> {
-        let now = self.clock.elapsed();
+        self.reasons_at(self.clock.elapsed())
+    }
+
+    fn reasons_at(&self, now: Duration) -> Vec<Reason> {
         let state = self.state();
         let seconds = |since: Duration| now.saturating_sub(since).as_secs();
         let mut reasons = Vec::new();
@@ -160,6 +180,16 @@ impl Health {
                 target: None,
                 detail: detail.to_owned(),
                 seconds: seconds(state.well_at),
+            });
+        }
+        if let Some((detail, since)) = &state.spool_trouble
+            && now.saturating_sub(*since) >= SPOOL_FAILING
+        {
+            reasons.push(Reason {
+                reason: "spool",
+                target: None,
+                detail: detail.clone(),
+                seconds: seconds(*since),
             });
         }
         reasons.extend(state.refused.iter().map(|(target, (detail, since))| Reason {
@@ -220,6 +250,26 @@ mod tests {
             ("outbox", "still gone")
         );
         assert!(health.stepped() && health.reasons().is_empty());
+    }
+
+    #[test]
+    fn a_spool_makes_it_unwell_after_a_minute_without_a_success() {
+        let health = Health::new(SystemClock, Availability::new(&[]));
+        health.stepped();
+        let start = SystemClock.elapsed();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        health.spool_failed("one bad moment", at(0));
+        health.spool_worked();
+        health.spool_failed("gone", at(10));
+        health.spool_failed("still gone", at(40));
+        assert!(health.reasons_at(at(69)).is_empty());
+        let reasons = health.reasons_at(at(70));
+        assert_eq!(
+            (reasons[0].reason, reasons[0].detail.as_str(), reasons[0].seconds),
+            ("spool", "still gone", 60)
+        );
+        health.spool_worked();
+        assert!(health.reasons_at(at(70)).is_empty());
     }
 
     #[test]

@@ -115,9 +115,10 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
     let health = Arc::new(Health::new(clock, Availability::new(&setup.targets)));
     let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
     let spool = match &spool {
-        Some(folder) => {
-            Some(Spool::open(folder, outbox.clone(), clock, metrics.clone()).map_err(RelayError::Spool)?)
-        }
+        Some(folder) => Some(
+            Spool::open(folder, outbox.clone(), clock, metrics.clone(), health.clone())
+                .map_err(RelayError::Spool)?,
+        ),
         None => None,
     };
     let spooling = spool.map(|spool| {

@@ -12,7 +12,7 @@ use storybus_sender::outbox;
 use tokio::sync::watch;
 
 use super::metrics::Metrics;
-use crate::partner_endpoint::{self, Bodies, text, unavailable};
+use crate::partner_endpoint::{self, Bodies, outlast_restart, text, unavailable};
 use storybus_host::listener::{Client, Listener, Socket};
 
 struct Endpoint {
@@ -63,7 +63,7 @@ impl Endpoint {
             Err((status, why)) => return refuse(status, rule::MDN_INVALID, &why),
         };
         let receipts = self.receipts.borrow().clone();
-        match receipts.posted(&head.headers, &body).await {
+        match outlast_restart(|| receipts.posted(&head.headers, &body)).await {
             Ok(applied) => {
                 self.report(&applied);
                 text(StatusCode::OK, "the receipt is stored")

@@ -1,4 +1,5 @@
-//! Warns about pending messages whose target has no transport in this relay. The usual cause is a typo.
+//! Warns about pending messages whose target has no transport in this relay. The usual causes are a typo
+//! and a renamed partner.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,14 +9,11 @@ use storybus_sender::ports::{Clock, SystemClock};
 
 /// How often the outbox is searched for them. Counting reads an index from end to end.
 const LOOK: Duration = Duration::from_secs(60);
-/// After a count that took long, so many times as long passes before the next.
-const SHARE: u32 = 100;
 
 /// Logs each target of pending messages that is not one of `targets`, once, until the task is aborted.
 pub(super) async fn watch(outbox: Outbox, targets: Vec<String>, clock: SystemClock) {
     let mut known: BTreeSet<String> = targets.iter().cloned().collect();
     loop {
-        let began = clock.elapsed();
         // The relay itself reports a database that fails.
         if let Ok(stats) = outbox.stats().await {
             for count in stats.counts {
@@ -23,13 +21,14 @@ pub(super) async fn watch(outbox: Outbox, targets: Vec<String>, clock: SystemClo
                     tracing::warn!(
                         target_name = count.target,
                         pending = count.count,
-                        "messages wait for a target that this relay does not serve: another relay may, with --partners; or it is mistyped, \
-                         then `storybus outbox drop` gives them up, and they are enqueued again for the right one"
+                        "messages wait for a target that this relay does not serve: another relay may, with --partners. If you have \
+                         renamed the partner, give it its old name again: keys and numbers belong to the name. If the target is mistyped, \
+                         use `storybus outbox drop` and enqueue for the right one, but only for messages without an attempt, \
+                         since any other may have arrived"
                     );
                 }
             }
         }
-        let took = clock.elapsed().saturating_sub(began);
-        clock.sleep(LOOK.max(took * SHARE)).await;
+        clock.sleep(LOOK).await;
     }
 }

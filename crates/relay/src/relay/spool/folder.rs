@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, BinaryHeap};
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, DirEntry, File, OpenOptions};
+use std::fs::{self, DirEntry, File, OpenOptions, ReadDir};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, anyhow};
-use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::fs::{Access, FlockOperation, OFlags, access, flock};
 use rustix::io::Errno;
 use storybus_sender::envelope::MAX_BUS_MESSAGE;
+
+use crate::root_folder::{RootFolder, SHARED, failed_to};
 
 /// What an answer's file is called after the message's.
 pub(super) const ANSWER: &str = ".answer.json";
@@ -66,7 +68,7 @@ impl End {
 /// The directory.
 #[derive(Debug)]
 pub(super) struct Folder {
-    root: PathBuf,
+    root: RootFolder,
     /// Found and not taken yet, the first at the end.
     found: Vec<OsString>,
     /// Ignored files that were logged.
@@ -100,7 +102,7 @@ impl Folder {
             other => anyhow!(other).context(format!("--spool {shown}: cannot be locked")),
         })?;
         Ok(Self {
-            root: root.to_owned(),
+            root: RootFolder::open(root).with_context(|| format!("--spool {shown}"))?,
             found: Vec::new(),
             logged: BTreeSet::new(),
             _lock: lock,
@@ -108,20 +110,21 @@ impl Folder {
     }
 
     pub(super) fn root(&self) -> &Path {
-        &self.root
+        self.root.path()
     }
 
     pub(super) fn taking(&self) -> PathBuf {
-        self.root.join("taking")
+        self.root().join("taking")
     }
 
     pub(super) fn sending(&self) -> PathBuf {
-        self.root.join("sending")
+        self.root().join("sending")
     }
 
     /// The files that are taken and not enqueued: those that an earlier run has left, or the next ones of the directory, in the order of their times,
     /// then of their names.
     pub(super) fn take(&mut self) -> Result<Vec<OsString>> {
+        self.root.ensure(&self.taking(), SHARED)?;
         let left = first_by_time(&self.taking(), |_| true)?;
         if !left.is_empty() {
             return Ok(left.into_iter().take(BATCH).map(|(_, name)| name).collect());
@@ -135,14 +138,35 @@ impl Folder {
             let Some(name) = self.found.pop() else {
                 break;
             };
-            match fs::rename(self.root.join(&name), self.taking().join(&name)) {
+            match fs::rename(self.root().join(&name), self.taking().join(&name)) {
                 Ok(()) => taken.push(name),
                 // Its program has taken it back.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) if error.kind() == ErrorKind::NotFound && !self.root().join(&name).exists() => {}
+                Err(error) if self.stops_all_files(&error) => {
+                    // The next call begins with what was taken, and then lists the directory again.
+                    self.found.clear();
+                    return Err(failed_to("move a file into", &self.taking())(error).into());
+                }
                 Err(error) => self.leave_alone(&name, &format!("it cannot be moved: {error}")),
             }
         }
         Ok(taken)
+    }
+
+    /// Whether the error of a rename is about the directories, and not about one file.
+    fn stops_all_files(&self, error: &io::Error) -> bool {
+        let is_closed = |folder: &Path| access(folder, Access::WRITE_OK | Access::EXEC_OK).is_err();
+        matches!(
+            error.kind(),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::CrossesDevices
+        ) || is_closed(self.root())
+            || is_closed(&self.taking())
+    }
+
+    pub(super) fn list_sending(&self) -> io::Result<ReadDir> {
+        let sending = self.sending();
+        self.root.ensure(&sending, SHARED)?;
+        fs::read_dir(&sending).map_err(failed_to("look into", &sending))
     }
 
     /// The next files. A list of a directory is no snapshot: while it is read, it can miss a file and show one that was renamed there later. What was
@@ -157,7 +181,7 @@ impl Folder {
 
     fn list(&mut self) -> Result<Vec<Found>> {
         let mut odd = Vec::new();
-        let found = first_by_time(&self.root, |entry| match what_is(entry) {
+        let found = first_by_time(self.root(), |entry| match what_is(entry) {
             Kind::Message => true,
             Kind::Ours => false,
             Kind::Odd(why) => {
@@ -206,15 +230,19 @@ impl Folder {
     /// Moves a file that was enqueued to where it waits for its end.
     pub(super) fn to_sending(&self, name: &OsStr, key: &str) -> Result<()> {
         let waits = self.sending().join(key);
+        self.root.ensure(&self.sending(), SHARED)?;
         match fs::create_dir(&waits) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                return Err(failed_to("create", &waits)(error).into());
+            }
             _ => {}
         }
         let free = (0..)
             .map(|n| other_name(name, "", n))
             .find(|name| is_free(&waits.join(name)));
         let free = free.unwrap_or_else(|| name.to_owned());
-        fs::rename(self.taking().join(name), waits.join(free))?;
+        fs::rename(self.taking().join(name), waits.join(free))
+            .map_err(failed_to("move a file into", &waits))?;
         Ok(())
     }
 
@@ -245,7 +273,8 @@ impl Folder {
         answer: impl Fn(&OsStr) -> Vec<u8>,
         ours: impl Fn(&[u8]) -> bool,
     ) -> Result<OsString> {
-        let folder = self.root.join(end.name());
+        let folder = self.root().join(end.name());
+        self.root.ensure(&folder, SHARED)?;
         let name = from.file_name().context("a file has a name")?;
         // Names end: each number is tried once.
         let free = (0..)
@@ -258,7 +287,7 @@ impl Folder {
             .context("there is no free name")?;
         let to = folder.join(&free);
         put(&answer_of(&to), &answer(&free))?;
-        fs::rename(from, &to)?;
+        fs::rename(from, &to).map_err(failed_to("move a file into", &folder))?;
         File::open(&folder)?.sync_all()?;
         Ok(free)
     }
@@ -289,11 +318,13 @@ pub(super) fn put(path: &Path, content: &[u8]) -> Result<()> {
     temporary.push(path.file_name().unwrap_or_default());
     temporary.push(".tmp");
     let temporary = path.with_file_name(temporary);
-    let mut file = File::create(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    Ok(())
+    let write = || {
+        let mut file = File::create(&temporary)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    };
+    Ok(write().map_err(failed_to("write", path))?)
 }
 
 /// A name with a tag and a number before its ending: the name itself for 0, then `a.TAG.json`, `a.TAG-2.json`, …
@@ -316,8 +347,14 @@ fn other_name(name: &OsStr, tag: &str, n: u32) -> OsString {
     other
 }
 
+/// A name in a folder that cannot be read counts as free: its use then fails, whereas a search would not end.
 fn is_free(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    let kinds = [
+        ErrorKind::NotFound,
+        ErrorKind::NotADirectory,
+        ErrorKind::PermissionDenied,
+    ];
+    fs::symlink_metadata(path).is_err_and(|error| kinds.contains(&error.kind()))
 }
 
 /// What an entry of the directory is.

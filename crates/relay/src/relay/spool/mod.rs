@@ -29,7 +29,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use storybus_sender::message::Target;
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{Clock, SystemClock};
@@ -39,6 +39,7 @@ use tokio::sync::mpsc;
 use self::folder::Folder;
 use self::settle::Sweep;
 use super::BUS;
+use super::health::Health;
 use super::metrics::Metrics;
 use storybus_host::signals::Stop;
 
@@ -48,6 +49,8 @@ pub(super) const ENDED: usize = 10_000;
 const LOOK: Duration = Duration::from_millis(500);
 /// The pause after an outbox that failed.
 const TROUBLE: Duration = Duration::from_secs(1);
+/// How long a piece of work may still wait for the database after a stop.
+const STOP_TIME: Duration = Duration::from_secs(10);
 
 /// A directory that is watched.
 pub(super) struct Spool {
@@ -56,6 +59,7 @@ pub(super) struct Spool {
     target: Target,
     clock: SystemClock,
     metrics: Arc<Metrics>,
+    health: Arc<Health>,
     sweep: Sweep,
 }
 
@@ -66,6 +70,7 @@ impl Spool {
         outbox: Outbox,
         clock: SystemClock,
         metrics: Arc<Metrics>,
+        health: Arc<Health>,
     ) -> Result<Self> {
         Ok(Self {
             folder: Folder::open(path)?,
@@ -73,6 +78,7 @@ impl Spool {
             target: Target::new(BUS)?,
             clock,
             metrics,
+            health,
             sweep: Sweep::default(),
         })
     }
@@ -83,15 +89,28 @@ impl Spool {
         tracing::info!(folder = %self.folder.root().display(), "watching for files");
         while !stop.is_requested() {
             let mut pause = LOOK;
-            match handle.block_on(self.take()) {
-                Ok(true) => pause = Duration::ZERO,
-                Ok(false) => {}
-                Err(error) => pause = self.troubled(&error),
+            let began = self.clock.elapsed();
+            match run_unless_stopped(handle, stop, self.take()) {
+                Ok(has_taken) => {
+                    self.health.spool_worked();
+                    if has_taken {
+                        pause = Duration::ZERO;
+                    }
+                }
+                Err(error) => {
+                    self.health.spool_failed(&format!("{error:#}"), began);
+                    pause = self.troubled(&error);
+                }
             }
-            while let Ok(key) = ended.try_recv() {
-                self.settle_logged(handle, &key);
+            while !stop.is_requested()
+                && let Ok(key) = ended.try_recv()
+            {
+                self.settle_logged(handle, stop, &key);
             }
-            match handle.block_on(self.sweep()) {
+            if stop.is_requested() {
+                break;
+            }
+            match run_unless_stopped(handle, stop, self.sweep()) {
                 Ok(true) => pause = Duration::ZERO,
                 Ok(false) => {}
                 Err(error) => pause = pause.max(self.troubled(&error)),
@@ -107,20 +126,20 @@ impl Spool {
                 }
             });
             if let Some(key) = heard {
-                self.settle_logged(handle, &key);
+                self.settle_logged(handle, stop, &key);
             }
         }
         // What it cannot settle any more is settled by the next start.
         while let Some(key) = handle.block_on(ended.recv()) {
-            if !self.settle_logged(handle, &key) {
+            if !self.settle_logged(handle, stop, &key) {
                 break;
             }
         }
     }
 
     /// Whether it went well.
-    fn settle_logged(&mut self, handle: &Handle, key: &str) -> bool {
-        let settled = handle.block_on(self.settle(key));
+    fn settle_logged(&mut self, handle: &Handle, stop: &Stop, key: &str) -> bool {
+        let settled = run_unless_stopped(handle, stop, self.settle(key));
         if let Err(error) = &settled {
             settle::stays(key, error);
         }
@@ -132,4 +151,18 @@ impl Spool {
         tracing::warn!(error = format!("{error:#}"), "the spool rests; nothing is lost");
         TROUBLE
     }
+}
+
+/// The work may end at any point, as in a crash: the next start finds each file where it was.
+fn run_unless_stopped<T>(handle: &Handle, stop: &Stop, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let late = async {
+        stop.requested().await;
+        SystemClock.sleep(STOP_TIME).await;
+    };
+    handle.block_on(async {
+        tokio::select! {
+            result = work => result,
+            () = late => bail!("the relay stops, and the database has not answered; the next start goes on"),
+        }
+    })
 }

@@ -19,12 +19,15 @@ const SLICE: usize = 200;
 /// How long after a look at all of them the next one begins, at least; and how many times as long as the look took.
 const REST: Duration = Duration::from_secs(10);
 const RESTS: u32 = 10;
+/// What one lookup counts for at most. The rest was a wait, as for a lock, which has cost the database nothing.
+const LONGEST_LOOKUP: Duration = Duration::from_secs(1);
 /// The rule of a file whose message the outbox does not know.
 const FORGOTTEN: &str = "outbox.forgotten";
 
 /// A look at everything that waits, a slice at a time: for what another relay has sent, an operator has changed, or an earlier run has left.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
+    /// With the time that its lookups have taken.
     under_way: Option<(ReadDir, Duration)>,
     /// Not before, by the steady clock.
     next_at: Duration,
@@ -49,16 +52,14 @@ impl Spool {
             return Ok(false);
         }
         if self.sweep.under_way.is_none() {
-            self.sweep.under_way = Some((fs::read_dir(self.folder.sending())?, now));
+            self.sweep.under_way = Some((self.folder.list_sending()?, Duration::ZERO));
         }
         for _ in 0..SLICE {
-            let Some((entries, began)) = &mut self.sweep.under_way else {
+            let Some((entries, took)) = &mut self.sweep.under_way else {
                 return Ok(false);
             };
             let Some(entry) = entries.next() else {
-                let now = self.clock.elapsed();
-                let took = now.saturating_sub(*began);
-                self.sweep.next_at = now + REST.max(took * RESTS);
+                self.sweep.next_at = self.clock.elapsed() + REST.max(*took * RESTS);
                 self.sweep.under_way = None;
                 return Ok(false);
             };
@@ -73,7 +74,12 @@ impl Spool {
             let Some(key) = name.to_str() else {
                 continue;
             };
-            let Err(error) = self.settle(key).await else {
+            let began = self.clock.elapsed();
+            let settled = self.settle(key).await;
+            if let Some((_, took)) = &mut self.sweep.under_way {
+                *took += self.clock.elapsed().saturating_sub(began).min(LONGEST_LOOKUP);
+            }
+            let Err(error) = settled else {
                 self.sweep.failing = false;
                 continue;
             };

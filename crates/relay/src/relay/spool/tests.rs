@@ -234,3 +234,72 @@ fn files_of_one_name_wait_side_by_side() {
     assert_eq!(names(&folder.waiting("k1").unwrap()), ["a.1.json", "a.json"]);
     assert!(folder.waiting("k2").unwrap().is_empty());
 }
+
+#[test]
+fn each_folder_comes_back_when_it_is_needed() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    let mut folder = Folder::open(root).unwrap();
+    let clean = || {
+        for name in ["taking", "sending", "done", "failed"] {
+            // As `find -empty -delete` does.
+            drop(fs::remove_dir(root.join(name)));
+        }
+    };
+    for (name, end) in [("a", End::Done), ("b", End::Failed)] {
+        put(root, name, 1);
+        clean();
+        assert_eq!(names(&folder.take().unwrap()), [name]);
+        clean();
+        folder.to_sending(OsStr::new(name), "k").unwrap();
+        clean();
+        let waiting = folder.sending().join("k").join(name);
+        folder
+            .finish(&waiting, end, "k", |_| Vec::new(), |_| false)
+            .unwrap();
+        folder.clear("k").unwrap();
+        clean();
+        assert_eq!(folder.list_sending().unwrap().count(), 0);
+        assert!(root.join(end.name()).join(name).is_file());
+    }
+}
+
+#[test]
+fn nothing_is_created_in_place_of_a_lost_share() {
+    let machine = tempfile::tempdir().unwrap();
+    let (share, root) = (machine.path().join("share"), machine.path().join("spool"));
+    fs::create_dir(&share).unwrap();
+    symlink(&share, &root).unwrap();
+    let mut folder = Folder::open(&root).unwrap();
+    fs::remove_file(&root).unwrap();
+    let told = folder.take().unwrap_err().to_string();
+    assert!(told.contains("spool/taking") && !root.exists(), "{told}");
+    // It is a file system of its own on Linux and on macOS.
+    symlink("/dev", &root).unwrap();
+    let told = folder.take().unwrap_err().to_string();
+    assert!(told.contains("on another device"), "{told}");
+    fs::remove_file(&root).unwrap();
+    symlink(&share, &root).unwrap();
+    assert!(folder.take().unwrap().is_empty());
+}
+
+#[test]
+fn a_file_in_place_of_a_folder_is_an_error_with_its_path() {
+    let root = tempfile::tempdir().unwrap();
+    let folder = Folder::open(root.path()).unwrap();
+    fs::remove_dir(root.path().join("done")).unwrap();
+    put(root.path(), "done", 1);
+    put(&folder.taking(), "a", 1);
+    let finished = folder.finish(
+        &folder.taking().join("a"),
+        End::Done,
+        "k",
+        |_| Vec::new(),
+        |_| false,
+    );
+    let told = finished.unwrap_err().to_string();
+    assert!(
+        told.contains(root.path().join("done").to_str().unwrap()),
+        "{told}"
+    );
+}
