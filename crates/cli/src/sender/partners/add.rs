@@ -10,8 +10,10 @@ use clap::{Args, ValueEnum};
 use storybus_edi::{Partner, SelfSigned, file_name};
 use storybus_sender::ports::SystemClock;
 
+use super::conflicts;
 use super::file::{self, DEFAULT_FILE};
 use crate::exit::{self, Failure};
+use crate::output::json::plain;
 use crate::output::times::Span;
 use crate::output::{self, quoted};
 use crate::private_file;
@@ -91,6 +93,9 @@ impl AddArgs {
 pub(super) fn run(args: &AddArgs) -> Result<u8, Failure> {
     let report = add(args).map_err(|error| file::unusable(&args.partners, error))?;
     output::text(&report)?;
+    for warning in conflicts::of_new_partner(&args.partners, &args.name) {
+        output::note(&plain(&format!("warning: {warning}")));
+    }
     let check = format!(
         "storybus partners check {}",
         quoted(&args.partners.to_string_lossy())

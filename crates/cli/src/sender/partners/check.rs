@@ -13,7 +13,8 @@ use crate::output::{self, json::plain};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a partner with OAuth 2 settings, it asks the token endpoint for a token.
+For a partner with OAuth 2 settings, it asks the token endpoint for a token. It checks the dates of the
+certificates in the tables as2 and as4, but not those of a client certificate in the table tls.
 
 Exit codes:
   0  all partners are valid; a certificate that expires within 30 days is a warning

@@ -3,6 +3,7 @@
 mod add;
 mod arrivals;
 mod check;
+mod conflicts;
 mod file;
 
 use clap::{Args, Subcommand};

@@ -245,3 +245,51 @@ fn messages_that_the_log_calls_waiting_reach_their_partner_once_after_the_correc
         assert_eq!(bodies, [&b"\"other\""[..], b"\"acme\""]);
     }
 }
+
+#[test]
+fn add_warns_of_a_file_with_which_nothing_starts() {
+    let home = Home::new();
+    let add = |words: &str| {
+        let mut command = bare(
+            &home,
+            &["partners", "add", "--url", "http://127.0.0.1:9/", "--from", "HUB"],
+        );
+        let (code, _, err) = told(&command.args(words.split(' ')).output().unwrap());
+        assert_eq!(code, 0, "{err}");
+        err.lines()
+            .filter(|line| line.contains("warning"))
+            .collect::<String>()
+    };
+    // The certificate of ACME is there, and that of LATE is not.
+    for (to, more) in [("ACME", "--partner-certificate HUB.crt"), ("LATE", "--memory 5d")] {
+        let add = |name: &str, words: &str| {
+            add(format!(
+                "{name} --to {to} {more} --partners {to}{}.toml {words}",
+                words.len().min(1)
+            )
+            .trim())
+        };
+        assert_eq!(add("acme", ""), "");
+        let warnings = add("trial", "");
+        for words in [
+            "acme",
+            "nothing starts",
+            "as2.domain",
+            "`storybus receive` cannot use",
+        ] {
+            assert!(warnings.contains(words), "{to}: {warnings}");
+        }
+        let as4 = |name, action| {
+            add(
+                name,
+                &format!("--protocol as4 --service urn:billing --action {action}"),
+            )
+        };
+        assert_eq!(as4("invoices", "invoice") + &as4("despatch", "despatch"), "");
+        let warnings = as4("trial", "invoice");
+        assert!(
+            warnings.contains("invoices") && warnings.contains("as4.domain"),
+            "{to}: {warnings}"
+        );
+    }
+}
