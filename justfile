@@ -173,14 +173,14 @@ rest-interop *ARGS:
     cargo build --no-default-features
     tests/rest-interop/run target/debug/storybus {{ ARGS }}
 
-# Promotes a synchronous PostgreSQL standby under a relay and seven inboxes; needs Node.js
+# Promotes a PostgreSQL standby under a relay and seven inboxes, then restarts and silences a server under the side tasks; needs Node.js
 failover:
     cargo build --no-default-features
     tests/failover/run target/debug/storybus
 
 # A relay with REST, AS2 and AS4 partners behind a failing gateway, on a fake clock
 sender-simulation SEEDS="500":
-    STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi simulation -- --include-ignored
+    STORYBUS_WEEKENDS=8 STORYBUS_SEEDS={{ SEEDS }} cargo test --no-default-features --test edi -- --include-ignored simulation database_faults
 
 # AS4 against the package as4 and against asx-rs, which needs OpenSSL's headers
 as4-interop INVOICES="300":

@@ -15,22 +15,30 @@ class Address(socketserver.ThreadingTCPServer):
     """As with a name in DNS, a change of `port` moves only new connections."""
 
     daemon_threads = True
+    request_queue_size = 128
 
     def __init__(self, port):
         super().__init__(("127.0.0.1", 0), None)
         self.port = port
+        self.era = 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def finish_request(self, client, _):
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as db:
-            other = {client: db, db: client}
+            other, era = {client: db, db: client}, self.era
             for side in other:
                 side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while True:
                 for side in select.select(list(other), [], [])[0]:
                     if not (data := side.recv(65536)):
                         return
+                    if era != self.era:
+                        threading.Event().wait()
                     other[side].sendall(data)
+
+    def silence(self):
+        """Neither side of an open connection hears anything more, as when a firewall forgets it."""
+        self.era += 1
 
 
 class Cluster:
@@ -54,6 +62,9 @@ class Cluster:
         self._run("pg_ctl", "-Dstandby", "promote")
         (self.folder / "db/standby.signal").touch()
         self._start("db")
+
+    def restart(self, mode):
+        self._run("pg_ctl", "-Ddb", "restart", f"--mode={mode}", "--log=db.log")
 
     def move_address(self):
         self.address.port = self.ports["standby"]

@@ -3,6 +3,8 @@
 The former primary comes back read-only, and the database's address moves only after the relay and
 every inbox have met it. None of them is restarted. In the end, a partner that deduplicates has
 booked each payment once, and each inbox has given each message one effect. It needs Node.js.
+
+Then side_tasks.py restarts a server, and silences its connections, under a relay and a receiver.
 """
 
 import argparse
@@ -13,13 +15,14 @@ import shutil
 import sys
 import tempfile
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import psycopg
+import side_tasks
 import storybus
 from checks.programs import Failed, run, started, wait_for
 from cluster import Cluster
+from partner import Partner
 from storybus_client import Inbox, Message, enqueue
 
 HERE = Path(__file__).resolve().parent
@@ -33,34 +36,6 @@ PAYMENTS = 50
 
 def note():
     return Message.create("desk.note", {}, system={"system_id": "demo-ncs", "system_type": "ncs"})
-
-
-class Partner(ThreadingHTTPServer):
-    """Books each key once. While it is held, it books, and its answer is lost."""
-
-    request_queue_size = 128
-
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), PartnerRequest)
-        self.books = {}
-        self.requests = []
-        self.is_free = threading.Event()
-        self.is_free.set()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-
-class PartnerRequest(BaseHTTPRequestHandler):
-    def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"])).decode()
-        self.server.books.setdefault(self.headers["idempotency-key"], body)
-        self.server.requests.append(body)
-        if self.server.is_free.is_set():
-            self.send_response(201)
-            self.end_headers()
-        self.server.is_free.wait()
-
-    def log_message(self, *_):
-        pass
 
 
 class Application(threading.Thread):
@@ -169,14 +144,19 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path, help="the program storybus")
     parser.add_argument("--tools", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--only", choices=["promotion", "side-tasks"], help="run one part")
     args = parser.parse_args()
     os.environ["STORYBUS_BINARY"] = str(args.binary.resolve())
-    with contextlib.ExitStack() as stack:
-        home, data = (Path(stack.enter_context(tempfile.TemporaryDirectory())) for _ in range(2))
-        where = install_programs(home, args.tools)
-        cluster = stack.enter_context(contextlib.closing(Cluster(data)))
-        cluster.start()
-        check(stack, where, cluster, stack.enter_context(storybus.server()))
+    for part in [args.only] if args.only else ["promotion", "side-tasks"]:
+        with contextlib.ExitStack() as stack:
+            home, data = (Path(stack.enter_context(tempfile.TemporaryDirectory())) for _ in "hd")
+            cluster = stack.enter_context(contextlib.closing(Cluster(data)))
+            cluster.start()
+            if part == "promotion":
+                where = install_programs(home, args.tools)
+                check(stack, where, cluster, stack.enter_context(storybus.server()))
+            else:
+                side_tasks.check(stack, home, cluster)
 
 
 try:
