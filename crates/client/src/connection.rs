@@ -228,7 +228,11 @@ impl Connection {
         self.url(call.path).map_err(Failed::unsent)?;
         let mut renewed = false;
         loop {
-            let token = self.token().await?;
+            let token = self.tokens.current(self.timeout).await.map_err(|no_token| {
+                let has_lost_bus =
+                    call.is_on_every_bus && no_token.status == Some(404) && self.tokens.has_logged_in();
+                self.no_token(no_token).or_temporary(has_lost_bus)
+            })?;
             self.url_with(call, &token).map_err(Failed::unsent)?;
             let sent = self.send(call, &token, MAX_ANSWER + 1);
             let time = self.timeout.saturating_add(call.work);
@@ -244,7 +248,9 @@ impl Connection {
             return if (200..300).contains(&reply.status) {
                 Ok(reply)
             } else {
-                Err(self.rejected(&reply, &token))
+                let failed = self.rejected(&reply, &token);
+                let has_lost_bus = call.is_on_every_bus && failed.is_foreign_not_found();
+                Err(failed.or_temporary(has_lost_bus))
             };
         }
     }

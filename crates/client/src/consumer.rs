@@ -199,7 +199,9 @@ impl Consumer {
         if let Some(visibility) = self.1.visibility {
             path.push_str(&format!("&visibility={}", visibility.as_secs().max(1)));
         }
-        let call = Call::of_consumer(Method::GET, &path, b"").work(wait);
+        let call = Call::of_consumer(Method::GET, &path, b"")
+            .on_every_bus()
+            .work(wait);
         let reply = self.0.call(&call).await?;
         let max_receives = reply.headers.get(storybus_protocol::pull::MAX_RECEIVES);
         let max_receives = max_receives.and_then(|value| value.to_str().ok()?.parse().ok());
@@ -298,7 +300,7 @@ impl Consumer {
     }
 
     async fn settle_once(&self, verb: &str, body: &[u8]) -> Result<Settlement, Failed> {
-        let call = Call::of_consumer(Method::POST, verb, body);
+        let call = Call::of_consumer(Method::POST, verb, body).on_every_bus();
         read(&self.0.call(&call).await?.body)
     }
 }

@@ -222,6 +222,8 @@ struct State {
     log_in: Arc<LogIn>,
     /// Whether the bus rejected the last login.
     refused: bool,
+    /// Whether any login has succeeded.
+    has_logged_in: bool,
     current: Option<Arc<Token>>,
     /// The running fetch, with its number.
     fetching: Option<(u64, Fetch)>,
@@ -262,6 +264,7 @@ impl Tokens {
             state: Mutex::new(State {
                 log_in: Arc::new(log_in),
                 refused: false,
+                has_logged_in: false,
                 current: None,
                 fetching: None,
                 last: 0,
@@ -279,6 +282,10 @@ impl Tokens {
     /// Whether logins are signed with AWS credentials.
     pub(crate) fn is_signed(&self) -> bool {
         self.0.state().log_in.is_signed()
+    }
+
+    pub(crate) fn has_logged_in(&self) -> bool {
+        self.0.state().has_logged_in
     }
 
     /// The current secret.
@@ -390,6 +397,7 @@ impl Inner {
         match &fetched {
             Ok(token) => {
                 state.current = Some(Arc::clone(token));
+                state.has_logged_in = true;
                 state.cooling = None;
             }
             Err(no_token) => {

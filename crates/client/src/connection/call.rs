@@ -19,6 +19,7 @@ pub(crate) struct Call<'a> {
     pub(super) known_restore: Option<&'a KnownRestore>,
     /// For each message of a resend, its epoch or 0.
     pub(super) story_epochs: &'a [u64],
+    pub(super) is_on_every_bus: bool,
 }
 
 /// What the path of a request is relative to.
@@ -41,6 +42,7 @@ impl<'a> Call<'a> {
             work: Duration::ZERO,
             known_restore: None,
             story_epochs: &[],
+            is_on_every_bus: false,
         }
     }
 
@@ -56,7 +58,7 @@ impl<'a> Call<'a> {
     pub(crate) fn publish(envelope: &'a [u8], message_id: Option<&'a str>) -> Self {
         Self {
             message_id,
-            ..Self::new(Method::POST, "jwt/messages", envelope)
+            ..Self::new(Method::POST, "jwt/messages", envelope).on_every_bus()
         }
     }
 
@@ -73,6 +75,15 @@ impl<'a> Call<'a> {
         Self {
             below: Below::Workspace,
             ..Self::new(Method::POST, "validate", envelope)
+        }
+    }
+
+    /// Declares that every version of the bus has this route. After a login has shown that the URL is right,
+    /// a 404 that is not the bus's own then comes from a proxy that has lost the bus, as during a restart.
+    pub(crate) fn on_every_bus(self) -> Self {
+        Self {
+            is_on_every_bus: true,
+            ..self
         }
     }
 

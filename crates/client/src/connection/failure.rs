@@ -55,6 +55,18 @@ impl Failed {
         matches!(&self.error, Error::Rejected(rejection) if rejection.has(rule))
     }
 
+    pub(super) fn or_temporary(self, is_temporary: bool) -> Self {
+        Self {
+            temporary: self.temporary || is_temporary,
+            ..self
+        }
+    }
+
+    /// Whether something other than the bus has answered 404.
+    pub(super) fn is_foreign_not_found(&self) -> bool {
+        matches!(&self.error, Error::Rejected(rejection) if rejection.status == 404 && rejection.violations.is_empty())
+    }
+
     /// Whether the bus does not have what was asked for.
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(&self.error, Error::Rejected(rejection) if rejection.status == 404)

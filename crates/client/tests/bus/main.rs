@@ -4,6 +4,7 @@
 
 mod batches;
 mod loop_simulation;
+mod proxy_not_found;
 mod server;
 mod simulation;
 mod unreadable;
