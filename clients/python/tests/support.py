@@ -108,3 +108,12 @@ class Scripted:
         self.requests.append(request)
         self.times.append(now())
         return await self.answer(request)
+
+
+def flask_site(url):
+    from flask import Flask
+    from flask_sqlalchemy import SQLAlchemy
+
+    app = Flask(__name__)
+    app.config["SQLALCHEMY_DATABASE_URI"] = url
+    return app, SQLAlchemy(app)

@@ -38,10 +38,17 @@ from storybus_client import (
     verify_webhook,
 )
 from storybus_client.aws import sqs_handler
-from support import SYSTEM, around_resets, now, simulate, snapshots, story
+from support import SYSTEM, around_resets, flask_site, now, simulate, snapshots, story
 
 FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
 inbox = Inbox()
+until_the_test_ends = contextlib.ExitStack()
+
+
+@pytest.fixture(autouse=True)
+def contexts():
+    with until_the_test_ends:
+        yield
 
 
 class Adapter(DatabaseAdapter):
@@ -73,6 +80,13 @@ def django(address):
         DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}}
     )
     return connection
+
+
+@contextlib.contextmanager
+def flask_session(address):
+    app, db = flask_site(url(address))
+    with app.app_context():
+        yield db.session
 
 
 def traced(connection):
@@ -107,6 +121,7 @@ SOURCES = {
     "sessionmaker": lambda it: orm.sessionmaker(create_engine(url(it))),
     "scoped_session": lambda it: orm.scoped_session(orm.sessionmaker(create_engine(url(it)))),
     "Django": django,
+    "Flask-SQLAlchemy": lambda it: until_the_test_ends.enter_context(flask_session(it)),
     "adapter": Adapter,
 }
 ASYNC_SOURCES = {

@@ -28,6 +28,13 @@ def test_what_is_no_message_is_refused(content):
         Message(content)
 
 
+def test_fffe_and_ffff_are_escaped_unless_the_caller_gives_text():
+    envelope = {"a\uffff": "\\\ufffe"}
+    assert Message(envelope).body == rb'{"a\uffff":"\\\ufffe"}'
+    text = json.dumps(envelope, ensure_ascii=False)
+    assert Message(text).body == text.encode()
+
+
 def test_times_and_uuids_become_text():
     at, name = datetime(2026, 1, 5, tzinfo=timezone.utc), UUID(new_id())
     message = Message.create("acme.x", {"at": at}, system=SYSTEM, message_id=name, timestamp=at)

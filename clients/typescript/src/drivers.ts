@@ -1,10 +1,10 @@
 // One interface over database drivers and frameworks. They are told apart by their members, since
 // tracers wrap them and bundlers rename their classes.
 
-import { AsyncLocalStorage } from "node:async_hooks";
+import { alreadyOpen, takeTurn } from "./connection-turns.js";
 import { ConfigError, TransactionError } from "./errors.js";
 import { fromKnex, type KnexDatabase } from "./frameworks.js";
-import { type Signal, Slots, unlessAborted } from "./waiting.js";
+import { type Signal, unlessAborted } from "./waiting.js";
 
 export type Value = string | number | Uint8Array;
 
@@ -77,8 +77,6 @@ type Body = (driver: Driver, transaction: unknown) => Promise<void>;
 type SqliteStatement = ReturnType<SqliteDatabase["prepare"]>;
 
 const prepared = new WeakMap<SqliteDatabase, Map<string, SqliteStatement>>();
-const turns = new WeakMap<object, Slots>();
-const enclosing = new AsyncLocalStorage<Set<object>>();
 
 export abstract class Driver {
   abstract readonly isSqlite: boolean;
@@ -122,26 +120,18 @@ export abstract class Driver {
   }
 
   /** A transaction on a single connection. Calls that share it take turns. */
-  protected async inTurn(connection: object, body: () => Promise<void>): Promise<void> {
-    const held = new Set(enclosing.getStore());
-    if (held.has(connection)) throw alreadyOpen();
-    const turn = turns.get(connection) ?? new Slots(1);
-    turns.set(connection, turn);
-    await turn.acquire(undefined);
-    try {
+  protected inTurn(connection: object, body: () => Promise<void>): Promise<void> {
+    return takeTurn(connection, async () => {
       if (await this.run(hasTransaction(this))) throw alreadyOpen();
       await this.count(this.isSqlite ? "BEGIN IMMEDIATE" : "BEGIN", []);
       try {
-        await enclosing.run(held.add(connection), body);
+        await body();
         await this.count("COMMIT", []);
       } catch (error) {
         await this.run(succeeds("ROLLBACK"));
         throw error;
       }
-    } finally {
-      held.clear();
-      turn.release();
-    }
+    });
   }
 }
 
@@ -283,16 +273,23 @@ class Adapted extends Driver {
 
   async count(sql: string, values: Value[]): Promise<number> {
     const isChange = /^(INSERT|UPDATE|DELETE)/.test(sql);
-    const rows = await this.adapter.query(isChange ? `${sql} RETURNING 1` : sql, values);
+    const rows = await this.#query(isChange ? `${sql} RETURNING 1` : sql, values);
     if (Array.isArray(rows)) return rows.length;
     if (!isChange && !sql.startsWith("SELECT")) return 0;
     throw noRows();
   }
 
   async rows(sql: string, values: Value[]): Promise<unknown[]> {
-    const rows = await this.adapter.query(sql, values);
+    const rows = await this.#query(sql, values);
     if (!Array.isArray(rows)) throw noRows();
     return rows;
+  }
+
+  /** TypeORM and Sequelize give a pair of the rows and a count, which is not two rows. */
+  async #query(sql: string, values: Value[]): Promise<unknown> {
+    const result = await this.adapter.query(sql, values);
+    const isPair = Array.isArray(result) && result.length === 2;
+    return isPair && Array.isArray(result[0]) && !Array.isArray(result[1]) ? result[0] : result;
   }
 
   async transaction(body: Body): Promise<unknown> {
@@ -385,13 +382,6 @@ function numbered(sql: string): string {
 
 function noRows(): Error {
   return new TypeError("the query of a DatabaseAdapter must return an array of rows");
-}
-
-function alreadyOpen(): Error {
-  return new TransactionError(
-    "inbox.handle cannot commit, since the connection is in a transaction already: give it the" +
-      " pool or the database, or use inbox.record",
-  );
 }
 
 function unsupported(): Error {

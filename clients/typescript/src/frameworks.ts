@@ -1,5 +1,6 @@
 // The adapters for Knex and Drizzle.
 
+import { takeTurn } from "./connection-turns.js";
 import type { DatabaseAdapter, Value } from "./drivers.js";
 
 /** An instance or a transaction of Knex. */
@@ -51,11 +52,22 @@ export function fromDrizzle<T>(
       const query = sql(Object.assign(parts, { raw: parts }), ...values);
       return rowsOf(await database.execute(query as never));
     },
-    transaction: (work) =>
-      database.transaction((inner) => work(fromDrizzle(inner as DrizzleDatabase<T>, sql), inner)),
+    transaction: (work) => {
+      const begin = () =>
+        database.transaction((inner) => work(fromDrizzle(inner as DrizzleDatabase<T>, sql), inner));
+      const client = singleClientOf(database);
+      return client ? takeTurn(client, begin) : begin();
+    },
   };
   drizzleAdapters.set(database, adapter);
   return adapter;
+}
+
+/** Drizzle begins each transaction on a client of pg, even while another one is open. */
+function singleClientOf(database: object): object | undefined {
+  const client = Object(Object(database).$client);
+  const isOfPg = typeof client.query === "function" && typeof client.connect === "function";
+  return isOfPg && client.totalCount === undefined ? client : undefined;
 }
 
 /** pg has them in a member. */

@@ -244,11 +244,13 @@ function textOf(content: MessageLike): string {
     throw new InvalidMessageError("the message is not valid Unicode: save it as UTF-8");
   }
   try {
-    return JSON.stringify(content, (_, value: unknown) => {
+    const text = JSON.stringify(content, (_, value: unknown) => {
       // JSON.stringify would write null.
       if (typeof value === "number" && !Number.isFinite(value)) throw Error(`it has ${value}`);
       return value;
     });
+    // Text from a PDF has these, and a bus takes them only as escapes.
+    return text?.replaceAll("\ufffe", "\\ufffe").replaceAll("\uffff", "\\uffff");
   } catch (error) {
     throw new InvalidMessageError(`the message is not JSON: ${reasonOf(error)}`);
   }

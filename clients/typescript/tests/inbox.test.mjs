@@ -14,7 +14,9 @@ import postgres from "postgres";
 import { Webhook } from "standardwebhooks";
 import { enqueue, fromDrizzle, Inbox, Received, StoryOutbox, verifyWebhook } from "storybus-client";
 import { sqsHandler } from "storybus-client/aws";
+import { DataSource } from "typeorm";
 import { fromPostgresJs } from "../adapter.mjs";
+import { fromTypeOrm } from "../typeorm.mjs";
 import { createOutbox, queryPostgres } from "./databases.mjs";
 import { AROUND_RESETS, logger, snapshots, story, system, wait } from "./support.mjs";
 
@@ -42,6 +44,17 @@ const SOURCES = {
   "a client of pg": [client, query],
   Knex: [(connection) => knex({ client: "pg", connection }), (tx, text) => tx.raw(text)],
   Drizzle: [(it) => drizzle(listening(pool(it))), (tx, text) => tx.execute(text), ofDrizzle],
+  "Drizzle on a client": [
+    async (it) => drizzle(await client(it)),
+    (tx, text) => tx.execute(text),
+    ofDrizzle,
+  ],
+  TypeORM: [
+    (url) => new DataSource({ type: "postgres", url }).initialize(),
+    query,
+    // The handler gets a manager in a transaction.
+    (it) => fromTypeOrm(it.manager ?? it, !it.manager),
+  ],
   "Drizzle on Postgres.js": [
     (it) => drizzleOnPostgresJs(it),
     (tx, text) => tx.execute(text),
@@ -120,6 +133,69 @@ for (const name of Object.keys(SOURCES)) {
     assert.deepEqual(problems, [[first.story.story_id, "event", "parked"]]);
   });
 }
+
+for (const name of Object.keys(SOURCES)) {
+  test(`a failed handler leaves nothing while another one runs with ${name}`, async (t) => {
+    const { db, adapt, committed } = await open(t, name);
+    const [failing, good] = [story("failing"), story("good")];
+    let other;
+    const hasWritten = new Promise((resolve) => {
+      other = resolve;
+    });
+    const second = hasWritten.then(() => inbox.handle(db, good, (tx) => enqueue(adapt(tx), good)));
+    const failed = inbox.handle(db, failing, async (tx) => {
+      await enqueue(adapt(tx), failing);
+      other();
+      // On a single connection the other handler waits for this one. So this waits only for
+      // more statements than that one needs.
+      for (let count = 0; count < 20; count++) await enqueue(adapt(tx), failing);
+      throw new RangeError();
+    });
+    await assert.rejects(failed, RangeError);
+    assert(await second);
+    assert.deepEqual(await committed(), [good.messageId]);
+  });
+
+  test(`an older snapshot after a kill has no effect with ${name}`, async (t) => {
+    const { db, adapt, committed } = await open(t, name);
+    const kill = first.nextSnapshot({ story_type: "KILLED" });
+    for (const it of [kill, kill, first]) await inbox.handle(db, it, (tx) => enqueue(adapt(tx), it));
+    assert.deepEqual(await committed(), [kill.messageId]);
+  });
+}
+
+test("the rows of an adapter may come with a count, or be arrays themselves", async (t) => {
+  const forms = {
+    sequelize: (result) => [result.rows, result],
+    arrays: (result) => result.rows.map(Object.values),
+  };
+  for (const form of Object.values(forms)) {
+    const db = await client(await createOutbox(t, { isSqlite: false }));
+    t.after(() => db.end());
+    const manager = {
+      query: async (text, values) => form(await db.query(text, values)),
+      transaction: (work) => db.query("BEGIN").then(() => work(manager)).then(() => db.query("COMMIT")),
+    };
+    const adapter = fromTypeOrm(manager);
+    await inbox.createTable(adapter);
+    const results = [];
+    for (const it of [second, second, first, third])
+      results.push(await inbox.handle(adapter, it, () => {}));
+    assert.deepEqual(results, [true, false, false, true]);
+    assert.equal(await inbox.purge(adapter, new Date(Date.now() + 1000)), 2);
+  }
+});
+
+test("Drizzle shares the turn of its client, and its pool needs none", async (t) => {
+  const single = await client(await createOutbox(t, { isSqlite: false }));
+  t.after(() => single.end());
+  await inbox.createTable(single);
+  const nested = (db) => () => inbox.handle(db, story("inner"), () => {});
+  const handled = inbox.handle(single, first, nested(ofDrizzle(drizzle(single))));
+  await assert.rejects(handled, /in a transaction already/);
+  const { db } = await open(t, "Drizzle");
+  assert(await inbox.handle(db, first, nested(db)));
+});
 
 for (const name of ["sqlite", "a pool of pg", "a client of pg", "Knex", "Drizzle"]) {
   test(`a handler that commits and then fails is rejected with ${name}`, async (t) => {

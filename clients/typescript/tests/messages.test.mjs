@@ -24,6 +24,12 @@ test("text keeps its form however it was saved", () => {
   }
 });
 
+test("U+FFFE and U+FFFF are escaped, unless the caller gives text", () => {
+  const envelope = { "a\uffff": "\\\ufffe" };
+  assert.equal(new Message(envelope).body, String.raw`{"a\uffff":"\\\ufffe"}`);
+  assert.equal(new Message(JSON.stringify(envelope)).body, JSON.stringify(envelope));
+});
+
 test("what is no message is refused", () => {
   const latin1 = Buffer.from('{"a": "é"}', "latin1");
   for (const content of [latin1, "[]", "{", 7, null, undefined, { a: NaN }, { a: 1n }]) {

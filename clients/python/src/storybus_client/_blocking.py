@@ -18,6 +18,7 @@ from typing_extensions import Self, Unpack
 from ._commit_guard import call_handler
 from ._connection import Connection
 from ._deadline import LambdaContext
+from ._flask import warn_of_shared_session
 from ._health import ConsumerHealth
 from ._loop import Loops
 from ._message import Message, MessageLike, Received
@@ -158,6 +159,8 @@ class _Workers:
         self._idle = threading.Semaphore(0)
         self._context = contextvars.copy_context()
         self._ended: Future[BaseException | None] = Future()
+        if self._is_pool:
+            warn_of_shared_session()
 
     def submit(self, message: Received) -> _HandlerCall:
         self._calls.put(call := _HandlerCall(message))

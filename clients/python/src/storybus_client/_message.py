@@ -39,6 +39,8 @@ class Message:
                     separators=(",", ":"),
                     default=_as_json,
                 )
+                # Text from a PDF has these, and a bus takes them only as escapes.
+                text = text.replace("\ufffe", r"\ufffe").replace("\uffff", r"\uffff")
             elif isinstance(content, str):
                 text = content.removeprefix("\ufeff")
             else:

@@ -222,7 +222,12 @@ impl Draft {
             payload: checked_payload(self.payload)?,
             extensions: checked_extensions(self.extensions)?,
         };
-        let bytes = serde_json::to_vec(&envelope).map_err(|e| invalid("payload", e.to_string()))?;
+        let text = serde_json::to_string(&envelope).map_err(|e| invalid("payload", e.to_string()))?;
+        // Text from a PDF has these, and a bus takes them only as escapes.
+        let bytes = text
+            .replace('\u{fffe}', "\\ufffe")
+            .replace('\u{ffff}', "\\uffff")
+            .into_bytes();
         if bytes.len() > MAX_BUS_MESSAGE {
             let size = bytes.len();
             return wrong(
