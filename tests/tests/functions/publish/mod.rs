@@ -133,7 +133,8 @@ async fn whatever_happens_to_an_attempt_the_guarantees_hold() {
             struck += usize::from(outcome.struck);
             sent += outcome.sent.len();
             // On a busy machine, an attempt can run out of time before the call that has the fault. Its
-            // promises are checked all the same, and the trial runs once more, with new messages.
+            // promises are checked all the same, and the trial runs once more, with new messages. If the same
+            // trials miss on a quiet machine, check how much time they give the function.
             if !outcome.struck {
                 println!("NOT STRUCK {}", outcome.trial.name());
                 if repeated.insert(outcome.trial.name()) {
