@@ -29,9 +29,10 @@ async fn a_publish_a_receive_and_a_settlement_outlast_it() {
     let server = Server::new(vec![no_route(), no_route(), accepted()]).await;
     producer(&server).publish(envelope()).await.unwrap();
 
-    let message = json!({"receipt_handle": "h", "receive_count": 1, "envelope": {"message_id": ID}});
+    let message = json!({"receipt_handle": "h", "message_type": "story.context", "correlation_id": "k", "topic": "t",
+        "producer_id": "p1", "receive_count": 1, "enqueued_at": "2026-09-11T10:00:00.000Z", "envelope": {}});
     let messages = Turn::Answer(200, json!({"messages": [message]}).to_string());
-    let settled = Turn::Answer(200, json!({"succeeded": ["h"], "failed": []}).to_string());
+    let settled = Turn::Answer(200, json!({"ok": ["h"], "failed": []}).to_string());
     let server = Server::new(vec![no_route(), messages, no_route(), settled]).await;
     let consumer = Consumer::with_ports(server.config.clone(), server.clock.clone(), Arc::new(Ones)).unwrap();
     let received = consumer.receive().await.unwrap();

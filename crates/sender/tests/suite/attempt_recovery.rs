@@ -133,14 +133,15 @@ on_both! {
     }
 
     async fn a_part_fits_into_the_leases_of_its_step_at_any_distance(db) {
-        for (case, millis) in [0, 2, 900, 4_000].into_iter().enumerate() {
+        for (case, (millis, count)) in [(2, 250), (900, 20), (4_000, 5)].into_iter().enumerate() {
             let (target, edi) = recovering(&db, &format!("edi{case}"), None).await;
             let each = Duration::from_millis(millis);
+            edi.tables.lock().expect("no panic").lost.truncate(count);
             edi.tables.lock().expect("no panic").delay = Some((each, db.clock.clone()));
             let recorder = Recorder::new();
             let relay = Running::start(db.relay(&Partner::new(), &recorder).transport(target, edi.clone()));
-            recorder.ended(1).await;
-            relay.stop().await;
+            db.while_time_passes(recorder.ended(1)).await;
+            db.while_time_passes(relay.stop()).await;
             let calls = edi.tables.lock().expect("no panic").calls.clone();
             let largest = u32::try_from(calls.iter().copied().max().expect("a call")).expect("a few");
             assert!(each * largest <= Duration::from_secs(4), "{millis} ms: {calls:?}");

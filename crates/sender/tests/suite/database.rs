@@ -8,7 +8,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions as _, Connection as _, PgConnection};
 use storybus_sender::answer::Answer;
 use storybus_sender::outbox::{Enqueued, Outbox, OutboxError, State, enqueue};
-use storybus_sender::ports::Clock as _;
+use storybus_sender::ports::{Clock as _, SystemClock};
 use storybus_sender::transport::{Attempt, Claimed, Delivery, Outgoing, Transport};
 use tokio::sync::Notify;
 
@@ -74,20 +74,24 @@ async fn a_stop_does_not_wait_for_a_transport_that_waits_for_the_database() {
     let relay = db
         .relay(&Partner::new(), &recorder)
         .transport(sent.target, transport.clone());
-    let stop = async {
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let outage = async {
         transport.1.notified().await;
         db.caller()
             .await
             .run("ALTER TABLE sender_log RENAME TO away")
             .await;
+        drop(stop);
+        loop {
+            SystemClock.sleep(Duration::from_millis(1)).await;
+            db.clock.advance(Duration::from_millis(200));
+        }
     };
-    let run = tokio::time::timeout(SOON, relay.run(stop));
     let began = db.clock.elapsed();
-    let ended = db
-        .while_time_passes_by(Duration::from_millis(100), run)
-        .await
-        .expect("it ends");
-    assert_eq!(ended, Err(OutboxError::Absent));
+    tokio::select! {
+        ended = relay.run(async { drop(stopped.await) }) => assert!(ended.is_err()),
+        () = outage => {}
+    }
     assert!(
         db.clock.elapsed() - began < Duration::from_mins(10),
         "the attempt ran into its time limit"

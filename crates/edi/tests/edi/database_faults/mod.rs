@@ -20,7 +20,7 @@ use self::proxy::{Effect, Fault, Proxy, pass_a_minute};
 use crate::as4::AS4;
 use crate::fixture::Fixture;
 use crate::simulation::Dice;
-use crate::support::{Database, PATIENCE, Request, acme, edifact};
+use crate::support::{Database, PATIENCE, acme, edifact};
 
 const QUICK_SEEDS: u64 = 16;
 
@@ -40,10 +40,13 @@ impl Scenario {
             true => ("COMMIT", 0),
             false => ("", dice.pick(&[0, 1, 2, 3, 4, 5, 6])),
         };
+        let dedupes = dice.one_in(2);
+        // Otherwise the relay begins with one request at a time.
+        let count = if dedupes { dice.pick(&[1, 2, 4]) } else { 1 };
         Self {
             table: dice.pick(&[("as2", ""), ("as2", "compress = true"), AS4]),
-            dedupes: dice.one_in(3),
-            takes: (0..dice.pick(&[1, 2, 4])).map(|_| !dice.one_in(3)).collect(),
+            dedupes,
+            takes: (0..count).map(|_| !dice.one_in(3)).collect(),
             fault: Fault {
                 connection: "edi_requests",
                 request,
@@ -88,15 +91,17 @@ async fn run(scenario: &Scenario) -> Vec<String> {
         scenario.dedupes
     );
     let fixture = Fixture::without_checks(database, scenario.table, &general).await;
-    let mut answers = Vec::new();
-    for (number, takes) in (1..).zip(&scenario.takes) {
-        let invoice = edifact(
+    let invoice = |number| {
+        edifact(
             ("hub", "acme"),
             number,
             "INVOIC",
             &format!("BGM+380+INV-{number}"),
-        );
-        let request: Request = fixture.send(&number.to_string(), &invoice).await;
+        )
+    };
+    let mut answers = Vec::new();
+    for (number, takes) in (1..).zip(&scenario.takes) {
+        let request = fixture.send(&number.to_string(), &invoice(number)).await;
         let answer = match takes {
             true => fixture.receipt(&request).await,
             false => Response::builder().status(429).body(Bytes::new()).unwrap(),
