@@ -84,6 +84,20 @@ fn no_seed_loses_a_receipt_or_counts_an_attempt_twice() {
     assert!(failed.is_empty(), "these seeds break a rule: {failed:?}");
 }
 
+#[tokio::test]
+async fn a_commit_without_an_answer_is_not_repeated_for_an_attempt_that_did_not_arrive() {
+    let mut scenario = Scenario::draw(0);
+    scenario.takes = vec![false];
+    scenario.fault = Fault {
+        connection: "edi_requests",
+        request: "COMMIT",
+        after: 0,
+        reaches_server: true,
+        effect: Effect::Restart { refusals: 0 },
+    };
+    assert_eq!(run(&scenario).await, [""; 0]);
+}
+
 async fn run(scenario: &Scenario) -> Vec<String> {
     let (url, proxy, database) = behind_proxy().await;
     let general = format!(
