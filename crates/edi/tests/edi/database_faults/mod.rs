@@ -23,6 +23,8 @@ use crate::simulation::Dice;
 use crate::support::{Database, PATIENCE, acme, edifact};
 
 const QUICK_SEEDS: u64 = 16;
+/// With its end, since a `BEGIN` has `READ COMMITTED`.
+const COMMIT: &str = "COMMIT\0";
 
 #[derive(Debug)]
 struct Scenario {
@@ -37,7 +39,7 @@ impl Scenario {
     fn draw(seed: u64) -> Self {
         let dice = Dice::new(seed);
         let (request, after) = match dice.one_in(2) {
-            true => ("COMMIT", 0),
+            true => (COMMIT, 0),
             false => ("", dice.pick(&[0, 1, 2, 3, 4, 5, 6])),
         };
         let dedupes = dice.one_in(2);
@@ -90,7 +92,7 @@ async fn a_commit_without_an_answer_is_not_repeated_for_an_attempt_that_did_not_
     scenario.takes = vec![false];
     scenario.fault = Fault {
         connection: "edi_requests",
-        request: "COMMIT",
+        request: COMMIT,
         after: 0,
         reaches_server: true,
         effect: Effect::Restart { refusals: 0 },
@@ -136,7 +138,7 @@ async fn run(scenario: &Scenario) -> Vec<String> {
 
     let mut violations = Vec::new();
     for ((state, arrivals, receipts), takes) in settled(&url).await.into_iter().zip(&scenario.takes) {
-        let is_right = match (takes, struck.contains("COMMIT")) {
+        let is_right = match (takes, struck.contains(COMMIT)) {
             (true, _) => (&*state, arrivals, receipts) == ("delivered", 1, 1),
             (false, false) => (&*state, arrivals) == ("pending", 0),
             // The relay cannot know whether the 429 is stored, so the message may stay in doubt.
@@ -173,7 +175,7 @@ async fn settled(url: &str) -> Vec<(String, i64, i64)> {
 
 const SILENT_STATEMENT: Fault = Fault {
     connection: "",
-    request: "COMMIT",
+    request: COMMIT,
     after: 0,
     reaches_server: false,
     effect: Effect::Silence,
