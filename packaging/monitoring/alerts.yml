@@ -96,11 +96,11 @@ groups:
           runbook: docs/troubleshooting.md#a-kill-was-refused
 
       - alert: StorybusCertificateExpiring
-        expr: storybus_certificate_expiring == 1
+        expr: storybus_certificate_expiring == 1 or storybus_certificate_renewal_failed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The TLS certificate of the bus at {{ $labels.instance }} needs renewal; storybus status says when it expires"
+          summary: "The TLS certificate of the bus at {{ $labels.instance }} needs renewal, or its renewal has failed; read the log before a restart"
           runbook: docs/operating.md#tls
 
       - alert: StorybusBackupOverdue

@@ -52,6 +52,18 @@ tests:
           - {labels: '{alertname="StorybusCertificateExpiring"}', value: 1}
           - {labels: '{alertname="StorybusBackupOverdue"}', value: 1}
           - {labels: '{alertname="StorybusDeadLettersExpired",name="web"}', value: 1}
+  # A renewal that stays broken fires. A certificate whose key is written a moment later does not.
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_certificate_expiring{instance="broken"}', values: 0+0x10}
+      - {series: 'storybus_certificate_renewal_failed{instance="broken"}', values: 0 1+0x9}
+      - {series: 'storybus_certificate_expiring{instance="slow"}', values: 0+0x10}
+      - {series: 'storybus_certificate_renewal_failed{instance="slow"}', values: 0 1 1 0+0x7}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="StorybusCertificateExpiring",instance="broken"}', value: 1}
   # An ordinary day fires nothing: a typo that stays, typos that are corrected, a short backlog.
   - interval: 1m
     input_series:

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use serde::{Serialize, Serializer};
+use sha2::{Digest as _, Sha256};
 use storybus_core::ops::admin::limits::MAX_TENANTS;
 use storybus_core::ops::admin::{Members, members_of};
 use storybus_protocol::id::{ConnectionId, WorkspaceId};
@@ -127,6 +128,15 @@ impl Definitions {
         entries.extend(file.operators.iter().map(|o| entry(Kind::Operator, None, o)));
         let definitions = Self { file, entries };
         Faults::check(definitions.faults()).map(|()| definitions)
+    }
+
+    /// The SHA-256 of what the file says. Comments, layout and the order of keys do not count.
+    #[must_use]
+    pub fn digest(&self) -> String {
+        let mut content = without_nulls(&self.file);
+        content.sort_all_objects();
+        let digest = Sha256::digest(content.to_string());
+        digest.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Whether a client has a fixed secret.

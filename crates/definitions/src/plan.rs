@@ -12,9 +12,11 @@ use super::matching::{Found, Workspace, find, operators_workspaces};
 use super::push_headers::{self, PUSH_HEADERS};
 use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name, workspaces};
 
+const SNAPSHOT_DAYS: &str = "snapshot_days";
+
 /// The settings that came with the route for limits, in release 0.3.0.
 const SINCE_LIMITS: [&str; 7] = [
-    "snapshot_days",
+    SNAPSHOT_DAYS,
     "enforce_story_owner",
     "self_service",
     "registrations",
@@ -364,6 +366,30 @@ impl Plan<'_> {
             faults.extend(own.iter().map(|fault| format!("{}: {fault}", change.describe())));
         }
         Ok(faults)
+    }
+
+    /// Leaves `snapshot_days` as it is where the file omits it, with a warning. For a start, at which
+    /// no one reads the plan: a shorter time deletes last snapshots within seconds.
+    pub fn keep_omitted_snapshot_days(&mut self) {
+        for change in &mut self.changes {
+            let Some(days) = change
+                .settings
+                .get(SNAPSHOT_DAYS)
+                .filter(|days| days.to.is_null())
+            else {
+                continue;
+            };
+            self.warnings.push(format!(
+                "{}: the file omits {SNAPSHOT_DAYS}, so the bus keeps its own value. Add `{SNAPSHOT_DAYS} = {}` to the file: \
+                 storybus apply would reset it, which can delete last snapshots",
+                change.describe(),
+                days.from
+            ));
+            change.settings.remove(SNAPSHOT_DAYS);
+            if change.settings.is_empty() {
+                change.action = Action::Unchanged;
+            }
+        }
     }
 
     /// The changes, in the order in which they are made.

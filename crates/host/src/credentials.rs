@@ -93,6 +93,18 @@ impl Clients {
         with != *self
     }
 
+    /// The clients with a secret in `before` that are not among these.
+    fn replaced<'a>(&self, before: &'a Self) -> impl Iterator<Item = &'a Client> {
+        let pairs = self.each().into_iter().zip(before.each());
+        pairs.filter_map(|(client, known)| {
+            let known = known.as_ref().filter(|known| known.client_secret.is_some())?;
+            let is_same = client
+                .as_ref()
+                .is_some_and(|client| client.client_id == known.client_id);
+            (!is_same).then_some(known)
+        })
+    }
+
     /// Takes over secrets that are known from before, of the same clients.
     fn keep_secrets_of(&mut self, before: &Self) {
         for (client, known) in self.each_mut().into_iter().zip(before.each()) {
@@ -160,6 +172,16 @@ impl Handover {
             }
         };
         if let Some(before) = &before {
+            for other in clients.replaced(&before.clients) {
+                // The bus's ids have 21 characters and its secrets 43, and people swap the two.
+                let client_id = Some(other.client_id.as_str()).filter(|id| id.len() < 40);
+                tracing::warn!(
+                    file = %self.path().display(),
+                    client_id,
+                    "this start removes the secret of another client from the credentials file. If that was its only copy, \
+                     run `storybus secrets create CLIENT`, and keep the new secret in a file of your own"
+                );
+            }
             match self {
                 Self::Own(_) => credentials.clients.keep_secrets_of(&before.clients),
                 Self::Given(path) if clients.lacks_secrets_of(&before.clients) => tracing::warn!(

@@ -8,6 +8,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use storybus_protocol::pem;
+
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// A text up to this size needs no memory reserved.
 const SMALL: u64 = 1024 * 1024;
@@ -222,6 +224,35 @@ pub fn read_secret(path: &Path) -> Result<String, TextError> {
     match read(path, LONGEST_SECRET)?.text.trim() {
         "" => Err(TextError::Empty),
         secret => Ok(secret.to_owned()),
+    }
+}
+
+/// Reads certificates or keys, [normalized](pem::normalize) for a parser.
+///
+/// # Errors
+///
+/// As [`read`], but the encoding is a fault only in a file without PEM.
+pub fn read_pem(path: &Path, most: usize) -> Result<String, TextError> {
+    read_pem_from(File::open(path)?, most)
+}
+
+/// The same from a reader.
+///
+/// # Errors
+///
+/// As [`read_pem`].
+pub fn read_pem_from(reader: impl Read, most: usize) -> Result<String, TextError> {
+    let mut bytes = Vec::new();
+    if reader
+        .take((most as u64).saturating_add(1))
+        .read_to_end(&mut bytes)?
+        > most
+    {
+        return Err(TextError::TooLarge { most });
+    }
+    match pem::normalize(&bytes) {
+        text if text.contains("-----BEGIN") => Ok(text),
+        _ => Ok(read_from(bytes.as_slice(), most)?.text),
     }
 }
 

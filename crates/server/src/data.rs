@@ -19,9 +19,11 @@ pub const CREDENTIALS: &str = "credentials.json";
 pub const CLIENTS: &str = "clients";
 /// The progress of the first start. It exists only next to a database.
 pub(crate) const FIRST_START: &str = "first-start.json";
+/// The digest of the definitions that a start has applied last.
+pub(crate) const DEFINITIONS_DIGEST: &str = "definitions-digest";
 
 /// Everything but the database.
-const NEXT_TO_DATABASE: &[&str] = &[KEYS, CREDENTIALS, FIRST_START];
+const NEXT_TO_DATABASE: &[&str] = &[KEYS, CREDENTIALS, FIRST_START, DEFINITIONS_DIGEST];
 
 /// Whether the bus creates an entry of this name in its data directory.
 pub(crate) fn is_of_bus(name: &str) -> bool {

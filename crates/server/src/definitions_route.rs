@@ -18,25 +18,67 @@ use storybus_core::Bus;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{ConnectionPath, Fixed, MAX_PAGE, members_of, settings_of};
 use storybus_core::ops::rights::{self, Principal};
+use storybus_host::private_file;
 use storybus_protocol::admin::{ClientSecret, Limits, Tenant};
 use storybus_protocol::id::ConnectionId;
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 
+use crate::data::{CLIENTS, DEFINITIONS_DIGEST};
 use crate::first_start::said;
 use storybus_definitions::{
     Action, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan,
     request, write_client_file,
 };
 
-/// Applies the definitions, and writes the clients' credentials into `folder`.
+/// Applies the definitions to the bus in the directory `data`, and writes the clients' credentials there.
+///
+/// The definitions that the last start applied never stop this one: then it is the bus that has changed,
+/// and an admin of one workspace could stop all of them. A changed file does stop it, because its edit
+/// may be meant to end a client's access.
 pub(crate) async fn at_start(
+    bus: &Bus,
+    store: &Store,
+    definitions: &Definitions,
+    data: &Path,
+    base_url: &str,
+) -> Result<()> {
+    const ADVICE: &str = "The bus serves with the settings that it has. Correct the file with the names and ids that \
+        `storybus export --ids` prints, check it with `storybus apply FILE --dry-run`, and restart";
+
+    let (file, digest) = (data.join(DEFINITIONS_DIGEST), definitions.digest() + "\n");
+    let is_unchanged = private_file::read(&file).is_ok_and(|last| last.as_deref() == Some(digest.as_bytes()));
+    match apply(bus, store, definitions, &data.join(CLIENTS), base_url).await {
+        Ok(()) if is_unchanged => {}
+        Ok(()) => {
+            if let Err(error) = private_file::write(&file, digest.as_bytes()) {
+                tracing::warn!(
+                    %error,
+                    file = %file.display(),
+                    "cannot record that the definitions were applied, so a conflict with them would stop the next start; check the disk, and restart"
+                );
+            }
+        }
+        Err(Failed::Conflicts(error)) if is_unchanged => tracing::error!(
+            %error,
+            "nothing of the definitions was applied: the file is unchanged, but conflicts with the bus now. {ADVICE}"
+        ),
+        Err(failed @ Failed::Write(..)) if is_unchanged => tracing::error!(
+            error = format!("{:#}", describe(failed)),
+            "the unchanged definitions were applied only in part. The bus serves, and its next start tries again"
+        ),
+        Err(failed) => return Err(describe(failed)),
+    }
+    Ok(())
+}
+
+async fn apply(
     bus: &Bus,
     store: &Store,
     definitions: &Definitions,
     folder: &Path,
     base_url: &str,
-) -> Result<()> {
+) -> Result<(), Failed<anyhow::Error>> {
     if definitions.has_secrets() {
         tracing::warn!("the definitions have fixed secrets: use them only for tests");
     }
@@ -49,7 +91,8 @@ pub(crate) async fn at_start(
         caller: None,
         principal: bus.as_host(),
     };
-    let plan = plan(definitions, &mut local).await.map_err(describe)?;
+    let mut plan = plan(definitions, &mut local).await?;
+    plan.keep_omitted_snapshot_days();
     for warning in plan.warnings() {
         tracing::warn!(warning, "a definition may not be meant");
     }
@@ -59,12 +102,18 @@ pub(crate) async fn at_start(
         let (kind, name, id) = (change.kind.noun(), change.name.as_str(), change.id.as_deref());
         match change.action {
             Action::Create => tracing::info!(kind, name, id, credentials, "created from the definitions"),
-            Action::Update => tracing::info!(kind, name, id, "updated from the definitions"),
+            Action::Update => {
+                // Without the values: a push URL may have a key.
+                let names = change.settings.keys().map(String::as_str);
+                let settings =
+                    Vec::from_iter(names.chain(change.replaces_secret.then_some("secret"))).join(", ");
+                tracing::info!(kind, name, id, settings, "updated from the definitions");
+            }
             Action::Unchanged | Action::Unlisted => {}
         }
         Ok(())
     });
-    applied.await.map_err(describe)
+    applied.await
 }
 
 fn describe(failed: Failed<anyhow::Error>) -> anyhow::Error {

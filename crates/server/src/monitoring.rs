@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::metrics::Metrics;
 use crate::refusals;
 use crate::store_metrics;
+use storybus_host::listener::Certificate;
 use storybus_host::process::METRICS_TYPE;
 
 /// How long the store may take to show that it works.
@@ -32,6 +33,7 @@ pub(crate) struct Monitoring {
     pub(crate) bus: Bus,
     /// The data directory.
     pub(crate) data: PathBuf,
+    pub(crate) certificate: Option<Certificate>,
     pub(crate) store: Store,
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -67,9 +69,10 @@ async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Respons
         metrics,
         bus,
         data,
+        certificate,
         store,
     } = &shared.monitoring;
-    match metrics.render(&store_metrics::read(bus, store, data).await) {
+    match metrics.render(&store_metrics::read(bus, store, data, certificate.as_ref()).await) {
         Ok(text) => answer("/metrics", StatusCode::OK, METRICS_TYPE, text),
         Err(_) => refusals::internal().answer(request.method(), request.uri()),
     }

@@ -13,6 +13,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
 use storybus_core::ops::health::RefusedKill;
+use storybus_host::listener::Certificate;
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::push::{PushState, PushStatus};
 use storybus_sqlite::{Store, StoreHealth};
@@ -38,7 +39,12 @@ const PUSH_STATES: [(PushState, &str); 5] = [
 ];
 
 /// Reads them. `data` is the data directory.
-pub(crate) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
+pub(crate) async fn read(
+    bus: &Bus,
+    store: &Store,
+    data: &Path,
+    certificate: Option<&Certificate>,
+) -> Registry {
     let mut queues = Vec::new();
     let mut producers = Vec::new();
     let mut kills = Vec::new();
@@ -55,7 +61,7 @@ pub(crate) async fn read(bus: &Bus, store: &Store, data: &Path) -> Registry {
     register_producers(&mut registry, &producers);
     register_refused_kills(&mut registry, &producers, &kills);
     let health = bus.health();
-    register_certificate(&mut registry, health);
+    register_certificate(&mut registry, health, certificate);
     register_backup(&mut registry, health, bus.ports().clock.now());
     registry.register(
         "damaged_reads",
@@ -224,7 +230,14 @@ fn register_producers(registry: &mut Registry, producers: &[(Workspace, Producer
     }
 }
 
-fn register_certificate(registry: &mut Registry, health: BusHealth) {
+fn register_certificate(registry: &mut Registry, health: BusHealth, certificate: Option<&Certificate>) {
+    registry.register(
+        "certificate_renewal_failed",
+        "1 while the files of the TLS certificate cannot be used, and the earlier one is served",
+        ConstGauge::new(i64::from(
+            certificate.is_some_and(Certificate::has_failed_renewal),
+        )),
+    );
     registry.register(
         "certificate_expiring",
         "1 if the TLS certificate needs renewal",

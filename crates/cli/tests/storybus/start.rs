@@ -431,3 +431,32 @@ fn the_key_can_be_rotated_while_it_runs() {
         202
     );
 }
+
+#[test]
+fn a_start_warns_before_it_removes_the_secret_of_another_client() {
+    let home = Home::new();
+    let start = || {
+        let _ = std::fs::remove_file(home.path("err"));
+        let mut child = storybus_testkit::process::Process::spawn(&mut home.serve_command(&[])).unwrap();
+        crate::bus::wait_for("start", || home.read("err").contains("listening").then_some(()));
+        child.signal(rustix::process::Signal::TERM).unwrap();
+        assert!(child.wait().unwrap().success());
+        home.read("err")
+    };
+    start();
+    let file = home.path("data/credentials.json");
+    let mut edited: serde_json::Value = serde_json::from_str(&home.read("data/credentials.json")).unwrap();
+    edited["operator"]["client_secret"] = "hush-new".into();
+    std::fs::write(&file, edited.to_string()).unwrap();
+    assert!(!start().contains("another client"));
+
+    edited["operator"]["client_id"] = "o-duty".into();
+    edited["consumer"] = serde_json::json!({"client_id": "c-web", "client_secret": "hush"});
+    std::fs::write(&file, edited.to_string()).unwrap();
+    let log = start();
+    assert!(
+        log.contains("o-duty") && log.contains("c-web") && !log.contains("hush"),
+        "{log}"
+    );
+    assert!(!start().contains("another client"));
+}

@@ -1,6 +1,7 @@
 //! The certificate that a listener presents, and its renewal.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const LONGEST: usize = 1024 * 1024;
 /// A certificate is expiring in the last fifth of its lifetime, because ACME clients renew it before
 /// the last third. One that lasts long has this time.
 const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
-/// How often the log repeats that.
+/// How often the log repeats that, or a failed renewal.
 const WARN_AGAIN: Duration = Duration::from_secs(6 * 3600);
 /// Later than any date that X.509 can state.
 const END_OF_TIME: Duration = Duration::from_secs(1 << 40);
@@ -38,6 +39,7 @@ struct Shared {
     chain_file: PathBuf,
     key_file: PathBuf,
     loaded: Mutex<Loaded>,
+    has_failed_renewal: AtomicBool,
 }
 
 /// Why a certificate cannot be used. The text names the file, and never quotes it.
@@ -118,6 +120,7 @@ impl Certificate {
             chain_file: chain_file.to_owned(),
             key_file: key_file.to_owned(),
             loaded: Mutex::new(loaded),
+            has_failed_renewal: AtomicBool::new(false),
         })))
     }
 
@@ -153,6 +156,13 @@ impl Certificate {
         health
     }
 
+    /// Whether the files have changed to something that cannot be used. The earlier certificate is
+    /// served, but only until this process ends.
+    #[must_use]
+    pub fn has_failed_renewal(&self) -> bool {
+        self.0.has_failed_renewal.load(Ordering::Relaxed)
+    }
+
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.loaded().acceptor.clone()
     }
@@ -164,7 +174,7 @@ impl Certificate {
     /// Loads each renewal, and warns when one is overdue. Never returns.
     pub(super) async fn follow_renewals(&self) {
         let (mut previous, mut logged) = (None, None);
-        let mut next_warning = Instant::now();
+        let (mut next_warning, mut next_error) = (Instant::now(), Instant::now());
         loop {
             sleep_until(Instant::now() + LOOK_AGAIN).await;
             let health = self.health();
@@ -183,11 +193,16 @@ impl Certificate {
             if previous.replace(found.clone()).as_ref() != Some(&found) {
                 continue;
             }
-            match found.clone().and_then(|pem| self.renew(pem)) {
+            let renewed = found.clone().and_then(|pem| self.renew(pem));
+            self.0
+                .has_failed_renewal
+                .store(renewed.is_err(), Ordering::Relaxed);
+            match renewed {
                 Ok(()) => logged = None,
-                Err(_) if logged.as_ref() == Some(&found) => {}
+                Err(_) if logged.as_ref() == Some(&found) && Instant::now() < next_error => {}
                 Err(error) => {
-                    tracing::error!(%error, "cannot load the new TLS certificate, so the earlier one stays");
+                    tracing::error!(%error, "cannot load the new TLS certificate, so the earlier one stays; correct the files before the next start");
+                    next_error = Instant::now() + WARN_AGAIN;
                     logged = Some(found);
                 }
             }
@@ -225,8 +240,8 @@ impl Pem {
             if file.metadata().is_ok_and(|file| !file.is_file()) {
                 return Err(fault(file, "it is not a regular file"));
             }
-            match text_file::read(file, LONGEST) {
-                Ok(read) => Ok(read.text),
+            match text_file::read_pem(file, LONGEST) {
+                Ok(pem) => Ok(pem),
                 Err(text_file::TextError::Encoding { .. } | text_file::TextError::Utf16) => Err(fault(
                     file,
                     "it is not PEM; convert a DER or PKCS #12 file with openssl",

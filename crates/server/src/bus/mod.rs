@@ -26,7 +26,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use self::running::EarlierStart;
 pub use self::running::Running;
 use crate::counted::{CountedQueues, ServerObserver};
-use crate::data::{CLIENTS, CREDENTIALS, FIRST_START, KEYS, is_of_bus};
+use crate::data::{CREDENTIALS, FIRST_START, KEYS, is_of_bus};
 pub use crate::first_start::DEMO_SYSTEM;
 use crate::first_start::FirstStart;
 use crate::metrics::Metrics;
@@ -283,7 +283,7 @@ async fn prepare_after(
         .await
         .map_err(StartError::Clients)?;
     if let Some(definitions) = &options.definitions {
-        definitions_route::at_start(&bus, &store, definitions, &options.data.join(CLIENTS), &base_url)
+        definitions_route::at_start(&bus, &store, definitions, &options.data, &base_url)
             .await
             .map_err(StartError::Definitions)?;
     }
@@ -380,6 +380,7 @@ fn router(
     let routes = routes.merge(routes_for_tests(&bus, store, options));
     let monitoring = Monitoring {
         data: options.data.clone(),
+        certificate: options.certificate.clone(),
         bus,
         store: store.clone(),
         metrics,

@@ -267,3 +267,20 @@ async fn the_first_certificate_of_the_loaded_chain_to_expire_counts() {
             .starts_with("2120-")
     );
 }
+
+#[test]
+fn a_joined_chain_is_loaded_whole() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |name| fs::read(fixture(name)).unwrap();
+    let parts = [read("first.key"), read("first.pem"), read("expired.pem")];
+    for between in [&b""[..], b"\n\xef\xbb\xbf", b"\r\nsubject=M\xfcnchen\r\n"] {
+        fs::write(
+            &file,
+            parts.each_ref().map(|part| part.trim_ascii_end()).join(between),
+        )
+        .unwrap();
+        let certificate = Certificate::load(file.path(), file.path()).unwrap();
+        // Only the last certificate has expired.
+        assert!(certificate.health().certificate_expiring, "{between:?}");
+    }
+}

@@ -1,6 +1,7 @@
 //! `serve --definitions`, `apply` and `export`.
 
 mod property;
+mod restart;
 
 use serde_json::{Value, json};
 
