@@ -210,7 +210,8 @@ async def write_to_outbox(database: Database, message: Message, target: str) -> 
     raise KeyReused(
         f"the outbox has {key} with other bytes; a new timestamp counts as different."
         " To retry, use the original bytes, or consumers may get the message twice."
-        " Use a new id only for a new message, or to correct one that the bus has refused"
+        " Use a new id only for a new message, or to correct one after the receiver has"
+        " confirmed that it has not processed it"
     )
 
 

@@ -109,7 +109,7 @@ What to do: nothing. If it was a mistake: its key is never sent again, so enqueu
 Whose fault: the program's that wrote the file.
 What to do: if the program has built the same message again, with a new timestamp for example, delete the file: the outbox has
 the message, and under a new id consumers would get it twice. Use a new message_id only for a new message, or to correct
-one that the bus has refused.",
+one after the receiver has confirmed that it has not processed it.",
     ),
     (
         "outbox.forgotten",

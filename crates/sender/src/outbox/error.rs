@@ -205,7 +205,7 @@ pub enum EnqueueError {
     #[error(
         "the key {key} of {target} was already used for different content (stored: SHA-256 {kept}, new: {given}); \
          to retry, use the original bytes, or the message may arrive twice. \
-         Use a new key only for a new message, or to correct one that its receiver has rejected"
+         Use a new key only for a new message, or to correct one after the receiver has confirmed that it has not processed it"
     )]
     KeyReused {
         /// Whom it is for.
