@@ -45,8 +45,15 @@ function provideRequire(): void {
   }
 }
 
+/** Repairs what `cat` makes of files with a byte-order mark, or without a last line end. */
+function normalizedPem(bytes: Buffer): string {
+  const text = bytes.toString("latin1").replace(/[^ -~\t\r\n]/g, "");
+  const lines = text.split(/\r\n?|\n/).map((line) => line.trim());
+  return `${lines.join("\n").replace(/^(-----END .*?-----) *(?=.)/gm, "$1\n")}\n`;
+}
+
 function authorities(file: string): string[] {
-  const pem = readText(file);
+  const pem = readText(file, normalizedPem);
   if (!pem.includes("-----BEGIN CERTIFICATE-----")) {
     throw new ConfigError(`cannot read certificates from ${file}: it has none in PEM`);
   }

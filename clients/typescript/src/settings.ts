@@ -7,6 +7,10 @@ import { decode, isObject, type Members, membersOf, reasonOf } from "./text.js";
 
 const USUAL_FILE = "storybus-data/credentials.json";
 
+/** PEM, JSON, or a connection string such as `host=db password=secret`. */
+const CONTENT =
+  /-----BEGIN|^[\s'"]*(\{\s*["'\\]|([a-z_ ]+=.*[\s;])?(host|user|password|pwd)\s*=)/is;
+
 export type Kind = "producer" | "consumer";
 
 export interface Logger {
@@ -125,10 +129,16 @@ export function shownClientId(clientId: string): string {
   return clientId.length >= 40 ? "the client id (it looks like a secret)" : clientId;
 }
 
-export function readText(path: string): string {
+export function readText(path: string, toText: (bytes: Buffer) => string = decode): string {
   try {
-    return decode(readFileSync(path));
+    return toText(readFileSync(path));
   } catch (error) {
+    // Content in place of a path may hold a secret, and Node's own error repeats it.
+    if (CONTENT.test(path)) {
+      throw new ConfigError(
+        "cannot read the file: its path is PEM, JSON or a connection string. Save that in a file",
+      );
+    }
     throw new ConfigError(`cannot read ${path}: ${reasonOf(error)}`);
   }
 }

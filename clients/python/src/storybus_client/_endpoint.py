@@ -3,9 +3,11 @@
 import ipaddress
 import math
 import os
+import re
 import ssl
 import sys
 from dataclasses import dataclass
+from pathlib import Path
 
 import httpx
 
@@ -127,6 +129,13 @@ def _ca_file(options: _settings.RequestOptions) -> str | os.PathLike[str] | None
     return options.get("ca_file") or _settings.variable("CA_FILE")
 
 
+def _normalized_pem(pem: bytes) -> str:
+    """Repairs what `cat` makes of files with a byte-order mark, or without a last line end."""
+    text = re.sub(rb"[^ -~\t\r\n]", b"", pem).decode()
+    lines = "\n".join(line.strip() for line in text.splitlines())
+    return re.sub(r"(?m)^(-----END .*?-----) *(?=.)", "\\1\n", lines) + "\n"
+
+
 def _tls(options: _settings.RequestOptions) -> ssl.SSLContext:
     context = httpx.create_ssl_context()
     context.load_default_certs()
@@ -134,9 +143,14 @@ def _tls(options: _settings.RequestOptions) -> ssl.SSLContext:
         # From Python 3.13, this flag demands extensions that a plain `openssl req -x509` omits.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
-            context.load_verify_locations(ca_file)
+            pem = _normalized_pem(Path(ca_file).read_bytes())
+            # OpenSSL takes a TRUSTED CERTIFICATE only from a file.
+            if "BEGIN CERTIFICATE" in pem and "BEGIN TRUSTED" not in pem:
+                context.load_verify_locations(cadata=pem)
+            else:
+                context.load_verify_locations(ca_file)
         except OSError as error:
             raise ConfigError(
-                f"cannot read certificates from {ca_file}: {error.strerror}"
+                f"cannot read certificates from {_settings.unreadable(ca_file, error)}"
             ) from None
     return context

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypedDict
@@ -14,6 +15,12 @@ from ._text import decode
 Kind = Literal["producer", "consumer"]
 
 _USUAL_FILE = "storybus-data/credentials.json"
+
+# PEM, JSON, or a connection string such as `host=db password=secret`.
+_CONTENT = re.compile(
+    r"""-----BEGIN|^[\s\ufeff'"]*(\{\s*["'\\]|([a-z_ ]+=.*[\s;])?(host|user|password|pwd)\s*=)""",
+    re.IGNORECASE | re.DOTALL,
+)
 
 
 class RequestOptions(TypedDict, total=False):
@@ -116,11 +123,18 @@ def shown_client_id(client_id: str) -> str:
     return "the client id (it looks like a secret)" if len(client_id) >= 40 else client_id
 
 
+def unreadable(path: str | os.PathLike[str], error: OSError) -> str:
+    """Names a file and says why it cannot be read. Content in place of a path may hold a secret."""
+    if _CONTENT.search(str(path)):
+        return "the file: its path is PEM, JSON or a connection string. Save that in a file"
+    return f"{path}: {error.strerror}"
+
+
 def _read_secret(path: Path) -> str:
     try:
         words = decode(path.read_bytes()).split()
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}") from None
+        raise ConfigError(f"cannot read {unreadable(path, error)}") from None
     except ValueError:
         words = []
     if len(words) != 1:
@@ -132,7 +146,7 @@ def _read(path: Path) -> dict[str, Any]:
     try:
         saved = json.loads(decode(path.read_bytes()))
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror}") from None
+        raise ConfigError(f"cannot read {unreadable(path, error)}") from None
     except ValueError:
         # The parser's error holds the text, and so the secrets.
         saved = None
