@@ -1,6 +1,6 @@
 //! Warnings about filters that look right and match nothing.
 
-use storybus_core::ops::admin::probably_meant_type;
+use storybus_core::ops::admin::{probably_meant_type, system_id_mistake};
 use storybus_protocol::admin::Producer;
 
 use super::api::Api;
@@ -29,6 +29,8 @@ pub(super) fn check_topics(prefixes: &[String]) {
     for prefix in flags::list(prefixes) {
         let why = if let Some((literal, _)) = prefix.split_once('*') {
             format!("a prefix has no wildcards, and the * is taken literally. Give {literal:?}")
+        } else if prefix.contains(';') {
+            "it is one prefix, not a list. Separate prefixes with commas".to_owned()
         } else if !prefix.starts_with("som.") && !"som.".starts_with(prefix) {
             "every topic begins with som.".to_owned()
         } else {
@@ -38,6 +40,18 @@ pub(super) fn check_topics(prefixes: &[String]) {
             "--topic-prefix {} matches nothing: {why}",
             plain(prefix)
         ));
+    }
+}
+
+/// Warns about a producer's system ids that look like a pattern or a list.
+pub(super) fn check_system_ids(ids: &[String]) {
+    for id in flags::list(ids) {
+        if let Some(why) = system_id_mistake(id) {
+            output::note(&format!(
+                "--system-id {} matches only a system with exactly this id: {why}",
+                plain(id)
+            ));
+        }
     }
 }
 
@@ -56,8 +70,11 @@ pub(super) fn check_sources(api: &Api, sources: &[String]) {
             .iter()
             .any(|producer| producer.system_ids.iter().any(|id| id == source))
         {
+            let why = system_id_mistake(source)
+                .map(|why| format!(": {why}"))
+                .unwrap_or_default();
             output::note(&format!(
-                "--source {} matches nothing yet: no producer of this workspace publishes for this system_id",
+                "--source {} matches nothing yet: no producer of this workspace publishes for this system_id{why}",
                 plain(source)
             ));
         }

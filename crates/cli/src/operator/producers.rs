@@ -144,6 +144,7 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 fields(new, &ids_only)
             })?;
             filters::check_types(message_types);
+            filters::check_system_ids(&entries(system_ids));
             Ok(())
         }
         ProducersVerb::Update {
@@ -173,6 +174,7 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 resources::note_similar_name(&api, &*changed);
             }
             filters::check_types(&entries(message_types.as_deref().unwrap_or_default()));
+            filters::check_system_ids(&entries(system_ids.as_deref().unwrap_or_default()));
             Ok(())
         }
         ProducersVerb::Delete { producer, yes } => {

@@ -5,7 +5,7 @@ use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::Refusal;
 use storybus_protocol::id::ConnectionKind::{self, Consumer, Operator, Producer};
 
-use super::settings::facts as settings;
+use super::settings::{facts as settings, warnings};
 use crate::form::Form;
 use crate::link::Link;
 use crate::reply::{Answer, page, redirect};

@@ -243,3 +243,28 @@ fn the_page_of_a_new_secret_has_the_commands_to_hand_over() {
         .says(&format!("export STORYBUS_WORKSPACE='{}';", room.id))
         .says(r"--system-id='Bob'\''s <b>' | storybus publish --dry-run -");
 }
+
+#[test]
+fn a_list_in_one_line_is_warned_of_until_it_is_corrected() {
+    let world = World::new();
+    let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
+    let save = |field, typed| {
+        let form = world.get(&cookie, &room.page("consumer-form"));
+        world.submit(&cookie, &form, &[(field, typed)])
+    };
+    let is_shown = || {
+        world
+            .get(&cookie, &room.page("consumer"))
+            .text()
+            .contains("not a list")
+    };
+    for (field, list, lines) in [
+        ("sources", "ncs-1, <b>mam</b>", "ncs-1\r\nmam-1"),
+        ("topic_prefixes", "som.story, som.link", "som.story\r\nsom.link"),
+    ] {
+        save(field, list).says(list).says("one on each line");
+        assert!(is_shown());
+        assert_eq!(save(field, lines).status, 303);
+        assert!(!is_shown());
+    }
+}

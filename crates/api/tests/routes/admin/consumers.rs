@@ -46,6 +46,35 @@ fn made_shown_changed_deleted() {
         .is_refused(404, "consumer.not_found");
 }
 
+#[test]
+fn a_list_or_a_pattern_in_one_entry_is_kept_with_a_warning() {
+    let world = World::new();
+    let tenant = world.tenant();
+    let ids = json!(["Avid iNEWS", "ncs-1, mam-1", "*", "a;b", " mam-1", "urn:x/y.z"]);
+    for (kind, list, members) in [
+        ("consumers", "sources", json!({"name": "c", "sources": ids})),
+        (
+            "producers",
+            "system_ids",
+            json!({"name": "p", "system_ids": ids, "message_types": []}),
+        ),
+    ] {
+        let made = world.operate(
+            "POST",
+            &format!("/v1/admin/tenants/{tenant}/{kind}"),
+            Some(members),
+        );
+        assert_eq!((made.status, &made.json[list]), (201, &ids));
+        let paths: Vec<_> = made.json["warnings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["path"].clone())
+            .collect();
+        assert_eq!(paths, [1, 2, 3, 4].map(|at| format!("/{list}/{at}")));
+    }
+}
+
 /// What is valid and matches nothing is told: the consumer would wait for ever.
 #[test]
 fn a_filter_that_matches_nothing_is_warned_of() {

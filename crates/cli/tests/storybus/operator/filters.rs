@@ -12,6 +12,8 @@ fn a_filter_that_matches_nothing_is_warned_of() {
         ("--topic-prefix", "som.story.*", "Give \"som.story.\""),
         ("--topic-prefix", "story.", "every topic begins with som."),
         ("--source", "demo-ncx", "no producer of this workspace"),
+        ("--source", "*", "no wildcards"),
+        ("--topic-prefix", "som.a;som.b", "not a list"),
     ] {
         let warning = format!("{flag} {value} matches nothing");
         let create = ["consumers", "create", value, flag, value];
@@ -29,6 +31,11 @@ fn a_filter_that_matches_nothing_is_warned_of() {
         &["replay", "demo consumer", "--last", "1h", "--type", "system.audi"],
     );
     assert!(err.contains("--type system.audi matches nothing"), "{err}");
+    let (_, _, err) = run(
+        &home,
+        &["producers", "create", "all", "--system-id", "*", "--type", "*"],
+    );
+    assert!(err.contains("--system-id * matches only"), "{err}");
     let words = [
         "consumers",
         "create",

@@ -8,6 +8,7 @@ pub(super) mod producer;
 use std::fmt::Display;
 
 use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::ops::admin::{Warning, filter_warnings};
 
 use crate::form::Field;
 use crate::visit::Visit;
@@ -20,6 +21,14 @@ pub(super) fn facts(v: &Visit, client: &Connection) -> Facts {
         Role::Consumer(stored) => consumer::facts(stored),
         Role::Producer(stored) => producer::facts(stored),
         Role::Operator(stored) => operator::facts(v, stored),
+    }
+}
+
+/// The entries of a consumer's filter that match nothing.
+pub(super) fn warnings(client: &Connection) -> Vec<Warning> {
+    match &client.role {
+        Role::Consumer(stored) => filter_warnings(&stored.filter),
+        Role::Producer(_) | Role::Operator(_) => Vec::new(),
     }
 }
 

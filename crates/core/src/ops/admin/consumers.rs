@@ -116,6 +116,7 @@ impl Members for ConsumerMembers {
         let types = warnings::of_types(self.message_types.as_ref());
         types
             .chain(warnings::of_topics(self.topic_prefixes.as_ref()))
+            .chain(warnings::of_systems("/sources", self.sources.as_ref()))
             .collect()
     }
 }

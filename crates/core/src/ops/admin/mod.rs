@@ -58,7 +58,7 @@ pub use queue::QueueStatus;
 pub use storybus_protocol::admin::{
     ConsumerMembers, Limits, OperatorMembers, ProducerMembers, RateMembers, TenantMembers, Warning,
 };
-pub use warnings::probably_meant_type;
+pub use warnings::{filter_warnings, probably_meant_type, system_id_mistake};
 
 /// How many entries a page of a list has unless asked for otherwise.
 pub const DEFAULT_PAGE: usize = 100;

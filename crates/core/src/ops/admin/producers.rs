@@ -58,7 +58,9 @@ impl Members for ProducerMembers {
     }
 
     fn warnings(&self) -> Vec<Warning> {
-        warnings::of_types(self.message_types.as_ref()).collect()
+        warnings::of_types(self.message_types.as_ref())
+            .chain(warnings::of_systems("/system_ids", self.system_ids.as_ref()))
+            .collect()
     }
 }
 

@@ -5,6 +5,7 @@ use rustls_pki_types::pem::PemObject as _;
 use sha2::{Digest as _, Sha256};
 use storybus_protocol::Violation;
 use storybus_protocol::admin::{ClientSecret, ConsumerMembers};
+use storybus_protocol::pem;
 use storybus_protocol::push::PushSecret;
 
 use super::limits::{self, fault};
@@ -76,17 +77,17 @@ fn trust_fault(pem: &str) -> Option<&'static str> {
     if pem.len() > MAX_PUSH_TRUST {
         return Some("must be at most 16 kB; give only the endpoint's certificate or its authority");
     }
+    let pem = pem::normalize(pem.as_bytes());
     if pem.contains("PRIVATE KEY") {
         return Some("has a private key; give only the certificate");
     }
-    let pem = pem.trim_start_matches('\u{feff}').as_bytes();
     // Every certificate is a SEQUENCE whose length takes two bytes.
     let is_whole = |der: &CertificateDer<'_>| match der.as_ref() {
         [0x30, 0x82, high, low, rest @ ..] => rest.len() == usize::from(u16::from_be_bytes([*high, *low])),
         [0x30, 0x81, length, rest @ ..] => rest.len() == usize::from(*length),
         _ => false,
     };
-    match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+    match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => Some("must have a certificate in PEM (BEGIN CERTIFICATE)"),
         Ok(found) if found.iter().all(is_whole) => None,
         _ => Some("has a damaged or incomplete certificate; copy it again"),
@@ -101,7 +102,8 @@ pub fn trust_in_words(pem: &str) -> String {
         let start: Vec<_> = digest.iter().take(8).map(|byte| format!("{byte:02X}")).collect();
         format!("{}…", start.join(":"))
     };
-    let found = CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes());
+    let pem = pem::normalize(pem.as_bytes());
+    let found = CertificateDer::pem_slice_iter(pem.as_bytes());
     let fingerprints: Vec<_> = found.map_while(Result::ok).map(fingerprint).collect();
     format!("SHA-256 {}", fingerprints.join(", "))
 }

@@ -3,8 +3,12 @@
 use storybus_protocol::admin::Warning;
 use storybus_som::Family;
 
+use crate::domain::filter::Filter;
+
 /// How every topic begins, by SOM's schema of the envelope.
 const TOPIC: &str = "som.";
+/// What people put between the entries of a list.
+const SEPARATORS: [char; 2] = [',', ';'];
 
 /// The entries of a list that match nothing.
 fn unmatched(
@@ -82,7 +86,46 @@ pub(super) fn of_topics(values: Option<&Vec<String>>) -> impl Iterator<Item = Wa
                 "a prefix has no wildcards, and the * is taken literally; give `{literal}`"
             ));
         }
+        if prefix.contains(SEPARATORS) {
+            return Some(format!(
+                "`{prefix}` is one prefix, not a list; give each as an entry of its own, in the console one on each line"
+            ));
+        }
         let begins = prefix.starts_with(TOPIC) || TOPIC.starts_with(prefix);
         (!begins).then(|| format!("every topic begins with `{TOPIC}`"))
     })
+}
+
+/// Why a system id is probably a mistake. SOM allows any text, so it is neither refused nor split.
+#[must_use]
+pub fn system_id_mistake(id: &str) -> Option<&'static str> {
+    if id.contains(SEPARATORS) {
+        Some("it is one id, not a list; give each as an entry of its own, in the console one on each line")
+    } else if id.contains('*') {
+        Some("an id has no wildcards; name each system. A consumer without sources receives from all")
+    } else if id.trim() != id {
+        Some("the space at its start or end is a part of it")
+    } else {
+        None
+    }
+}
+
+/// Of a consumer's sources, or a producer's system ids.
+pub(super) fn of_systems(path: &str, values: Option<&Vec<String>>) -> impl Iterator<Item = Warning> {
+    unmatched(path, values, |id| {
+        let why = system_id_mistake(id)?;
+        Some(format!(
+            "only a system with exactly the id `{id}` would match: {why}"
+        ))
+    })
+}
+
+/// Of the filter that a consumer has now. Nothing else shows that it receives too little.
+#[must_use]
+pub fn filter_warnings(filter: &Filter) -> Vec<Warning> {
+    let types = filter.message_types.iter().map(ToString::to_string).collect();
+    of_types(Some(&types))
+        .chain(of_topics(Some(&filter.topic_prefixes)))
+        .chain(of_systems("/sources", Some(&filter.sources)))
+        .collect()
 }
