@@ -8,6 +8,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use serde_json::json;
 
 use crate::aws::{DeployCheckArgs, DeployPreflightArgs, OrphansArgs, RestoreStackArgs, RotateSigningKeyArgs};
+use crate::content_as_path;
 use crate::data::{BackupArgs, CheckArgs, RepairArgs, RestoreArgs};
 use crate::env::EnvArgs;
 use crate::example::ExampleArgs;
@@ -143,7 +144,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
 /// The whole command line, with its commands in groups.
 #[must_use]
 pub fn command() -> clap::Command {
-    let command = help::laid_out(Cli::command());
+    let command = content_as_path::hidden_in_help(help::laid_out(Cli::command()));
     let mut abouts: Vec<(String, String)> = command
         .get_subcommands()
         .filter(|verb| !verb.is_hide_set())
@@ -214,7 +215,7 @@ pub fn parse() -> Cli {
         Err(_) => command().get_matches_from(&words),
         Ok(matches) => matches,
     };
-    if let Err(error) = refuse_empty(&mut parser, &matches) {
+    if let Err(error) = refuse_unusable_values(&mut parser, &matches) {
         if wants_json(&matches) {
             let text = error.to_string();
             let why = text.lines().next().unwrap_or_default();
@@ -250,13 +251,19 @@ fn wants_json(matches: &ArgMatches) -> bool {
             .is_some_and(|(_, matches)| wants_json(matches))
 }
 
-/// Refuses empty values: `--story "$UNSET"` must not mean every story.
-fn refuse_empty(command: &mut clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
+/// Refuses empty values: `--story "$UNSET"` must not mean every story. Also refuses content in place of a path.
+fn refuse_unusable_values(command: &mut clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
     // Check the subcommand first. It inherits the global options, and the error should show its usage.
     if let Some((name, matches)) = matches.subcommand()
         && let Some(verb) = command.find_subcommand_mut(name)
     {
-        refuse_empty(verb, matches)?;
+        refuse_unusable_values(verb, matches)?;
+    }
+    let content = command
+        .get_arguments()
+        .find_map(|argument| content_as_path::fault(argument, matches));
+    if let Some(why) = content {
+        return Err(command.error(ErrorKind::InvalidValue, why));
     }
     let is_blank = |value: &OsStr| value.to_str().is_some_and(|v| v.trim().is_empty());
     let mut empty = None;
@@ -304,6 +311,7 @@ fn explained(words: &[OsString]) -> clap::Error {
         Err(error) => error,
         Ok(_) => return clap::Error::new(ErrorKind::InvalidValue),
     };
+    content_as_path::hide_in_error(&mut error);
     let Some(tip) = tips::after(&error, &built, words) else {
         return error;
     };

@@ -11,11 +11,13 @@
 mod after_restore;
 pub mod args;
 pub mod aws;
+mod content_as_path;
 pub mod data;
 pub mod env;
 pub mod example;
 pub mod exit;
 mod help;
+mod line_ends;
 pub mod listen;
 pub mod logging;
 pub mod operator;

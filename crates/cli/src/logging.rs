@@ -28,15 +28,24 @@ pub struct LogArgs {
 
 /// A word alone is a level: else a misspelt one would be taken for a module, and nothing would be logged.
 fn parse_targets(text: &str) -> Result<Targets, String> {
-    let unknown = text
+    // The same goes for a level with a space or a line end next to it.
+    let trimmed = |part: &str| Vec::from_iter(part.split('=').map(str::trim)).join("=");
+    let parts: Vec<String> = text
         .split(',')
-        .find(|part| !part.contains('=') && part.trim().parse::<LevelFilter>().is_err());
+        .map(trimmed)
+        .filter(|part| !part.is_empty())
+        .collect();
+    let unknown = parts
+        .iter()
+        .find(|part| !part.contains('=') && part.parse::<LevelFilter>().is_err());
     if let Some(word) = unknown {
         return Err(format!(
             "{word:?} is no level: error, warn, info, debug, trace or off, or by module such as info,storybus_server=debug"
         ));
     }
-    text.parse()
+    parts
+        .join(",")
+        .parse()
         .map(with_moved_modules)
         .map_err(|error| format!("{error}"))
 }
@@ -141,6 +150,18 @@ mod tests {
         assert!(shows("info,storybus_cli=debug") && shows("info,storybus_server=debug"));
         assert!(!shows("info") && !shows("storybus_cli=debug,storybus_server=info"));
         assert!(parse_targets("inof").unwrap_err().contains("no level"));
+    }
+
+    #[test]
+    fn white_space_around_the_parts_does_not_count() {
+        let clean = parse_targets("warn,storybus_server=debug");
+        for typed in [
+            "warn, storybus_server = debug\r\n",
+            " storybus_server=debug ,warn\r",
+            "warn,storybus_server=debug,\n",
+        ] {
+            assert_eq!(parse_targets(typed), clean, "{typed:?}");
+        }
     }
 
     #[test]

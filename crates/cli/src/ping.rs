@@ -82,7 +82,10 @@ enum ServerTrust {
 
 /// The base URL of the bus that `serve` starts with this process's variables.
 fn local_bus() -> Result<(String, ServerTrust), Failure> {
-    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+    let variable = |name| {
+        let value = env::var(name).ok().filter(|value| !value.trim().is_empty())?;
+        Some(value.trim_end_matches(['\r', '\n']).to_owned())
+    };
     let address = parse_addr(variable("STORYBUS_ADDR").as_deref().unwrap_or(USUAL_ADDRESS))
         .map_err(|why| Failure::unusable(format!("STORYBUS_ADDR: {why}")))?;
     let address = reachable_address(address);

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use storybus_core::domain::networks::Networks;
 use storybus_definitions::Definitions;
 use storybus_host::listener::Certificate;
@@ -23,6 +24,7 @@ use storybus_server::data::OpenError;
 
 pub(crate) use self::tls::TlsArgs;
 use crate::exit::{self, Failure};
+use crate::line_ends::{self, WithoutLineEnd, file_name};
 use crate::logging::{self, LogArgs};
 use crate::settings::{USUAL_ADDRESS, base_url};
 
@@ -43,6 +45,7 @@ pub struct ServeArgs {
     /// Address to listen on: IP:PORT, localhost:PORT, or :PORT for every IPv4 interface. Port 0 picks a free port
     #[arg(
         long,
+        visible_alias = "listen",
         value_name = "ADDR",
         env = "STORYBUS_ADDR",
         default_value = USUAL_ADDRESS,
@@ -63,7 +66,7 @@ pub struct ServeArgs {
     )]
     pub data: PathBuf,
     /// Days for which the archive keeps messages for replays. Those in a queue always stay. Without this flag, a data directory keeps its last value [default: 30]
-    #[arg(long, value_name = "N", env = "STORYBUS_ARCHIVE_DAYS", value_parser = clap::value_parser!(u64).range(1..=3650))]
+    #[arg(long, value_name = "N", env = "STORYBUS_ARCHIVE_DAYS", value_parser = WithoutLineEnd(clap::value_parser!(u64).range(1..=3650)))]
     archive_days: Option<u64>,
     /// Delete the oldest archived messages while the database is larger than this, such as 20GiB. Those in a queue always stay
     #[arg(long, value_name = "SIZE", env = "STORYBUS_ARCHIVE_BYTES", value_parser = parse_size)]
@@ -77,13 +80,13 @@ pub struct ServeArgs {
     pub demo: bool,
     /// Create and update the workspaces and clients of this TOML or JSON file at each start, like storybus apply. Their credentials go
     /// to clients/ in the data directory
-    #[arg(long, value_name = "FILE", env = "STORYBUS_DEFINITIONS")]
+    #[arg(long, value_name = "FILE", env = "STORYBUS_DEFINITIONS", value_parser = file_name())]
     pub definitions: Option<PathBuf>,
     /// Let storybus apply set fixed IDs and secrets, as --definitions does; for tests
     #[arg(long)]
     pub allow_fixed_secrets: bool,
     /// Let admins order lost answers, interrupted publishes, refusals and second deliveries; for tests
-    #[arg(long, env = "STORYBUS_ALLOW_FAULTS", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, env = "STORYBUS_ALLOW_FAULTS", value_parser = WithoutLineEnd(BoolishValueParser::new()))]
     pub allow_faults: bool,
     /// Let AWS SDKs read every consumer's queue as an SQS queue, with any credentials; for tests
     #[arg(long)]
@@ -108,10 +111,10 @@ pub struct ServeArgs {
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_PUSH_ALLOW")]
     pub push_allow: Option<Networks>,
     /// Push nothing to the consumers' endpoints; their messages wait. For a copy of a live bus
-    #[arg(long, env = "STORYBUS_NO_PUSH", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, env = "STORYBUS_NO_PUSH", value_parser = WithoutLineEnd(BoolishValueParser::new()))]
     pub no_push: bool,
     /// Let people sign in to the console with OpenID Connect; the JSON file names the provider and maps a claim to roles
-    #[arg(long, value_name = "FILE", env = "STORYBUS_SSO")]
+    #[arg(long, value_name = "FILE", env = "STORYBUS_SSO", value_parser = file_name())]
     pub sso: Option<PathBuf>,
     /// Logging.
     #[command(flatten)]
@@ -244,6 +247,13 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
             "--sqs checks no credentials, so every machine that reaches {} could read and delete all messages. Use --addr localhost:PORT, or add --sqs-beyond-loopback",
             args.addr
         )));
+    }
+    line_ends::refuse_new_directory("--data or STORYBUS_DATA", &args.data)?;
+    if args.data.to_string_lossy().ends_with(['\r', '\n']) {
+        tracing::warn!(
+            data = ?args.data,
+            "the name of the data directory ends with a line end; without it, --data or STORYBUS_DATA names another bus"
+        );
     }
     // A bus that has its data there may keep it.
     if !args.data.join("bus.db").exists() {

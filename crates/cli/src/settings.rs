@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Secret, SecretSource};
@@ -21,6 +20,7 @@ pub(crate) use self::choice::Variables;
 use self::sources::Origin;
 pub(crate) use self::sources::{Given, Sourced, Sources, given_by};
 use crate::exit::{self, Failure};
+use crate::line_ends::file_name;
 use crate::output::quoted;
 use crate::output::secret::shown_client_id;
 use crate::{private_file, text_file};
@@ -157,14 +157,6 @@ impl SecretSource for Kept {
 /// A value without the white space around it: a variable from a file often ends with a line end.
 pub(crate) fn trimmed(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().to_owned())
-}
-
-/// The name of a file. Only a line end is cut off: a name may have other white space.
-fn file_name() -> impl TypedValueParser<Value = PathBuf> {
-    OsStringValueParser::new().map(|name| match name.to_str() {
-        Some(text) => PathBuf::from(text.trim_end_matches(['\r', '\n'])),
-        None => PathBuf::from(name),
-    })
 }
 
 /// The value of a variable, trimmed. An empty one is not set.

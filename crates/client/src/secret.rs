@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use storybus_protocol::given_path;
+
 /// A secret text. It cannot be printed or serialised, and its `Debug` output hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
@@ -44,7 +46,10 @@ impl Secret {
     /// The content of a file, without a byte-order mark and surrounding white space.
     pub fn from_file(path: &Path) -> Result<Self, NoSecret> {
         let failed = |reason: String| NoSecret::File {
-            path: path.to_owned(),
+            path: match given_path::content_kind(&path.to_string_lossy()) {
+                Some(_) => given_path::shown(path).into(),
+                None => path.to_owned(),
+            },
             reason,
         };
         let size = std::fs::metadata(path).map_err(|e| failed(e.to_string()))?.len();

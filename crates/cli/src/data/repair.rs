@@ -38,6 +38,7 @@ pub struct RepairArgs {
 ///
 /// The new directory could not be made.
 pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
+    crate::line_ends::refuse_new_directory("NEW-DIR", &args.destination)?;
     super::refuse_former_data_directory(&args.destination)?;
     let (result, seconds) = super::timed(|| {
         storybus_server::data::repair(&args.data, &args.destination, crate::output::times::now())

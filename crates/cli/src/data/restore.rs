@@ -44,6 +44,7 @@ pub struct RestoreArgs {
 ///
 /// The backup is not whole, or could not be put there.
 pub fn run(args: &RestoreArgs) -> Result<u8, Failure> {
+    crate::line_ends::refuse_new_directory("DATA-DIR", &args.data)?;
     super::refuse_former_data_directory(&args.data)?;
     super::copied(
         &args.backup,

@@ -158,7 +158,7 @@ impl Settings {
             push_concurrency: self
                 .push_concurrency
                 .map(|most| (most > 0).then_some(most.into())),
-            push_trust: push::read_setting("--push-trust-file", self.push_trust.as_deref())?,
+            push_trust: push::read_trust(self.push_trust.as_deref())?,
             name,
             message_types: self.message_types.as_deref().map(entries),
             topic_prefixes: self.topic_prefixes.as_deref().map(entries),

@@ -41,7 +41,7 @@ pub(super) enum ProfilesVerb {
         #[arg(long)]
         json: bool,
         /// Profile file [default: storybus/config.toml in $XDG_CONFIG_HOME or ~/.config]
-        #[arg(long, value_name = "FILE", env = "STORYBUS_CONFIG")]
+        #[arg(long, value_name = "FILE", env = "STORYBUS_CONFIG", value_parser = crate::line_ends::file_name())]
         config: Option<std::path::PathBuf>,
     },
 }

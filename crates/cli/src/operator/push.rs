@@ -75,9 +75,28 @@ pub(super) fn add_fields(api: &Api, consumer: &Consumer, fields: &mut Fields) ->
     Ok(())
 }
 
+/// The largest file with a setting.
+const LONGEST: usize = 64 * 1024;
+
+/// The certificates of `--push-trust-file`, as [`read_setting`] reads other files.
+pub(super) fn read_trust(file: Option<&str>) -> Result<Option<Option<String>>, Failure> {
+    let read = match file {
+        None => return Ok(None),
+        Some("") => return Ok(Some(None)),
+        Some("-") => text_file::read_pem_from(std::io::stdin().lock(), LONGEST),
+        Some(file) => text_file::read_pem(Path::new(file), LONGEST),
+    };
+    let unusable = |error: text_file::TextError| {
+        Failure::unusable(format!(
+            "--push-trust-file: {}",
+            error.of(file.unwrap_or_default())
+        ))
+    };
+    Ok(Some(Some(read.map_err(unusable)?)))
+}
+
 /// The text of the file that a flag names. `Some(None)` if its value is empty, which removes the setting.
 pub(super) fn read_setting(flag: &str, file: Option<&str>) -> Result<Option<Option<String>>, Failure> {
-    const LONGEST: usize = 64 * 1024;
     let read = match file {
         None => return Ok(None),
         Some("") => return Ok(Some(None)),

@@ -78,6 +78,7 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
             "--memory must be at least 1d: partners retry for that long",
         ));
     }
+    crate::line_ends::refuse_new_directory("--into", &args.into)?;
     let path = args.partners.clone();
     let (partners, reloads) = partners::watch(Some(&args.partners), move |partners| {
         partners.require(&path, |_| partners.edi.is_empty())?;

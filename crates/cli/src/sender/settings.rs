@@ -127,7 +127,7 @@ impl OutboxArgs {
 /// Whether an address has a password in it.
 fn holds_password(address: &str) -> bool {
     let Some((_, rest)) = address.split_once("://") else {
-        return false;
+        return address.to_ascii_lowercase().contains("password=");
     };
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let user = authority.rsplit_once('@').map(|(user, _)| user);
@@ -258,6 +258,7 @@ mod tests {
             "postgres://u:hunter2@h/db",
             "postgresql://u:hunter2@h:5432/db?sslmode=require",
             "postgres://h/db?user=u&password=hunter2",
+            "host=h password=hunter2",
         ] {
             assert!(holds_password(with), "{with}");
         }

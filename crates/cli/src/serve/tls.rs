@@ -4,17 +4,19 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::PathBufValueParser;
 use storybus_host::listener::Certificate;
 
 use crate::exit::Failure;
+use crate::line_ends::WithoutLineEnd;
 
 #[derive(Debug, Args)]
 pub(crate) struct TlsArgs {
     /// Serve HTTPS with this PEM file: the certificate, then its chain. A renewal needs no restart
-    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    #[arg(long, value_name = "FILE", requires = "tls_key", value_parser = WithoutLineEnd(PathBufValueParser::new()))]
     tls_cert: Option<PathBuf>,
     /// PEM file with the private key of --tls-cert, without a password
-    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    #[arg(long, value_name = "FILE", requires = "tls_cert", value_parser = WithoutLineEnd(PathBufValueParser::new()))]
     tls_key: Option<PathBuf>,
 }
 

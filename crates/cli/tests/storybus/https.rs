@@ -263,3 +263,56 @@ fn partner_endpoints_serve_https_and_every_listener_warns_of_plain_http() {
         }
     }
 }
+
+#[test]
+fn every_reader_finds_both_certificates_of_a_joined_file() {
+    let (home, _bus) = with_https("first");
+    let read = |name| std::fs::read_to_string(fixture(name)).unwrap();
+    let (other, own) = (read("second.pem"), read("first.pem"));
+    let latin1 = b"subject=M\xfcnchen\n".as_slice();
+    for joined in [
+        [other.trim_end().as_bytes(), own.as_bytes()].concat(),
+        format!("{other}\u{feff}{own}").into_bytes(),
+        [latin1, other.trim_end().as_bytes(), latin1, own.as_bytes()].concat(),
+    ] {
+        std::fs::write(home.path("joined.pem"), joined).unwrap();
+        let mut update = command(&home, "consumers");
+        update.args([
+            "update",
+            "demo consumer",
+            "--ca-file",
+            "joined.pem",
+            "--push-trust-file",
+            "joined.pem",
+        ]);
+        // Nothing is published, so nothing is sent there.
+        expect(update.args(["--push", "https://cms.example/"]), 0, "…, ");
+    }
+}
+
+#[tokio::test]
+async fn a_metric_shows_a_broken_renewal_until_the_files_are_corrected() {
+    let home = Home::new();
+    let install = |from: &str, to| std::fs::copy(fixture(from), home.path(to)).unwrap();
+    install("first.pem", "chain");
+    install("first.key", "key");
+    let [chain, key] = ["chain", "key"].map(|name| home.path(name).display().to_string());
+    let bus = home.serve_with(&["--tls-cert", &chain, "--tls-key", &key]);
+    let url = bus.text("/base_url").replace("v1/", "metrics").parse().unwrap();
+    let authorities = Authorities::from_file(fixture("first.pem")).unwrap();
+    let http = Http::for_bus(&url, &authorities, Options::default(), Arc::new(SystemClock)).unwrap();
+    let shows = async |value: u8| {
+        let request = http.request(http::Method::GET, url.clone()).build().unwrap();
+        let metrics = String::from_utf8(http.exchange(request, 1 << 20).await.unwrap().body).unwrap();
+        metrics.contains(&format!("\nstorybus_certificate_renewal_failed {value}\n"))
+    };
+    assert!(shows(0).await);
+    for (certificate, value) in [("second.pem", 1), ("first.pem", 0)] {
+        install(certificate, "chain");
+        let mut tries = 0..600;
+        while !shows(value).await {
+            assert!(tries.next().is_some(), "the metric is not {value}");
+            crate::bus::pause(100);
+        }
+    }
+}

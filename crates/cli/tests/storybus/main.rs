@@ -27,5 +27,6 @@ mod start;
 mod stop;
 mod tired_operator;
 mod validate;
+mod variables;
 mod verbs;
 mod worker;

@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use storybus_protocol::{given_path, pem};
 
 use super::NoReplyKind;
 use crate::ports::Clock;
@@ -36,8 +37,8 @@ pub struct Authorities(pub(super) Vec<CertificateDer<'static>>);
 impl Authorities {
     /// Reads one or more certificates in PEM.
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
-        let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
-        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
+        let pem = pem::normalize(pem);
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
             .map_err(|_| "its PEM is damaged or incomplete")?;
         match rustls::RootCertStore::empty().add_parsable_certificates(certificates.clone()) {
@@ -69,7 +70,7 @@ impl Authorities {
             Ok(_) => Self::from_pem(&pem),
             Err(error) => Err(error.to_string()),
         }
-        .map_err(|why| format!("cannot use {}: {why}", path.display()))
+        .map_err(|why| format!("cannot use {}: {why}", given_path::shown(path)))
     }
 }
 

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use storybus_protocol::{given_path, pem};
 use storybus_sender::transport::rest::HeaderText;
 
 use super::pkcs12::{self, Archive};
@@ -69,7 +70,7 @@ impl Bundle {
 
     fn read(directory: &Path, file: &Path, password: Option<&HeaderText>) -> Result<Self, String> {
         let (path, mut bytes) = (directory.join(file), Vec::new());
-        let failed = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", path.display());
+        let failed = |why: &dyn std::fmt::Display| format!("cannot read {}: {why}", given_path::shown(&path));
         File::open(&path)
             .and_then(|file| file.take(MAX_FILE).read_to_end(&mut bytes))
             .map_err(|error| failed(&error))?;
@@ -150,12 +151,7 @@ fn decode(bytes: &[u8]) -> Vec<Vec<u8>> {
     if matches!(bytes, [SEQUENCE, 0x80..=0x84, ..]) {
         return vec![bytes.to_vec()];
     }
-    // Dropping what is not ASCII removes a byte-order mark and undoes UTF-16.
-    let text: String = bytes
-        .iter()
-        .filter(|byte| (1..0x80).contains(*byte))
-        .map(|byte| char::from(*byte))
-        .collect();
+    let text = pem::normalize(bytes);
     let blocks: Vec<&str> = match text.contains("-----BEGIN") {
         true => text
             .split("-----BEGIN")

@@ -38,7 +38,11 @@ impl fmt::Debug for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             #[cfg(feature = "sqlite")]
-            Self::Sqlite(options) => write!(f, "sqlite:{}", options.get_filename().display()),
+            Self::Sqlite(options) => write!(
+                f,
+                "sqlite:{}",
+                storybus_protocol::given_path::shown(options.get_filename())
+            ),
             #[cfg(feature = "postgres")]
             Self::Postgres { name, .. } => f.write_str(name),
         }
@@ -60,6 +64,7 @@ impl Place {
                 let connect = settings.connect;
                 let connected = timeout(connect, PgConnection::connect_with(&settings.options)).await;
                 let unreachable = |error| {
+                    let error = without_pem(error);
                     let explained = tls_failure::explain(&error, &settings.tls_files);
                     OutboxError::Unreachable(explained.map_or_else(|| Trouble::from(error), Trouble::of_tls))
                 };
@@ -70,6 +75,17 @@ impl Place {
                 Own::Postgres(connected.map_err(silent)?.map_err(unreachable)?)
             }
         })
+    }
+}
+
+/// sqlx quotes all of a damaged `sslrootcert` that it has got as text, and that may have a key, too.
+#[cfg(feature = "postgres")]
+fn without_pem(error: sqlx::Error) -> sqlx::Error {
+    match &error {
+        sqlx::Error::Tls(why) if why.to_string().contains("-----BEGIN") => {
+            sqlx::Error::Tls("the PEM of sslrootcert is damaged or incomplete".into())
+        }
+        _ => error,
     }
 }
 

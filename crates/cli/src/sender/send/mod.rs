@@ -84,7 +84,8 @@ pub struct SendArgs {
 const HELP: &str = "\
 Input: a file holds one SOM envelope. The standard input holds one too, or one on each line
 (NDJSON). Messages are stored and sent as they are; only a byte-order mark is dropped and UTF-16
-converted. All files are checked before the first message is stored.
+converted. All files are checked before the first message is stored. The command keeps the lines
+of the standard input in memory, so - is not for tail -f; use storybus relay --spool instead.
 
 Retries: each message is stored in the outbox before it is sent. After a crash, Ctrl-C or an outage,
 run the same command again: it sends what is left, and nothing twice. Time-outs, network errors,

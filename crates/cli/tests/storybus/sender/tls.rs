@@ -203,3 +203,33 @@ fn a_bus_without_tls_needs_no_certificates_on_this_machine() {
     let (code, out, err) = told(&command.output().unwrap());
     assert_eq!(code, 0, "{out}{err}");
 }
+
+#[test]
+fn the_variables_for_postgres_may_have_line_ends_and_its_authorities_may_be_joined() {
+    let home = Home::new();
+    let other = include_str!("tls/self-signed-authority.pem");
+    std::fs::write(
+        home.path("joined.pem"),
+        format!("{}\u{feff}{AUTHORITY}", other.trim_end()),
+    )
+    .unwrap();
+    std::fs::write(home.path("other.pem"), other).unwrap();
+    let damaged = format!("{KEY}{}", &AUTHORITY[..100]);
+    std::fs::write(home.path("damaged.pem"), damaged).unwrap();
+    for (root, trusts) in [
+        ("joined.pem\r\n", true),
+        (AUTHORITY, true),
+        ("other.pem\n", false),
+        ("damaged.pem", false),
+    ] {
+        let (port, served) = server(postgres);
+        let address = format!("postgres://desk@localhost:{port}/planning");
+        let mut command = bare(&home, &["outbox", "list", "--outbox", &address]);
+        command
+            .env("PGSSLMODE", "verify-full\r")
+            .env("PGSSLROOTCERT", root);
+        let (_, _, err) = told(&command.output().unwrap());
+        assert_eq!(served.join().unwrap().is_some(), trusts, "{root:?}: {err}");
+        assert!(!err.contains("-----"), "{err}");
+    }
+}

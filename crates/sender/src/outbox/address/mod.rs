@@ -3,6 +3,10 @@
 #[cfg(feature = "postgres")]
 pub(super) mod postgres;
 
+use std::path::Path;
+
+use storybus_protocol::given_path;
+
 use super::error::OutboxError;
 use super::place::Place;
 
@@ -22,6 +26,16 @@ fn bad(reason: impl Into<String>) -> OutboxError {
 impl Address {
     /// `postgres://…`, `sqlite:PATH`, or a path. No error repeats the address: it may hold a password.
     pub(super) fn parse(address: &str) -> Result<Self, OutboxError> {
+        let is_url = ["postgres:", "postgresql:", "sqlite:"]
+            .iter()
+            .any(|scheme| address.starts_with(scheme));
+        if let Some(kind) =
+            given_path::content_kind(address).filter(|_| !is_url && !Path::new(address).exists())
+        {
+            return Err(bad(format!(
+                "it is {kind}, and PostgreSQL needs a URL, such as postgres://USER:PASSWORD@HOST:5432/DATABASE?sslmode=verify-full"
+            )));
+        }
         let scheme = match address.split_once(':') {
             // One letter is a drive, and a name with a slash before the colon is a path.
             Some((scheme, _)) if scheme.len() > 1 && !scheme.contains(['/', '\\', '.']) => scheme,
@@ -65,10 +79,27 @@ fn sqlite(address: &str) -> Result<Address, OutboxError> {
         return Err(bad("an outbox on SQLite needs a file"));
     }
     // Such a name can be a file's; a setting would be without effect.
-    if url.is_some() && path.contains('?') && !std::path::Path::new(path).exists() {
+    if url.is_some() && path.contains('?') && !Path::new(path).exists() {
         return Err(bad(
             "an outbox on SQLite takes no settings after a ?: leave them out",
         ));
+    }
+    if given_path::creates_name_with_line_end(Path::new(path)) {
+        return Err(bad(
+            "it has a line end (CR or LF), as a variable from a Windows file or a Kubernetes secret may. A new file of that name \
+             would be a second outbox, which sends the same keys again: remove the line end",
+        ));
+    }
+    // Earlier releases created such files, and they hold messages.
+    let mut warnings = Vec::new();
+    if let Some(kind) = given_path::content_kind(path) {
+        warnings.push(format!(
+            "the outbox is an SQLite file whose name is {kind}, so its messages are not in PostgreSQL"
+        ));
+    } else if path.ends_with(['\r', '\n']) {
+        warnings.push(
+            "the name of the outbox's file ends with a line end (CR or LF); without it, the address is another outbox".to_owned(),
+        );
     }
     let options = SqliteConnectOptions::new()
         .filename(path)
@@ -81,6 +112,6 @@ fn sqlite(address: &str) -> Result<Address, OutboxError> {
         .disable_statement_logging();
     Ok(Address {
         place: Place::Sqlite(Box::new(options)),
-        warnings: Vec::new(),
+        warnings,
     })
 }

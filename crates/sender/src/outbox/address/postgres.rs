@@ -1,7 +1,7 @@
 //! The URL of a PostgreSQL database, with the settings that libpq knows.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr as _;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use storybus_protocol::pem;
 use url::Url;
 
 use super::{OutboxError, bad};
@@ -47,6 +48,18 @@ const TLS_FILES: [(&[&str], &str); 3] = [
 ];
 const ROOT: &[&str] = &["sslrootcert", "ssl-root-cert", "ssl-ca"];
 
+/// The other settings whose variable means the same with a line end. sqlx would silently take its default
+/// for a port or a mode that it cannot read: another server, or one that is not verified.
+const SERVER: [(&[&str], &str); 4] = [
+    (&["host"], "PGHOST"),
+    (&["hostaddr"], "PGHOSTADDR"),
+    (&["port"], "PGPORT"),
+    (&["sslmode", "ssl-mode"], "PGSSLMODE"),
+];
+/// The variables in which a line end counts. A role or a database that was created from the same
+/// Kubernetes secret has it too.
+const VERBATIM: [&str; 4] = ["PGUSER", "PGPASSWORD", "PGDATABASE", "PGPASSFILE"];
+
 /// What a URL, the environment and the password file say at this moment.
 pub(in crate::outbox) struct Settings {
     pub(in crate::outbox) options: PgConnectOptions,
@@ -66,8 +79,14 @@ pub(in crate::outbox) fn parse(address: &str) -> Result<Settings, OutboxError> {
     }
     let unreadable = || bad("it cannot be read as the URL of a PostgreSQL database");
     let mut url = Url::parse(address).map_err(|_| unreadable())?;
-    let given: Vec<(String, String)> = url.query_pairs().into_owned().collect();
-    let mut warnings = Vec::new();
+    let mut given: Vec<(String, String)> = url.query_pairs().into_owned().collect();
+    given.extend(variables_without_line_ends(&url, &given));
+    let verbatim = VERBATIM
+        .into_iter()
+        .filter(|name| before_line_end(name).is_some());
+    let mut warnings: Vec<String> = verbatim
+        .map(|name| format!("{name} ends with a line end (CR or LF), which counts as a part of its value"))
+        .collect();
     let mut connect = CONNECT;
     let mut passed = Vec::new();
     let mut system_roots = false;
@@ -104,6 +123,7 @@ pub(in crate::outbox) fn parse(address: &str) -> Result<Settings, OutboxError> {
     if let Some(address) = address_without_host(&url, &passed) {
         options = options.host(&address);
     }
+    options = with_normalized_pem(options, &passed);
     let root = passed.iter().any(|(name, _)| ROOT.contains(&name.as_str()));
     let of_environment = std::env::var_os("PGSSLROOTCERT").filter(|_| !root && !system_roots);
     system_roots |= of_environment.as_ref().is_some_and(|root| root == "system");
@@ -137,22 +157,75 @@ pub(super) fn name(options: &PgConnectOptions) -> String {
     format!(
         "postgres://{}@{}:{}/{}",
         options.get_username(),
-        options.get_host(),
+        // For a socket, sqlx leaves PGHOST here as it is.
+        options.get_host().trim_end(),
         options.get_port(),
         options.get_database().unwrap_or_default()
     )
 }
 
-fn tls_files(settings: &[(String, String)]) -> Vec<(String, PathBuf)> {
-    let named = TLS_FILES.iter().filter_map(|(names, variable)| {
-        let given = settings
-            .iter()
-            .rev()
-            .find(|(name, _)| names.contains(&name.as_str()));
-        given
-            .cloned()
-            .or_else(|| Some(((*variable).to_owned(), std::env::var(variable).ok()?)))
+/// The value of a variable without its line end, if it has one.
+fn before_line_end(variable: &str) -> Option<String> {
+    let value = std::env::var(variable).ok()?;
+    let cut = value.trim_end_matches(['\r', '\n']);
+    (cut != value).then(|| cut.to_owned())
+}
+
+/// The variables that have a line end, as settings of the URL. What the URL has itself goes first.
+fn variables_without_line_ends(url: &Url, given: &[(String, String)]) -> Vec<(String, String)> {
+    let is_in_url = |names: &[&str]| match names[0] {
+        "host" if url.host_str().is_some_and(|host| !host.is_empty()) => true,
+        "port" if url.port().is_some() => true,
+        _ => given.iter().any(|(name, _)| names.contains(&name.as_str())),
+    };
+    let open = SERVER
+        .iter()
+        .chain(&TLS_FILES)
+        .filter(|(names, _)| !is_in_url(names));
+    open.filter_map(|(names, variable)| Some((names[0].to_owned(), before_line_end(variable)?)))
+        .filter(|(_, value)| !value.is_empty())
+        .collect()
+}
+
+/// The value of one of [`TLS_FILES`], with the setting or variable that gives it.
+fn tls_setting(
+    settings: &[(String, String)],
+    (names, variable): &(&[&str], &str),
+) -> Option<(String, String)> {
+    let given = settings
+        .iter()
+        .rev()
+        .find(|(name, _)| names.contains(&name.as_str()));
+    given
+        .cloned()
+        .or_else(|| Some(((*variable).to_owned(), std::env::var(variable).ok()?)))
+}
+
+/// Reads the certificates and the key for sqlx, which would miss those of a joined file. A pipe, or a
+/// file that cannot be read, is left to sqlx.
+fn with_normalized_pem(mut options: PgConnectOptions, settings: &[(String, String)]) -> PgConnectOptions {
+    let [root, certificate, key] = TLS_FILES.map(|file| {
+        let content = match tls_setting(settings, &file)?.1 {
+            text if text.contains("-----BEGIN") => text.into_bytes(),
+            path if Path::new(&path).is_file() => std::fs::read(path).ok()?,
+            _ => return None,
+        };
+        Some(pem::normalize(&content))
     });
+    if let Some(root) = root {
+        options = options.ssl_root_cert_from_pem(root.into_bytes());
+    }
+    if let Some(certificate) = certificate {
+        options = options.ssl_client_cert_from_pem(certificate);
+    }
+    if let Some(key) = key {
+        options = options.ssl_client_key_from_pem(key);
+    }
+    options
+}
+
+fn tls_files(settings: &[(String, String)]) -> Vec<(String, PathBuf)> {
+    let named = TLS_FILES.iter().filter_map(|file| tls_setting(settings, file));
     // sqlx also takes the PEM text itself, which may be a private key.
     let files = named.filter(|(_, value)| value != "system" && !value.contains("-----"));
     files.map(|(name, value)| (name, value.into())).collect()

@@ -37,6 +37,8 @@ impl HeaderText {
             Self::Plain(text) => ("", text.clone()),
             Self::Variable { prefix, name } => {
                 let text = variable(name).ok_or_else(|| NoSecret::Variable(name.clone()))?;
+                // A variable from a Windows file or a Kubernetes secret ends with a line end.
+                let text = text.trim_end_matches(['\r', '\n']);
                 if text.is_empty() {
                     return Err(NoSecret::Empty(format!("the environment variable {name}")));
                 }
@@ -94,6 +96,7 @@ mod tests {
         let text: HeaderText = serde_json::from_str(json).map_err(|e| e.to_string())?;
         let variable = |name: &str| match name {
             "TOKEN" => Some("t0k".to_owned()),
+            "FROM_FILE" => Some("t0k \r\n".to_owned()),
             "EMPTY" => Some(String::new()),
             _ => None,
         };
@@ -112,6 +115,7 @@ mod tests {
             read(r#"{"env":"TOKEN","prefix":"Bearer "}"#).as_deref(),
             Ok("Bearer t0k")
         );
+        assert_eq!(read(r#"{"env":"FROM_FILE"}"#).as_deref(), Ok("t0k "));
         assert_eq!(read(&format!(r#"{{"file":{path:?}}}"#)).as_deref(), Ok("k3y"));
     }
 
