@@ -25,6 +25,14 @@ groups:
           summary: "A certificate for {{ $labels.target }} has expired or expires within 30 days"
           runbook: docs/edi.md#change-a-certificate
 
+      - alert: StorybusTlsNeedsRenewal
+        expr: storybus_sender_tls_needs_renewal == 1 or storybus_receiver_tls_needs_renewal == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} needs renewal, or its renewal has failed; read the log before a restart"
+          runbook: docs/operating.md#tls
+
       - alert: StorybusDeliveryContradicted
         expr: increase(storybus_sender_receipts_total{result="as2.contradicted"}[1h]) > 0
         labels: {severity: critical}

@@ -1,4 +1,5 @@
 # For `promtool test rules`: a stopped relay or receiver raises an alert, and no other target does.
+# So does a TLS certificate that needs renewal.
 rule_files: [../monitoring/sender-alerts.yml, ../monitoring/edi-alerts.yml]
 tests:
   - interval: 1m
@@ -26,3 +27,15 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 200m
         exp_samples: *stopped
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_sender_tls_needs_renewal{instance="relay"}', values: 0 1+0x9}
+      - {series: 'storybus_receiver_tls_needs_renewal{instance="receiver"}', values: 0 1+0x9}
+      # The key was written a minute after its certificate.
+      - {series: 'storybus_receiver_tls_needs_renewal{instance="slow"}', values: 0 1 1 0+0x7}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="StorybusTlsNeedsRenewal",instance="relay"}', value: 1}
+          - {labels: '{alertname="StorybusTlsNeedsRenewal",instance="receiver"}', value: 1}

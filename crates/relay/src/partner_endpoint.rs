@@ -11,15 +11,17 @@ use http::StatusCode;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 use storybus_edi::{Error, Partner};
 use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use storybus_host::listener::{Counts, Limits, Listener, Socket};
+use storybus_host::listener::{Certificate, Counts, Limits, Listener, Socket};
 
 /// Leaves room for files and the database within the usual 1,024 file descriptors.
 const CONNECTIONS: usize = 256;
@@ -140,6 +142,31 @@ pub(crate) fn warn_of_certificates(partners: &[Arc<Partner>]) {
         {
             tracing::warn!(target_name = partner.target().as_str(), "{warning}");
         }
+    }
+}
+
+/// The state of the certificate with which an endpoint serves TLS.
+#[derive(Debug)]
+pub(crate) struct TlsMetrics(Certificate);
+
+impl TlsMetrics {
+    pub(crate) fn register(registry: &mut Registry, certificate: Option<Certificate>) {
+        if let Some(certificate) = certificate {
+            registry.register_collector(Box::new(Self(certificate)));
+        }
+    }
+}
+
+impl Collector for TlsMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let needs_renewal = self.0.has_failed_renewal() || self.0.health().certificate_expiring;
+        let gauge = ConstGauge::new(i64::from(needs_renewal));
+        gauge.encode(encoder.encode_descriptor(
+            "tls_needs_renewal",
+            "1 if the TLS certificate expires soon, or its files cannot be used",
+            None,
+            gauge.metric_type(),
+        )?)
     }
 }
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from engines import certificate as read_certificate
 from engines import private_key
-from hub import free_port, invoice, request, run, until
+from hub import Process, free_port, invoice, request, run, until
 from peer import Peer
 
 SECRET = {"env": "STORYBUS_TEST_PASSWORD"}
@@ -174,6 +174,26 @@ def secure(mailed, keys):
     yield start
     for peer in peers:
         peer.stop()
+
+
+def test_a_metric_shows_a_broken_renewal_of_a_relay_and_a_receiver(hub):
+    make = "openssl req -x509 -key NEW.key -subj /CN=a -days 90 -out good.crt"
+    subprocess.run(make.split(), cwd=hub.folder, check=True)
+    hub.write("served.crt", (hub.folder / "good.crt").read_bytes())
+    hub.run("outbox migrate")
+    tls = "--partners partners.toml --tls-cert served.crt --tls-key NEW.key"
+    Process(hub, f"relay --no-bus --listen {hub.monitor} {hub.receipts_flag()} {tls}", "relaying")
+    listen = f"--listen {hub.inbound} --metrics-listen {hub.receiver_monitor}"
+    Process(hub, f"receive --into inbox {listen} {tls}", "receiving")
+
+    def both_show(value):
+        lines = hub.metrics().splitlines() + hub.metrics(hub.receiver_monitor).splitlines()
+        return all(f"storybus_{it}_tls_needs_renewal {value}" in lines for it in ("sender", "receiver"))
+
+    assert both_show(0)
+    for certificate, value in [("ACME.crt", 1), ("good.crt", 0)]:
+        hub.write("served.crt", (hub.folder / certificate).read_bytes())
+        until(lambda value=value: both_show(value))
 
 
 def test_a_pinned_tls_certificate_needs_no_name_and_no_authority(secure, hub):

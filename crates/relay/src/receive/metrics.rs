@@ -15,7 +15,8 @@ use prometheus_client::registry::Registry;
 use storybus_edi::Partner;
 
 use super::directory::Directory;
-use crate::partner_endpoint::{CertificateMetrics, text};
+use crate::partner_endpoint::{CertificateMetrics, TlsMetrics, text};
+use storybus_host::listener::Certificate;
 use storybus_host::process::{METRICS_TYPE, ProcessMetrics};
 
 /// What has become of a request.
@@ -38,7 +39,7 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(tls: Option<Certificate>) -> Self {
         let mut all = Registry::default();
         all.register_collector(Box::new(ProcessMetrics));
         let registry = all.sub_registry_with_prefix("storybus_receiver");
@@ -49,6 +50,7 @@ impl Metrics {
             "Documents that wait for an operator's decision",
             held.clone(),
         );
+        TlsMetrics::register(registry, tls);
         Self {
             certificates: CertificateMetrics::register(registry),
             messages,

@@ -73,7 +73,7 @@ pub async fn run(mut options: Options, stop: &Stop) -> Result<()> {
     let endpoint = Arc::new(Endpoint {
         receiver: watch::Sender::new(Arc::new(receiver)),
         directory: Arc::new(directory),
-        metrics: Arc::new(Metrics::new()),
+        metrics: Arc::new(Metrics::new(options.listener.certificate.clone())),
         store: options.store,
         bodies: Bodies::new(MAX_REQUEST),
         posts: Arc::new(Semaphore::new(POSTS)),

@@ -17,6 +17,8 @@ use storybus_sender::outbox::{AWAITING_RECEIPT, State, Stats};
 use storybus_sender::relay::{Attempted, Ended, StepTaken};
 
 use super::edi::EdiMetrics;
+use crate::partner_endpoint::TlsMetrics;
+use storybus_host::listener::Certificate;
 use storybus_host::process::ProcessMetrics;
 
 /// From a millisecond to a minute.
@@ -64,7 +66,7 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     /// Nothing yet, of a relay with these targets.
-    pub(crate) fn new(targets: &[String]) -> Self {
+    pub(crate) fn new(targets: &[String], tls: Option<Certificate>) -> Self {
         let mut all = Registry::default();
         all.register_collector(Box::new(ProcessMetrics));
         let registry = all.sub_registry_with_prefix("storybus_sender");
@@ -111,6 +113,7 @@ impl Metrics {
                 version: env!("CARGO_PKG_VERSION"),
             }),
         );
+        TlsMetrics::register(registry, tls);
         Self {
             edi: EdiMetrics::register(registry),
             targets: RwLock::new(targets.iter().cloned().collect()),
@@ -261,7 +264,7 @@ mod tests {
 
     #[test]
     fn is_in_the_text_format() {
-        let metrics = Metrics::new(&["bus".to_owned()]);
+        let metrics = Metrics::new(&["bus".to_owned()], None);
         for rule in [
             "message.in_flight",
             "http.502",

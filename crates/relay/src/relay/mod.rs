@@ -111,7 +111,8 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         receipts_listener,
     } = options;
     let clock = SystemClock;
-    let metrics = Arc::new(Metrics::new(&setup.targets));
+    let tls = receipts_listener.as_ref().and_then(|it| it.certificate.clone());
+    let metrics = Arc::new(Metrics::new(&setup.targets, tls));
     let health = Arc::new(Health::new(clock, Availability::new(&setup.targets)));
     let mut observer = RelayObserver::new(attempts.clone(), metrics.clone(), health.clone(), clock);
     let spool = match &spool {
