@@ -23,17 +23,21 @@ const NO_FILTER: &str = "{}";
 /// no condition, and not named, since a key that is named must be there.
 /// <https://docs.aws.amazon.com/sns/latest/dg/sns-subscription-filter-policies.html>
 fn policy_of(filter: &Filter) -> String {
+    let Filter {
+        message_types,
+        topic_prefixes,
+        sources,
+    } = filter;
     let mut policy = Map::new();
-    if !filter.message_types.contains(&TypePattern::Any) {
-        let types = filter.message_types.iter().map(|pattern| match pattern {
+    if !message_types.contains(&TypePattern::Any) {
+        let types = message_types.iter().map(|pattern| match pattern {
             TypePattern::Family(prefix) => json!({"prefix": prefix}),
             other => json!(other.to_string()),
         });
         put(&mut policy, "message_type", types);
     }
-    if filter.topic_prefixes.iter().all(|prefix| !prefix.is_empty()) {
-        let prefixes = filter
-            .topic_prefixes
+    if topic_prefixes.iter().all(|prefix| !prefix.is_empty()) {
+        let prefixes = topic_prefixes
             .iter()
             .map(|prefix| json!({"prefix": escape(prefix)}));
         put(&mut policy, "topic", prefixes);
@@ -41,7 +45,7 @@ fn policy_of(filter: &Filter) -> String {
     put(
         &mut policy,
         "system_id",
-        filter.sources.iter().map(|source| json!(escape(source))),
+        sources.iter().map(|source| json!(escape(source))),
     );
     Value::Object(policy).to_string()
 }

@@ -122,15 +122,18 @@ impl Filter {
 
     /// The first list that leaves such a message out.
     pub(crate) fn first_mismatch(&self, a: &Attributes) -> Option<FilterList> {
-        let types = &self.message_types;
-        if !types.is_empty() && !types.iter().any(|p| p.matches(&a.message_type)) {
+        let Self {
+            message_types,
+            topic_prefixes,
+            sources,
+        } = self;
+        if !message_types.is_empty() && !message_types.iter().any(|p| p.matches(&a.message_type)) {
             return Some(FilterList::MessageTypes);
         }
-        let prefixes = &self.topic_prefixes;
-        if !prefixes.is_empty() && !prefixes.iter().any(|p| a.topic.starts_with(p.as_str())) {
+        if !topic_prefixes.is_empty() && !topic_prefixes.iter().any(|p| a.topic.starts_with(p.as_str())) {
             return Some(FilterList::TopicPrefixes);
         }
-        (!self.sources.is_empty() && !self.sources.contains(&a.system_id)).then_some(FilterList::Sources)
+        (!sources.is_empty() && !sources.contains(&a.system_id)).then_some(FilterList::Sources)
     }
 
     /// Whether its types allow anything but snapshots.
@@ -143,21 +146,27 @@ impl Filter {
     /// How many bytes its texts have.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let types = self.message_types.iter().map(|pattern| pattern.to_string().len());
-        let texts = self.topic_prefixes.iter().chain(&self.sources).map(String::len);
+        let Self {
+            message_types,
+            topic_prefixes,
+            sources,
+        } = self;
+        let types = message_types.iter().map(|pattern| pattern.to_string().len());
+        let texts = topic_prefixes.iter().chain(sources).map(String::len);
         types.chain(texts).sum()
     }
 
     /// The product of the lengths of its lists; an empty list counts as one.
     #[must_use]
     pub fn combinations(&self) -> usize {
-        [
-            self.message_types.len(),
-            self.topic_prefixes.len(),
-            self.sources.len(),
-        ]
-        .iter()
-        .fold(1, |product: usize, n| product.saturating_mul((*n).max(1)))
+        let Self {
+            message_types,
+            topic_prefixes,
+            sources,
+        } = self;
+        [message_types.len(), topic_prefixes.len(), sources.len()]
+            .iter()
+            .fold(1, |product: usize, n| product.saturating_mul((*n).max(1)))
     }
 }
 

@@ -64,7 +64,7 @@ fn consumer_of(caller: &Caller) -> Result<(QueueKey, &Consumer), Refusal> {
 }
 
 impl Bus {
-    /// Receives up to ten messages (contract §5). While the consumer is paused a receive waits as at an empty queue; it gets messages
+    /// Receives up to ten messages. While the consumer is paused a receive waits as at an empty queue; it gets messages
     /// as soon as the pause ends. When the consumer is disabled or deleted, a receive that waits ends at once.
     ///
     /// # Errors
