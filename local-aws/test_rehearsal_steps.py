@@ -104,6 +104,8 @@ class RehearsalSteps(unittest.TestCase):
         for number, said in [
             ("18904783699984623616", "the time of the move"),
             ("18904783699170543616", "another form"),
+            (str(2**64 + 18904783699984623616), "the time of the move"),
+            (str(2**64 + 18904783699170543616), "another form"),
             ("7", "another form"),
         ]:
             self.create_queue()

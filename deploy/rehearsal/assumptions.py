@@ -129,7 +129,7 @@ def time_of_move(sandbox: Sandbox) -> str:
     attributes = wait_for("the move", moved)[0]["Attributes"]
     number, sent = int(attributes["SequenceNumber"]), int(attributes["SentTimestamp"])
     # As the bus reads it. The move comes after the visibility timeout.
-    seconds = ((number - 2**64) // 256_000 - sent) / 1000
+    seconds = (number % 2**64 // 256_000 - sent) / 1000
     if 2 <= seconds <= time.monotonic() - began + 1:
         return "the number has the time of the move, so a redrive keeps the order of a story"
     return (

@@ -111,11 +111,11 @@ impl Arrived {
     ///
     /// AWS does not document the form of that number, so the caller must check that the time is possible.
     /// Recorded in <https://github.com/radkawar/stackd>, `testdata/aws/sqs/fifo_redrive.json`.
+    /// Only the lower 64 bits have the time: published events of Lambda have 1 or 2 in the bits above.
     pub(crate) fn time_in_sequence_number(&self) -> Option<Millis> {
-        const FIRST_NUMBER: u128 = 1 << 64;
         const NUMBERS_PER_MILLISECOND: u128 = 256_000;
         let number: u128 = self.sequence_number.parse().ok()?;
-        let millis = number.checked_sub(FIRST_NUMBER)? / NUMBERS_PER_MILLISECOND;
+        let millis = number % (1 << 64) / NUMBERS_PER_MILLISECOND;
         millis.try_into().ok().map(Millis)
     }
 

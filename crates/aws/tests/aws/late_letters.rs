@@ -49,7 +49,15 @@ async fn move_next(deployed: &Deployed, queue: &QueueKey, sent_at: Millis, numbe
 
 #[tokio::test]
 async fn a_redrive_keeps_the_order_in_which_messages_left_the_queue() {
-    for moved_ones in [&[1][..], &[2], &[3], &[1, 3]] {
+    // SQS also gives numbers that are higher by 2^64.
+    let cases: [(&[_], u128); 5] = [
+        (&[1], 0),
+        (&[1], 1 << 64),
+        (&[2], 1 << 64),
+        (&[3], 0),
+        (&[1, 3], 0),
+    ];
+    for (moved_ones, offset) in cases {
         let deployed = Deployed::new().await;
         let world = deployed.instance().await;
         let queue = world.queue().await;
@@ -58,7 +66,7 @@ async fn a_redrive_keeps_the_order_in_which_messages_left_the_queue() {
         for n in 1..=3 {
             world.send_to(&queue, n, 1).await;
             if moved_ones.contains(&n) {
-                moved.push(move_next(&deployed, &queue, sent_at, number_at(world.now())).await);
+                moved.push(move_next(&deployed, &queue, sent_at, number_at(world.now()) + offset).await);
             } else {
                 world.reject(&queue, &world.receive(&queue, 1).await, "no").await;
             }
