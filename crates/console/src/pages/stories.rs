@@ -117,12 +117,17 @@ impl List<'_> {
         self.v.query.text(name) == value
     }
 
+    /// Whether the address has a filter for something that the person cannot see.
+    fn is_filter_hidden(&self) -> bool {
+        let mark = StoryTrouble::filter_named(self.v.query.text("mark"));
+        let by_priority = self.v.query.get("priority").is_some() && !self.by_beginning;
+        !self.v.may_read() && (by_priority || mark.is_some_and(StoryTrouble::needs_reader))
+    }
+
     /// The names and labels of the marks that the person can see.
     fn marks(&self) -> Vec<(&'static str, &'static str)> {
-        use StoryTrouble::{Hold, OpenGate, Suppressed, Withheld};
-        let is_visible =
-            |it: &StoryTrouble| self.v.may_read() || !matches!(it, Hold | Suppressed | Withheld | OpenGate);
-        let visible = StoryTrouble::FILTERS.into_iter().filter(is_visible);
+        let all = StoryTrouble::FILTERS.into_iter();
+        let visible = all.filter(|it| self.v.may_read() || !it.needs_reader());
         visible.map(|it| (it.name(), mark(it).0)).collect()
     }
 }
@@ -139,6 +144,9 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         by_beginning: v.query.text("order") == "begun",
         is_substitute: false,
     };
+    if list.is_filter_hidden() {
+        return page("Stories", &list);
+    }
     if let Some(name) = v.query.get("mark") {
         let wanted = StoryTrouble::filter_named(name);
         let wanted =

@@ -9,6 +9,7 @@ mod erasure;
 mod find;
 mod flow;
 mod forms;
+mod holds;
 mod interrupted;
 mod log;
 mod login_log;

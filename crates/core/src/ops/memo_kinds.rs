@@ -71,7 +71,7 @@ impl Memo<Vec<(i64, u64)>> {
 
 impl Memo<StoryIndex> {
     /// It lasts as long as the archive, or an hour if the archive lags. Without it, the story's page reads
-    /// the messages again. The number in its key changes with its form.
+    /// the messages again. The number in its key changes with its form, and with the rules that fill it.
     pub(crate) fn story_index(
         story: &StoryKey,
         Millis(begun_at): Millis,
@@ -81,7 +81,7 @@ impl Memo<StoryIndex> {
         let workspace = &story.workspace;
         let digest = u128::from_be_bytes(story.digest);
         Self::new(
-            format!("story-index-2/{workspace}/{digest:x}/{begun_at}/{epoch}"),
+            format!("story-index-3/{workspace}/{digest:x}/{begun_at}/{epoch}"),
             lifetime,
         )
     }

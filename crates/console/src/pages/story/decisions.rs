@@ -3,6 +3,7 @@
 use storybus_core::domain::archived::Archived;
 use storybus_core::domain::envelope::read_envelope;
 use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::ops::history::bare_id;
 
 use super::events::Cast;
 use super::words::{self, text_at};
@@ -60,7 +61,8 @@ impl AuditDecision {
     /// Whether it is about the asset, link or telling with this id, about a part of that, or about the
     /// link or asset that it belongs to. A decision about one link says nothing of another.
     pub(super) fn concerns(&self, id: &str, cast: &Cast<'_>) -> bool {
-        self.lineage.iter().any(|own| own == id) || cast.lineage(id).contains(&self.lineage[0].as_str())
+        let (id, target) = (bare_id(id), bare_id(&self.lineage[0]));
+        self.lineage.iter().any(|own| bare_id(own) == id) || cast.lineage(id).contains(&target)
     }
 
     pub(super) fn answers(&self, message: &Archived) -> bool {

@@ -39,14 +39,12 @@ impl Decisions<'_> {
     }
 }
 
-/// The ids that a gate or a warning holds back. Some systems write one as `asset:ID`.
+/// The ids that a gate or a warning holds back.
 fn blocked_ids(holder: &Value) -> Vec<&str> {
     let blocks = entries(holder, "blocks")
         .iter()
         .filter_map(|it| it.as_str().or(text_at(it, "/ref")));
-    let named = blocks.chain(text_at(holder, "/scope"));
-    let with_bare = named.flat_map(|id| [Some(id), id.split_once(':').map(|(_, bare)| bare)]);
-    with_bare.flatten().collect()
+    blocks.chain(text_at(holder, "/scope")).collect()
 }
 
 pub(super) struct Items {
@@ -197,9 +195,11 @@ impl Present {
         status: &StoryStatus,
         time: impl Fn(&Head) -> String,
     ) -> Self {
-        let (holds, others) = status
-            .open
-            .split_at(status.open.partition_point(|event| event.is_hold));
+        let (holds, others) = status.open.split_at(
+            status
+                .open
+                .partition_point(|event| event.is_hold && !event.is_cleared),
+        );
         let all = status
             .decisions
             .iter()

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use storybus_json::{Document, Value};
 use storybus_protocol::id::{CorrelationId, MessageId};
 
+use super::hold::{self, Decision, UnclearedHold};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head, Order, Position};
 use crate::domain::kill_notice::is_head_of_erased;
@@ -26,8 +27,8 @@ const BODIES_AT_ONCE: usize = 25;
 const MAX_OPEN: usize = 1000;
 const MAX_DECISIONS: usize = 500;
 const MAX_SNAPSHOTS: usize = 20;
-/// A hold that blocks more is cleared only as a whole.
-const MAX_BLOCKED: usize = 20;
+/// For all uncleared holds together. A hold that does not fit is cleared only by its scope.
+const MAX_BLOCKED: usize = 6000;
 /// Fewer new messages are cheaper to read again than to save.
 const MIN_SAVED: u64 = 20;
 /// Unless finding them took this long.
@@ -39,8 +40,8 @@ const LAGGING_LIFETIME: Duration = Duration::from_secs(3600);
 const WARNING: &str = "skill.warning.raised";
 const DECISION: &str = "system.audit";
 
-/// The newest message about a link or a skill's rule. The most urgent one is the greatest.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The newest message about a link, a skill's rule, or what a hold of that rule blocks.
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct OpenEntry {
     pub(super) is_hold: bool,
     ordinal: u64,
@@ -50,55 +51,10 @@ pub(super) struct OpenEntry {
     pub(super) uncleared: Option<UnclearedHold>,
 }
 
-/// What a decision must be about to clear a hold. Ids are digests.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct UnclearedHold {
-    message: MessageId,
-    /// A warning's scope, or a link.
-    scope: u64,
-    /// What it blocks, each with whether a decision has cleared it.
-    blocked: BTreeMap<u64, bool>,
-    is_overridable: bool,
-}
-
-/// Some systems write an id as `asset:ID`.
-fn target_digest(id: &str) -> u64 {
-    let bare = ["asset:", "link:", "telling:"]
-        .iter()
-        .find_map(|kind| id.strip_prefix(kind));
-    let digest = story_digest(bare.unwrap_or(id));
-    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
-}
-
-impl UnclearedHold {
-    fn from_payload(message: MessageId, payload: Value<'_>) -> Self {
-        let scope = payload.get("scope").or(payload.get("link_id"));
-        let blocks = payload.get("blocks").and_then(Value::as_array);
-        let ids = blocks.iter().flat_map(|ids| ids.iter()).filter_map(Value::as_str);
-        let mut blocked: BTreeMap<_, _> = ids.map(|id| (target_digest(id), false)).collect();
-        if blocked.len() > MAX_BLOCKED {
-            blocked.clear();
-        }
-        Self {
-            message,
-            scope: target_digest(scope.and_then(Value::as_str).unwrap_or_default()),
-            blocked,
-            is_overridable: payload.get("non_overridable").and_then(Value::as_bool) != Some(true),
-        }
-    }
-
-    /// Applies a decision, and says whether the whole hold is cleared now.
-    fn apply(&mut self, action: &str, target: u64, cause: Option<MessageId>) -> bool {
-        if action != "CLEARED" && !(action == "OVERRIDDEN" && self.is_overridable) {
-            return false;
-        }
-        match self.blocked.get_mut(&target) {
-            Some(is_cleared) => {
-                *is_cleared = true;
-                self.blocked.values().all(|is_cleared| *is_cleared)
-            }
-            None => target == self.scope || cause == Some(self.message),
-        }
+impl OpenEntry {
+    /// The most urgent entry has the greatest. So cleared holds never displace one that stands.
+    pub(super) fn urgency(&self) -> (bool, bool, u64) {
+        (self.uncleared.is_some(), self.is_hold, self.ordinal)
     }
 }
 
@@ -124,6 +80,7 @@ pub(crate) struct StoryIndex {
     through_time: Option<Millis>,
     messages: u64,
     expires_at: Option<Millis>,
+    /// The key of a hold begins with the key that other warnings of its rule and scope have.
     pub(super) open: BTreeMap<String, OpenEntry>,
     pub(super) decisions: BTreeMap<String, DecisionEntry>,
     /// Whether entries were dropped, because there were too many.
@@ -147,7 +104,7 @@ fn may_be_open(head: &Head) -> bool {
 
 fn subject_key(subject: &[Option<&str>]) -> String {
     let digest = story_digest(&serde_json::json!(subject).to_string());
-    format!("{:x}", u128::from_be_bytes(digest))
+    format!("{:032x}", u128::from_be_bytes(digest))
 }
 
 fn first_correlation(story: Option<&NamedStory>) -> Option<CorrelationId> {
@@ -191,12 +148,9 @@ impl StoryIndex {
         };
         if self.decisions.get(&key).is_none_or(|last| last.at <= entry.at) {
             self.decisions.insert(key, entry);
-            let target = target_digest(target.get("id")?.as_str()?);
-            let cause = envelope
-                .get("causation_id")
-                .and_then(|id| id.as_str()?.parse().ok());
+            let decision = Decision::from_envelope(envelope)?;
             for open in self.open.values_mut() {
-                open.uncleared.take_if(|hold| hold.apply(action, target, cause));
+                open.uncleared.take_if(|hold| hold.apply(&decision));
             }
         }
         if self.decisions.len() > MAX_DECISIONS {
@@ -220,20 +174,38 @@ impl StoryIndex {
             "link.withdrawn" => ([None, None, text("link_id")], "CLEARED"),
             _ => ([None, None, text("link_id")], text("compliance_gate_status")?),
         };
-        let key = subject_key(&subject);
-        if state == "CLEARED" {
-            return self.open.remove(&key).map(drop);
-        }
+        let mut key = subject_key(&subject);
         let is_hold = matches!(state, "hold" | "BLOCKED");
+        if is_hold {
+            // One rule can hold several things, with a warning for each.
+            self.open.remove(&key);
+            key += &subject_key(&Vec::from_iter(hold::blocks(payload).into_iter().map(Some)));
+            self.open.remove(&key);
+        } else {
+            self.open.retain(|earlier, _| !earlier.starts_with(&key));
+        }
+        if state == "CLEARED" {
+            return Some(());
+        }
+        let uncleared = is_hold.then(|| {
+            let holds = self.open.values().filter_map(|open| open.uncleared.as_ref());
+            let room = MAX_BLOCKED.saturating_sub(holds.map(UnclearedHold::size).sum());
+            UnclearedHold::from_payload(event.head.message_id, payload, room)
+        });
         let entry = OpenEntry {
             is_hold,
-            uncleared: is_hold.then(|| UnclearedHold::from_payload(event.head.message_id, payload)),
+            uncleared,
             ordinal: self.messages,
             position: event.head.position.0.clone(),
         };
         self.open.insert(key, entry);
         if self.open.len() > MAX_OPEN {
-            let least = self.open.iter().min_by_key(|(_, entry)| *entry)?.0.clone();
+            let least = self
+                .open
+                .iter()
+                .min_by_key(|(_, entry)| entry.urgency())?
+                .0
+                .clone();
             self.open.remove(&least);
             self.has_overflowed = true;
         }

@@ -9,7 +9,7 @@ use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
 use super::StoryDetail;
 use super::held_snapshots::HeldSnapshot;
-use super::story_index::EditorialRestriction;
+use super::story_index::{EditorialRestriction, OpenEntry};
 use super::trace::{Audience, DeliveryState};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head, Position};
@@ -70,7 +70,7 @@ pub struct StoryStatus {
     pub interrupted: Option<InterruptedHead>,
     /// Empty if the story has no snapshot.
     pub consumers: Vec<HeldSnapshot>,
-    /// Holds first, then the newest. Not for viewers.
+    /// Uncleared holds first, then cleared ones, then the newest. Not for viewers.
     pub open: Vec<OpenEvent>,
     /// How many more are open.
     pub more_open: usize,
@@ -125,6 +125,15 @@ impl StoryTrouble {
         Self::DeadLetter,
         Self::ConsumerBehind,
     ];
+
+    /// Whether it is hidden from viewers, because it tells what messages contain.
+    #[must_use]
+    pub fn needs_reader(self) -> bool {
+        matches!(
+            self,
+            Self::Hold | Self::Suppressed | Self::Withheld | Self::OpenGate
+        )
+    }
 
     /// Its name in the API.
     #[must_use]
@@ -238,7 +247,7 @@ impl Bus {
         ];
         status.gap = gaps.into_iter().find_map(|(applies, gap)| applies.then_some(gap));
         let mut open: Vec<_> = index.open.into_values().collect();
-        open.sort_unstable();
+        open.sort_unstable_by_key(OpenEntry::urgency);
         status.more_open = open.len().saturating_sub(MAX_SHOWN);
         let workspace = &key.workspace;
         let reads = open.into_iter().rev().take(MAX_SHOWN).map(|entry| async move {

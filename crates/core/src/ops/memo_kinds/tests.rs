@@ -50,7 +50,9 @@ fn a_released_memo_is_read_whole() {
             ["reset", ..] => rewritten::<EndedRefusals>,
             ["received" | "acknowledged", ..] | ["signed-out", "everyone"] => rewritten::<Millis>,
             ["depth", ..] => rewritten::<Vec<(i64, u64)>>,
-            ["story-index-2", ..] => rewritten::<StoryIndex>,
+            ["story-index-3", ..] => rewritten::<StoryIndex>,
+            // It can hide a hold, so the bus reads the story's messages again.
+            ["story-index-2", ..] => continue,
             ["resend", ..] => rewritten::<ResendReport>,
             ["reordered-events", ..] => rewritten::<ReorderSearch>,
             ["ticket", ..] => rewritten::<StoredTicket>,

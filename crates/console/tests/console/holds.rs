@@ -1,0 +1,319 @@
+//! A hold stays visible until it is cleared: in the list of stories, on the story's page, and in the API.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use storybus_core::domain::record::story_digest;
+use storybus_core::domain::time::ceil_millis;
+use storybus_testkit::executor::run;
+
+use crate::world::{Room, World};
+
+const LINK: &str = "0199a1c4-7a2e-7b31-9c55-00000000000b";
+
+/// One story, whose id is `desk`.
+struct Story {
+    world: World,
+    room: Room,
+    cookie: String,
+}
+
+impl Story {
+    fn new() -> Self {
+        let world = World::new();
+        let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+        world.publish(&room, world.snapshot(&room, "Trial"));
+        Self { world, room, cookie }
+    }
+
+    /// Returns the message's id.
+    fn publish(&self, payload: Value, cause: Option<&Value>) -> Value {
+        let mut event = self.world.snapshot(&self.room, "");
+        (event["message_type"], event["payload"]) = (payload["message_type"].clone(), payload);
+        if let Some(cause) = cause {
+            event["causation_id"] = cause.clone();
+        }
+        let id = event["message_id"].clone();
+        let answer = self.world.publish(&self.room, event);
+        assert_eq!(answer["accepted"], true, "{answer}");
+        id
+    }
+
+    fn warn(&self, severity: &str, scope: &str, blocks: &[impl AsRef<str>]) -> Value {
+        let blocks = Vec::from_iter(blocks.iter().map(AsRef::as_ref));
+        let payload = json!({
+            "message_type": "skill.warning.raised", "warning_id": LINK, "skill_id": "s", "skill_version": "1.0.0",
+            "story_id": "desk", "scope": scope, "severity": severity, "rule_id": "court", "non_overridable": true,
+            "affected_fields": [], "detail": format!("Blocks {}.", blocks.first().unwrap_or(&"all")),
+            "blocks": blocks, "skill_warning_ref": "s",
+        });
+        self.publish(payload, None)
+    }
+
+    fn hold(&self, blocks: &[impl AsRef<str>]) -> Value {
+        self.warn("hold", "story:desk", blocks)
+    }
+
+    fn clear(&self, id: &str, cause: Option<&Value>) {
+        let kind = if id == LINK { "LINK" } else { "ASSET" };
+        let payload = json!({
+            "message_type": "system.audit", "audit_id": LINK, "action": "CLEARED", "target": {"kind": kind, "id": id},
+            "actor": {"actor_id": "Lena", "actor_type": "user"}, "recorded_at": "2020-01-02T10:00:00Z",
+        });
+        self.publish(payload, cause);
+    }
+
+    fn get(&self, path: &str) -> Value {
+        let path = format!("tenants/{}/{path}", self.room.id);
+        self.world.manage("GET", &path, json!({}))
+    }
+
+    /// The message ids of the uncleared holds. The mark in both lists must agree with them.
+    fn standing(&self) -> Vec<Value> {
+        let status = self.get("story-status?story_id=desk");
+        let open = status["open"].as_array().unwrap().iter();
+        let holds = open.filter(|it| it["state"] == "hold" && it["cleared"] == false);
+        let ids = Vec::from_iter(holds.map(|it| it["message_id"].clone()));
+        let list = self.world.get(&self.cookie, "stories").text_of_list();
+        assert_eq!(list.contains("Hold"), !ids.is_empty(), "{list}");
+        assert_eq!(
+            self.get("stories?mark=hold")["stories"] == json!([]),
+            ids.is_empty()
+        );
+        ids
+    }
+
+    /// The page above its timeline.
+    fn present(&self) -> String {
+        let text = self.world.get(&self.cookie, "story?id=desk").text();
+        text.split("Timeline").next().unwrap().to_owned()
+    }
+}
+
+fn clips(name: &str, count: usize) -> Vec<String> {
+    Vec::from_iter((0..count).map(|n| format!("{name}-{n}")))
+}
+
+#[test]
+fn a_second_hold_of_a_rule_does_not_hide_the_first() {
+    for count in [1, 25] {
+        let story = Story::new();
+        let first = story.hold(&clips("witness", count));
+        story.hold(&clips("jury", count));
+        for clip in clips("jury", count) {
+            story.clear(&clip, None);
+        }
+        assert_eq!(story.standing(), [first]);
+        let page = story.present();
+        assert!(
+            page.contains("Open gates and warnings Blocks witness-0."),
+            "{page}"
+        );
+    }
+}
+
+#[test]
+fn a_restated_hold_replaces_itself_in_any_order() {
+    for count in [2, 25] {
+        let story = Story::new();
+        let (mut blocks, mut last) = (clips("clip", count), Value::Null);
+        for _ in 0..100 {
+            blocks.rotate_left(1);
+            last = story.hold(&blocks);
+        }
+        assert_eq!(story.standing(), [last]);
+        for clip in blocks {
+            story.clear(&clip, None);
+        }
+        assert!(story.standing().is_empty());
+    }
+}
+
+#[test]
+fn a_hold_that_grows_a_hundred_times_ends_with_its_assets() {
+    let story = Story::new();
+    for count in 1..=100 {
+        story.hold(&clips("clip", count));
+    }
+    for clip in clips("clip", 100) {
+        story.clear(&clip, None);
+    }
+    assert!(story.standing().is_empty());
+}
+
+#[test]
+fn a_lesser_warning_and_a_hold_replace_each_other_within_their_scope() {
+    let story = Story::new();
+    let elsewhere = story.warn("hold", "link:web", &["witness"]);
+    story.hold(&["witness"]);
+    story.hold(&["jury"]);
+    story.warn("inform", "story:desk", &["jury"]);
+    assert_eq!(story.standing(), [elsewhere]);
+    story.hold(&["judge"]);
+    assert!(!story.present().contains("Blocks jury."));
+}
+
+#[test]
+fn cleared_holds_do_not_displace_one_that_stands() {
+    let story = Story::new();
+    let first = story.hold(&["witness"]);
+    // More than a page shows, and more than the bus keeps.
+    for n in 0..1010 {
+        story.warn("hold", "link:web", &[format!("clip-{n}")]);
+        if n % 101 == 100 {
+            story.clear("link:web", None);
+        }
+    }
+    assert_eq!(story.standing(), [first]);
+    assert!(story.present().contains("Blocks witness."));
+}
+
+#[test]
+fn the_clearance_of_one_asset_clears_no_other() {
+    let prefixes = [
+        "",
+        "asset:",
+        "air:",
+        "publish:",
+        "commit:",
+        "distribute:",
+        "air:asset:",
+    ];
+    for prefix in prefixes {
+        for count in [2, 25] {
+            let story = Story::new();
+            let ids = clips("https://mam.example/clip", count);
+            let hold = story.hold(&Vec::from_iter(ids.iter().map(|id| format!("{prefix}{id}"))));
+            for id in &ids[1..] {
+                story.clear(id, Some(&hold));
+            }
+            assert_eq!(story.standing(), [hold], "{prefix}");
+            story.clear(&ids[0], None);
+            assert!(story.standing().is_empty(), "{prefix}");
+            assert!(story.present().contains("Hold Cleared by Lena"), "{prefix}");
+        }
+    }
+}
+
+#[test]
+fn an_id_is_not_cut_at_another_colon() {
+    let story = Story::new();
+    let hold = story.hold(&["archive:clip"]);
+    story.clear("clip", None);
+    story.clear("live:clip", None);
+    assert_eq!(story.standing(), [hold]);
+    assert!(!story.present().contains("Hold Cleared"));
+}
+
+#[test]
+fn the_clearance_of_a_link_clears_the_holds_of_its_scope() {
+    for prefix in ["link:", "publish:", "publish:link:"] {
+        let story = Story::new();
+        let blocks = [&format!("{prefix}{LINK}"), "assertions[].value"];
+        story.warn("hold", &format!("link:{LINK}"), &blocks);
+        let of_story = story.hold(&blocks);
+        story.clear(LINK, None);
+        assert_eq!(story.standing(), [of_story], "{prefix}");
+    }
+}
+
+#[test]
+fn a_hold_that_blocks_too_much_is_cleared_only_by_its_scope() {
+    let story = Story::new();
+    let hold = story.hold(&clips("clip", 6001));
+    story.clear("clip-0", Some(&hold));
+    assert_eq!(story.standing(), [hold]);
+    story.clear("story:desk", None);
+    assert!(story.standing().is_empty());
+}
+
+/// Draws holds, lesser warnings and clearances, and compares the bus with a plain list of what is held.
+#[test]
+fn any_sequence_leaves_exactly_the_uncleared_holds() {
+    for seed in 0..8 {
+        let story = Story::new();
+        let mut held: Vec<(&str, BTreeSet<&str>, BTreeSet<&str>, Value)> = Vec::new();
+        for step in 0..40 {
+            let [kind, scope, chosen, ..] = story_digest(&format!("{seed} {step}")).map(usize::from);
+            let (scope, assets) = (["story:desk", "link:web"][scope % 2], ["a", "b", "c"]);
+            match kind % 8 {
+                0 => {
+                    story.warn("flag", scope, &["a"]);
+                    held.retain(|hold| hold.0 != scope);
+                }
+                1..=4 => {
+                    let chosen = (0..3).filter(|n| ((1 + chosen % 7) >> n) & 1 == 1);
+                    let blocked = BTreeSet::from_iter(chosen.map(|n| assets[n]));
+                    let blocks = Vec::from_iter(blocked.iter().map(|id| format!("commit:{id}")));
+                    let id = story.warn("hold", scope, &blocks);
+                    held.retain(|hold| (hold.0, &hold.1) != (scope, &blocked));
+                    held.insert(0, (scope, blocked.clone(), blocked, id));
+                }
+                _ => {
+                    let asset = assets[chosen % 3];
+                    let answered = held.iter().find(|hold| hold.1.contains(asset));
+                    story.clear(asset, answered.map(|hold| &hold.3));
+                    held.retain_mut(|(_, _, left, _)| !(left.remove(asset) && left.is_empty()));
+                }
+            }
+            if step % 5 == 4 {
+                let expected = Vec::from_iter(held.iter().map(|hold| hold.3.clone()));
+                assert_eq!(story.standing(), expected, "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_index_of_the_earlier_rules_is_not_used() {
+    let story = Story::new();
+    let hold = story.hold(&["witness"]);
+    let begun_at = ceil_millis(story.get("stories")["stories"][0]["begun_at"].as_str().unwrap());
+    let digest = u128::from_be_bytes(story_digest("desk"));
+    let key = format!(
+        "story-index-2/{}/{digest:x}/{}/0",
+        story.room.id,
+        begun_at.unwrap()
+    );
+    let without_hold = json!({
+        "through": "99999999999999999999", "messages": 2, "open": {}, "decisions": {}, "has_overflowed": false,
+        "snapshots": [], "has_earlier_snapshots": false, "last_snapshot_at": 0, "has_other_correlation": false,
+    });
+    let ports = story.world.api.bus().ports();
+    let expires_at = ports.clock.now().plus(Duration::from_secs(60));
+    run(ports.memos.put(&[key], &without_hold.to_string(), expires_at)).unwrap();
+    assert_eq!(story.standing(), [hold]);
+}
+
+#[test]
+fn a_viewer_is_told_that_holds_need_the_role_reader() {
+    let story = Story::new();
+    story.hold(&["witness"]);
+    let world = &story.world;
+    let [viewer, reader] = ["viewer", "reader"]
+        .map(|role| world.sign_in(&world.create("operators", json!({"name": role, "role": role}))));
+    let filters = [
+        "mark=hold",
+        "mark=suppressed",
+        "mark=withheld",
+        "mark=open_gate",
+        "priority=FLASH",
+    ];
+    for filter in filters {
+        let page = world.get(&viewer, &format!("stories?{filter}"));
+        assert!(
+            !page
+                .says("This filter needs the role reader")
+                .html
+                .contains("No story matches")
+        );
+    }
+    world
+        .get(&viewer, "stories?mark=dead_letter")
+        .says("No story matches");
+    for page in ["stories", "story?id=desk"] {
+        world.get(&viewer, page).says("need the role reader");
+        assert!(!world.get(&reader, page).text().contains("the role reader"));
+    }
+}
