@@ -48,16 +48,23 @@ pub(super) fn run(args: &AuditArgs) -> Result<(), Failure> {
     let paging = if filtered { &Paging::ALL } else { &args.paging };
     let mut all = api.list(api.operator.audit(), paging)?;
     if filtered {
+        let fitting = (all.entries.iter().enumerate()).filter(|(_, entry)| fits(entry));
+        let mut places = fitting.map(|(place, _)| place);
+        if let Some(first_omitted) = args.paging.most().and_then(|most| places.nth(most)) {
+            all.entries.truncate(first_omitted);
+            // Only the bus can name a place in its list.
+            all.next = api.call(api.operator.audit().limit(first_omitted).all())?.next;
+        }
         all.entries.retain(|entry| fits(entry));
-        all.entries.truncate(args.paging.most().unwrap_or(usize::MAX));
-    }
-    if args.common.json {
-        return output::answer(&all.json());
     }
     if workspace.is_some() {
         output::note(
             "only changes in this workspace; without -w and STORYBUS_WORKSPACE all changes are listed",
         );
+    }
+    if args.common.json {
+        note_more(all.next.as_deref());
+        return output::answer(&all.json());
     }
     let mut table = Table::new(&["TIME", "WHO", "WHAT", "OF", "DETAILS"]);
     let (operators, workspaces) = (api.names::<Operator>(), api.names::<Tenant>());

@@ -234,16 +234,20 @@ impl Api {
     /// The client with this id, or else the only one with this name, of any kind.
     pub(super) fn client(&self, text: &str) -> Result<Client, Failure> {
         let of_kind = |kind| match kind {
-            ConnectionKind::Operator => self.matching(text, Client::Operator),
+            ConnectionKind::Operator => self.visible_operators(text).map(Option::unwrap_or_default),
             ConnectionKind::Producer => self.matching(text, Client::Producer),
             ConnectionKind::Consumer => self.matching(text, Client::Consumer),
         };
+        // A name such as `paul` has the form of a producer's id, and its operator needs no workspace.
         if let Ok(id) = text.parse::<ConnectionId>()
+            && (id.kind() == ConnectionKind::Operator || self.workspace_id().is_ok())
             && let Some(client) = of_kind(id.kind())?.into_iter().find(|client| client.id() == text)
         {
             return Ok(client);
         }
-        let mut matches = of_kind(ConnectionKind::Operator)?;
+        let operators = self.visible_operators(text)?;
+        let sees_operators = operators.is_some();
+        let mut matches = operators.unwrap_or_default();
         // An operator has no workspace, so it is found without one.
         if matches.is_empty() || self.workspace_id().is_ok() {
             matches.extend(of_kind(ConnectionKind::Producer)?);
@@ -257,14 +261,30 @@ impl Api {
             ));
         }
         matches.pop().ok_or_else(|| {
-            refused(
-                rule::CONSUMER_NOT_FOUND,
-                format!(
-                    "there is no producer, consumer or operator {:?}; storybus producers list, consumers list, operators list",
-                    plain(text)
+            let name = plain(text);
+            let why = match sees_operators {
+                true => format!(
+                    "there is no producer, consumer or operator {name:?}; storybus producers list, consumers list, operators list"
                 ),
-            )
+                false => format!(
+                    "there is no producer or consumer {name:?}; storybus producers list, consumers list. Only an admin of all workspaces can name an operator"
+                ),
+            };
+            refused(rule::CONSUMER_NOT_FOUND, why)
         })
+    }
+
+    /// The operators with this id or name. `None` unless the caller is an admin of all workspaces.
+    fn visible_operators(&self, text: &str) -> Result<Option<Vec<Client>>, Failure> {
+        let found = self.optional(
+            Operator::pager(self)?.find(text),
+            &[rule::OPERATOR_NOT_REGISTERED],
+        )?;
+        let clients = |found: Lookup<Operator>| {
+            let operators = found.matches.into_iter().map(Document::into_inner);
+            operators.map(Client::Operator).collect()
+        };
+        Ok(found.map(clients))
     }
 
     fn matching<T: Resource>(&self, text: &str, client: fn(T) -> Client) -> Result<Vec<Client>, Failure> {

@@ -3,13 +3,18 @@
 use clap::Subcommand;
 use storybus_core::ops::history::StoryTrouble;
 use storybus_protocol::admin::{Producer, Story, TimelineStory};
+use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::rule;
 
 use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
 use super::{story_actions, story_status};
 use crate::exit::Failure;
+use crate::output::refusals::refused;
 use crate::output::{self, Cell, Fields, Table, Tone, Yes};
+
+const HIDDEN_FROM_VIEWER: &str =
+    "a viewer sees no headlines, holds, open gates or decisions: they need the role reader";
 
 #[derive(Debug, Subcommand)]
 pub enum StoriesVerb {
@@ -18,7 +23,7 @@ pub enum StoriesVerb {
         after_help = "Examples:\n  storybus stories list --limit 20\n  storybus stories list --search \"ferry strike\"\n  storybus stories list --mark interrupted --all"
     )]
     List {
-        /// Only stories with this mark; refused includes kill_refused
+        /// Only stories with this mark; refused includes kill_refused; hold, suppressed, withheld and open_gate need the role reader
         #[arg(long, value_parser = StoryTrouble::FILTERS.map(StoryTrouble::name))]
         mark: Option<String>,
         /// Only stories with all these words in their ID, headline, slug or phase; a viewer cannot search headlines and slugs
@@ -121,6 +126,20 @@ fn list(
     json: bool,
 ) -> Result<(), Failure> {
     let mut pager = api.operator.stories(api.workspace_id()?);
+    if mark.or(search).is_some() && is_viewer(api)? {
+        // The bus would answer with an empty list, which reads as an all-clear.
+        if let Some(hidden) = mark
+            .and_then(StoryTrouble::filter_named)
+            .filter(|it| it.needs_reader())
+        {
+            let why = format!(
+                "the mark {} needs the role reader, and this operator is a viewer\n  to do: use the credentials of an operator with that role",
+                hidden.name()
+            );
+            return Err(refused(rule::OPERATOR_NOT_REGISTERED, why));
+        }
+        output::note(HIDDEN_FROM_VIEWER);
+    }
     if let Some(mark) = mark {
         pager = pager.mark(mark);
     }
@@ -193,6 +212,14 @@ fn list(
     Ok(())
 }
 
+/// An older bus lacks the route, and has no roles.
+fn is_viewer(api: &Api) -> Result<bool, Failure> {
+    let me = api.optional(api.operator.me(), &[rule::ROUTE_NOT_FOUND])?;
+    // The parsed role is also `Viewer` for one that only a newer bus knows.
+    let role = me.and_then(|me| me.text_at("/role"));
+    Ok(role.as_deref() == Some(OperatorRole::Viewer.name()))
+}
+
 pub(super) fn show_command(story_id: &str, carried: &str) -> String {
     let id = output::quoted(&output::json::plain(story_id));
     match story_id.starts_with('-') {
@@ -213,7 +240,17 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     // An older bus lacks the route.
     let request = api.operator.story_status(api.workspace_id()?, story_id);
     let status = api.optional(request, &[rule::ROUTE_NOT_FOUND])?;
+    if is_viewer(api)? {
+        output::note(HIDDEN_FROM_VIEWER);
+    }
+    let note_hidden = || {
+        if hidden > 0 {
+            let shown = total - hidden;
+            output::note(&format!("the newest {shown} of {total}; all of them with --all"));
+        }
+    };
     if json {
+        note_hidden();
         let timeline = all.json();
         return match status.zip(timeline.strip_suffix('}')) {
             Some((status, members)) => output::answer(&format!(r#"{members},"status":{}}}"#, status.json())),
@@ -243,12 +280,7 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
         ]);
     }
     table.print("nothing of it is in the archive any more")?;
-    if hidden > 0 {
-        output::note(&format!(
-            "the newest {} of {total}; all of them with --all",
-            all.entries.len()
-        ));
-    }
+    note_hidden();
     let refused = status
         .as_ref()
         .and_then(|status| status.refused_snapshot.as_ref());

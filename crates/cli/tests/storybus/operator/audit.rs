@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::scripted::{Script, TIME};
 use super::terminal::on_terminal;
-use super::{done, fails, json};
+use super::{done, fails, json, run, text};
 use crate::verbs::{command, with_bus};
 
 #[test]
@@ -67,4 +67,31 @@ fn signing_everyone_out_needs_a_confirmation() {
     assert_eq!(json(&home, &["audit"]), before);
     assert!(done(&home, &["console", "--sign-out-everyone", "--yes"]).contains("signed everyone out"));
     assert_ne!(json(&home, &["audit"]), before);
+}
+
+#[test]
+fn a_filtered_list_says_that_it_is_cut() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let id = bus.text("/consumer/client_id");
+    for number in ["7", "8", "9"] {
+        done(&home, &["consumers", "update", id, "--max-receives", number]);
+        done(&home, &["workspaces", "create", number]);
+    }
+    for filter in [["-w", "demo"], ["--of", id], ["--action", "consumer.update"]] {
+        let audit = |flags: &[&'static str]| [&["audit"], &filter[..], flags].concat();
+        for flags in [&["--limit", "2"][..], &["--limit", "2", "--json"]] {
+            assert!(
+                run(&home, &audit(flags)).2.contains("the list is longer"),
+                "{filter:?}"
+            );
+        }
+        let (cut, whole) = (json(&home, &audit(&["--limit", "2"])), json(&home, &audit(&[])));
+        assert_eq!(cut["entries"], json!(whole["entries"].as_array().unwrap()[..2]));
+        assert_eq!(whole.get("next"), None);
+        let path = format!("/v1/admin/audit?before={}", text(&cut, "/next"));
+        let rest = bus.log_in(&bus.credentials, "operator").get(&path).body;
+        assert_eq!(rest["entries"][0], whole["entries"][2]);
+    }
+    let (_, _, said) = run(&home, &["audit", "--action", "consumer.update", "--limit", "3"]);
+    assert_eq!(said, "");
 }
