@@ -119,6 +119,7 @@ def restore(stack: Stack, tables: str, partner: Firewall, website: Firewall) -> 
     commands = resume_commands(output)
     paused = (room.partner, room.website, room.rundown, room.reader, elsewhere)
     check(set(commands) >= {it.id for it in paused}, f"a consumer is not listed in: {output}")
+    check("#" not in str(commands), f"zsh would take a comment for arguments: {commands}")
     check(room.dormant.id not in output, "the restore lists a pause that the backup had")
     repeated = stack.storybus("restore-stack", *words, "--yes")
     check(resume_commands(repeated) == commands, f"a repetition lists others: {repeated}")

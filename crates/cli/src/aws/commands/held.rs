@@ -34,16 +34,20 @@ pub(super) async fn print_paused_consumers(stack: &Stack) -> Result<bool, Failur
     if paused.is_empty() {
         return Ok(false);
     }
+    // The names stand apart, because zsh would take a comment after a pasted command for arguments.
+    say("The restore has paused these consumers:")?;
+    for consumer in &paused {
+        say(&format!("   {}  {}", consumer.id, quoted(&plain(&consumer.name))))?;
+    }
     say(
-        "The restore has paused these consumers. Resume them when you have repeated the changes of clients and the erasures.\n\
+        "Resume them when you have repeated the changes of clients and the erasures.\n\
          Leave out those that you had paused or deleted since the backup:",
     )?;
     for consumer in &paused {
         if let Some(workspace) = &consumer.workspace {
             say(&format!(
-                "   storybus consumers update {} --workspace {workspace} --unpause   # {}",
-                consumer.id,
-                quoted(&plain(&consumer.name))
+                "   storybus consumers update {} --workspace {workspace} --unpause",
+                consumer.id
             ))?;
         }
     }
