@@ -72,7 +72,7 @@ fn instead_of(word: &str) -> Option<&'static str> {
         }
         "dlq" => "did you mean storybus dead-letters list CONSUMER?",
         "resend" => {
-            "did you mean storybus replay CONSUMER --message ID? For a message in an outbox, use storybus outbox resend"
+            "did you mean storybus replay CONSUMER --message ID --wait? For a message in an outbox, use storybus outbox resend"
         }
         "search" | "find" => "did you mean storybus message list, or storybus stories list?",
         "version" => "did you mean storybus --version?",

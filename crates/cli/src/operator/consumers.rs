@@ -333,7 +333,7 @@ fn replay_latest(api: &Api, consumer: &Consumer) -> Result<(), Failure> {
     );
     let job = started.inspect_err(|_| {
         output::note(&format!(
-            "the consumer exists, but its replay may not have started: storybus replay {id} --latest{carried}"
+            "the consumer exists, but its replay may not have started: storybus replay {id} --latest --wait{carried}"
         ))
     })?;
     output::note(&format!(

@@ -12,6 +12,7 @@ use storybus_protocol::rule;
 
 use super::api::{Api, limited, note_more};
 use super::flags::{Noun, Paging};
+use super::lost_kills;
 use super::names::Resource as _;
 use super::queue_access::QueueAccess;
 use super::resources::entries;
@@ -130,6 +131,9 @@ fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
         if after.is_none() {
             break;
         }
+    }
+    if deleted > 0 && !args.outdated {
+        lost_kills::advise(api, found.id(), None);
     }
     if json {
         return output::value(&json!({ "deleted": deleted }));

@@ -44,7 +44,7 @@ pub(super) fn print(api: &Api, job: &Job) -> Result<(), Failure> {
 /// The steps for the outdated snapshots that a job has delivered, or has left as dead letters.
 pub(super) fn repairs(api: &Api, job: &Job) -> Vec<Suggestion> {
     match job.kind {
-        JobKind::Replay if may_deliver_outdated(job) => newest_snapshots(api, job),
+        JobKind::Replay if job.moved > 0 && may_deliver_outdated(job) => newest_snapshots(api, job),
         JobKind::Redrive if job.skip_outdated && job.scanned > job.moved => {
             let messages = job.message_ids.as_deref().unwrap_or_default();
             vec![dead_letters::suggest_deletion(
@@ -57,6 +57,30 @@ pub(super) fn repairs(api: &Api, job: &Job) -> Vec<Suggestion> {
     }
 }
 
+/// Names the jobs that were still delivering into the same queue when `job` began.
+pub(super) fn warn_of_overlap(api: &Api, job: &Job, unfinished: &[Job]) {
+    let ids = Vec::from_iter(unfinished.iter().map(|it| it.job_id.as_str()));
+    let subject = match ids[..] {
+        [] => return,
+        [only] => format!("the job {only} for this consumer has"),
+        _ => format!("the jobs {} for this consumer have", ids.join(", ")),
+    };
+    let mut text = format!("warning: {subject} not finished, and jobs keep no order between their messages");
+    if unfinished.iter().chain([job]).any(may_deliver_outdated) {
+        text += "\n  to do: an outdated snapshot can come last, and bring a killed story back. Unless the consumer has an inbox, run:";
+        for id in ids.into_iter().chain([job.job_id.as_str()]) {
+            text += &format!("\n    storybus jobs wait {id}{}", api.carried);
+        }
+        text += &format!(
+            "\n    storybus replay {} --latest --wait{}",
+            job.consumer, api.carried
+        );
+    } else {
+        text += "\n  to do: nothing for snapshots. If two jobs have events of one story, have its producer send the last one again with a new id";
+    }
+    output::note(&text);
+}
+
 fn may_deliver_outdated(job: &Job) -> bool {
     let types = job.message_types.as_deref().unwrap_or_default();
     let is_for_snapshots = |text: &String| {
@@ -64,7 +88,7 @@ fn may_deliver_outdated(job: &Job) -> bool {
             .is_ok_and(|it: TypePattern| it.matches("story.context"))
     };
     let takes_snapshots = types.is_empty() || types.iter().any(is_for_snapshots);
-    job.moved > 0 && !job.latest && takes_snapshots
+    !job.latest && !job.skip_outdated && takes_snapshots
 }
 
 fn newest_snapshots(api: &Api, job: &Job) -> Vec<Suggestion> {

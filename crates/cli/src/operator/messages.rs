@@ -78,7 +78,7 @@ fn dead_letter(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) 
     })?;
     output::next(&[(
         format!(
-            "storybus redrive {} --message {message_id} --skip-outdated{}",
+            "storybus redrive {} --message {message_id} --skip-outdated --wait{}",
             queue.id(),
             api.carried
         ),

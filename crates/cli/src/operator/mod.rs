@@ -22,6 +22,7 @@ mod filters;
 mod flags;
 mod job_suggestions;
 mod jobs;
+mod lost_kills;
 mod message_list;
 mod messages;
 mod names;

@@ -1,5 +1,7 @@
 //! `storybus queue`: shows or purges a consumer's queue.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Consumer, Queue};
@@ -9,6 +11,7 @@ use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Common;
+use super::lost_kills;
 use super::names::Resource as _;
 use super::queue_access::QueueAccess;
 use super::resources::state;
@@ -21,6 +24,8 @@ pub(super) const HELP: &str = "Examples:
 
 /// From this age on, in seconds, the oldest message is highlighted.
 const OLD: u64 = 60;
+/// Added to the age of the oldest message, because the clocks of the bus and of this machine may differ.
+const AGE_MARGIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 #[command(
@@ -296,6 +301,11 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
     // With --yes, a queue whose counts cannot be read is purged all the same.
     let queue = api.call(api.operator.queue(workspace, id));
     let is_sqs = queue.as_ref().is_ok_and(|queue| queue.queue_url.is_some());
+    // On AWS the age is late, and leaves out a message that keeps failing.
+    let age = queue.as_ref().ok().and_then(|queue| queue.oldest_age_seconds);
+    let oldest_at = age
+        .filter(|_| !is_sqs)
+        .map(|age| output::times::now().minus(Duration::from_secs(age) + AGE_MARGIN));
     if is_sqs {
         output::note(
             "on AWS, a purge may also delete what arrives in the next minute, even by a replay or a redrive: wait a minute, and then replay what was published meanwhile",
@@ -318,10 +328,9 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
             api.carried
         ));
     }
-    output::note(&format!(
-        "the purge may have deleted kills; if the consumer is still in use, end with: storybus replay {id} --latest --wait{}",
-        api.carried
-    ));
+    if is_sqs || answer.purged > 0 {
+        lost_kills::advise(api, id, oldest_at);
+    }
     if json {
         return output::answer(answer.json());
     }

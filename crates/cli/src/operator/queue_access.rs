@@ -3,7 +3,8 @@
 use serde_json::value::RawValue;
 use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
 use storybus_protocol::admin::{
-    Consumer, DeadLetter, DeadLetterOrder, Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
+    Consumer, DeadLetter, DeadLetterOrder, Job, JobState, RedriveMembers, RedrivePreview, ReplayMembers,
+    ReplayPreview,
 };
 use storybus_protocol::health::Health;
 
@@ -11,6 +12,9 @@ use super::any_job::AnyJob;
 use super::api::Api;
 use super::names::Resource as _;
 use crate::exit::Failure;
+
+/// How many of a workspace's newest jobs are searched for unfinished ones: one request.
+const JOBS_SEARCHED: usize = 1000;
 
 pub(super) enum QueueAccess<'a> {
     Operator(&'a Operator, Box<Consumer>),
@@ -34,6 +38,20 @@ impl Api {
                 "no consumer given: add its ID or name; storybus consumers list shows them",
             )),
         }
+    }
+
+    /// The jobs that still deliver into a queue. It serves only a warning, so it hides its failures.
+    /// A consumer cannot list jobs, and the bus refuses it a second one of its own.
+    pub(super) fn unfinished_jobs(&self, queue: &QueueAccess<'_>) -> Vec<Job> {
+        let QueueAccess::Operator(operator, consumer) = queue else {
+            return Vec::new();
+        };
+        let newest = operator.jobs(consumer.tenant.as_str()).limit(JOBS_SEARCHED);
+        let jobs = self.call(newest.all()).into_iter().flatten();
+        jobs.map(Document::into_inner)
+            .filter(|job| job.consumer == consumer.client_id && job.finished_at.is_none())
+            .filter(|job| matches!(job.state, JobState::Queued | JobState::Running))
+            .collect()
     }
 
     /// Reads a job, or with `cancel` asks it to end.

@@ -7,9 +7,10 @@ use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Common;
-use super::jobs;
+use super::queue_access::QueueAccess;
 use super::resources::{self, entries};
 use super::selection::SelectionArgs;
+use super::{job_suggestions, jobs};
 use crate::exit::{self, Failure};
 use crate::output::{self, Cell, Fields};
 
@@ -36,6 +37,7 @@ a replay of --latest for those stories. Run it, unless the consumer has an inbox
 The consumer's filter applies.
 
 With --latest the consumer gets the last snapshot of each story, and ends with the newest one whatever is published meanwhile.
+Jobs run side by side, so give --wait to a replay that this one must follow.
 
 Times are UTC unless they have an offset: 2026-09-11T10:30:00+02:00, \"2026-09-11 10:30\", 2026-09-11 (midnight), 10:30 (today) or
 \"1h30m ago\". The command prints the interpreted times. --from is inclusive, --to is exclusive.
@@ -129,7 +131,7 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
         ));
     }
     let notes = Vec::from_iter((!args.skip_outdated).then(|| BEHIND.to_owned()));
-    start(&api, queue.redrive(&selection), &notes, args.wait, json)
+    start(&api, &queue, queue.redrive(&selection), &notes, args.wait, json)
 }
 
 fn preview_fields(preview: &RedrivePreview) -> Fields {
@@ -168,6 +170,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
     let queue = api.queue_of(args.consumer.as_deref())?;
     start(
         &api,
+        &queue,
         queue.replay(&selection),
         &notes,
         args.wait,
@@ -178,6 +181,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
 /// Starts a job. The notes are printed only if the bus accepts it.
 fn start(
     api: &Api,
+    queue: &QueueAccess<'_>,
     request: impl Future<Output = Result<Document<Job>, Error>>,
     notes: &[String],
     wait: bool,
@@ -187,9 +191,12 @@ fn start(
         Some(_) => "run the command again; if the job is not over, the bus names it".to_owned(),
         None => format!("storybus jobs list{}", api.carried),
     };
+    // Before the start: a job that ends just after it can still have delivered last.
+    let unfinished = api.unfinished_jobs(queue);
     let job = api.call_once(request, &check)?;
     for note in notes {
         output::note(note);
     }
+    job_suggestions::warn_of_overlap(api, &job, &unfinished);
     jobs::started(api, job, wait, json)
 }

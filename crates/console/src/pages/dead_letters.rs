@@ -13,6 +13,7 @@ use storybus_core::ops::rights::DeadLetterSummary;
 use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue};
 use storybus_protocol::rule;
 
+use super::jobs::overlap_warning;
 use crate::form::{Field, Form};
 use crate::link::{Link, Params};
 use crate::reply::{self, Answer, page, redirect};
@@ -285,6 +286,9 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
     } else {
         // A story may be killed while the form is open, and the preview may not have seen all dead letters.
         form.hidden.0.push(("skip_outdated".to_owned(), "yes".to_owned()));
+    }
+    if let Some(warning) = overlap_warning(v).await? {
+        form = form.says(warning);
     }
     let members = RedriveMembers {
         skip_outdated: v.form.get("skip_outdated").map(|_| true),

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use storybus_core::domain::job::{Job, JobState, Work};
+use storybus_core::domain::refusal::Refusal;
 
 use super::diagnosis::{DEMO_ADVICE, is_demo_consumer};
 use super::names::Names;
@@ -36,6 +37,17 @@ fn title(job: &Job, names: &Names) -> String {
 /// Empty for an erasure.
 fn consumer(job: &Job) -> &str {
     job.consumer.as_ref().map_or("", |id| id.as_str())
+}
+
+/// For a form that starts a job, if the page's consumer has an unfinished one.
+pub(super) async fn overlap_warning(v: &Visit) -> Result<Option<String>, Refusal> {
+    let running = v.principal.consumer_jobs_running(v.tenant(), v.id()).await?;
+    Ok(running.last().map(|job| {
+        format!(
+            "The job {} for this consumer has not finished. Two jobs keep no order between their messages, so an outdated snapshot can come last. Wait until Jobs shows no unfinished job for it.",
+            job.id
+        )
+    }))
 }
 
 fn may_cancel(v: &Visit, job: &Job) -> bool {

@@ -4,6 +4,7 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::jobs::ReplayMembers;
 use storybus_protocol::admin::INBOX_NOTE;
 
+use super::jobs::overlap_warning;
 use crate::form::{Field, Form};
 use crate::link::Link;
 use crate::reply::{Answer, redirect};
@@ -48,6 +49,9 @@ pub(crate) async fn resend(v: &Visit) -> Answer {
         );
         let meaning = "Do not send the newest one. The consumer may then keep the outdated version";
         form.fields = vec![Field::checkbox("alone", "Only this snapshot", meaning, false)];
+    }
+    if let Some(warning) = overlap_warning(v).await? {
+        form = form.says(warning);
     }
     form.says(INBOX_NOTE).handle(v, write).await
 }

@@ -6,6 +6,7 @@ use askama::Template;
 use storybus_core::domain::time::Millis;
 use storybus_core::ops::jobs::{MAX_SELECTED, ReplayMembers, ReplayPreview};
 
+use super::jobs::overlap_warning;
 use crate::form::{Field, Form, Input};
 use crate::link::{Link, Params};
 use crate::reply::{Answer, page, redirect};
@@ -24,6 +25,7 @@ struct Preview<'a> {
     preview: ReplayPreview,
     /// Has the range of the preview in UTC, so the job delivers what was shown.
     start: Link,
+    overlap_warning: Option<String>,
 }
 
 impl Preview<'_> {
@@ -94,6 +96,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 name: &name,
                 preview,
                 start,
+                overlap_warning: overlap_warning(v).await?,
             },
         )
     };

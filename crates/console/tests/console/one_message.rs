@@ -134,3 +134,37 @@ fn a_message_is_failing_from_its_second_receive_on() {
     assert_eq!(are_failing(), [false, false]);
     assert_eq!(are_failing(), [true, false]);
 }
+
+#[test]
+fn each_form_that_starts_a_job_names_an_unfinished_one_of_its_consumer() {
+    let world = World::new();
+    let room = world.room("desk");
+    let message = world.dead_letter(&room, "Trial", "no");
+    let other = world.consumer(&room, json!({"name": "other"}));
+    let replay = |consumer: &str| {
+        let path = format!("tenants/{}/consumers/{consumer}/replays", room.id);
+        world.manage("POST", &path, json!({"latest": true}))["job_id"].take()
+    };
+    let forms = || {
+        let pages = [
+            format!("{}&latest=yes&preview=yes", room.page("replay")),
+            format!("{}&m={message}", room.page("redrive")),
+            format!("{}&m={message}", room.page("resend")),
+        ];
+        let cookies = [&world.admin, &room.consumer].map(|client| world.sign_in(client));
+        let shown = cookies
+            .iter()
+            .flat_map(|cookie| pages.iter().map(|page| world.get(cookie, page)));
+        Vec::from_iter(
+            shown
+                .inspect(|page| assert_eq!(page.status, 200))
+                .map(|page| page.text()),
+        )
+    };
+    replay(&other.id);
+    assert!(!forms().concat().contains("has not finished"));
+    let job = replay(&room.consumer.id);
+    assert!(forms().iter().all(|text| text.contains(job.as_str().unwrap())));
+    world.finish_jobs();
+    assert!(!forms().concat().contains("has not finished"));
+}

@@ -21,8 +21,8 @@ const DELIVERY_WARNING: &str = "warning: without --pause-consumers, the bus deli
 const DEAD_LETTERS_WARNING: &str = "warning: the restore drops the dead letters that came after the backup, and their messages are in no queue. \
     First save each consumer's list: storybus dead-letters list CONSUMER --all";
 const DEAD_LETTERS_ADVICE: &str = "The dead letters that came after the backup are gone. After step 3, replay those of your saved lists: \
-    storybus replay CONSUMER --message ID,ID\n\
-    Without a list, replay the time in which the consumer failed. Then give it the present state: storybus replay CONSUMER --latest";
+    storybus replay CONSUMER --message ID,ID --wait\n\
+    Without a list, replay the time in which the consumer failed. When that has ended, give it the present state: storybus replay CONSUMER --latest --wait";
 
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;

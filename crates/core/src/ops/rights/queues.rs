@@ -206,6 +206,15 @@ impl Principal {
         self.bus.jobs_running(workspace).await
     }
 
+    /// The same, limited to the jobs that deliver into one consumer's queue.
+    pub async fn consumer_jobs_running(&self, tenant: &str, id: &str) -> Result<Vec<Job>, Refusal> {
+        self.authorize(Action::ViewQueue, tenant, id)?;
+        let workspace = self.bus.tenant_get(tenant).await?.id;
+        let mut jobs = self.bus.jobs_running(&workspace).await?;
+        jobs.retain(|job| job.consumer.as_ref().is_some_and(|it| it.as_str() == id));
+        Ok(jobs)
+    }
+
     /// Cancels a job. A consumer may cancel only one that it has started.
     pub async fn job_cancel(&self, tenant: &str, job: &str) -> Result<Job, Refusal> {
         self.authorize(Action::CancelJob, tenant, "")?;

@@ -126,7 +126,7 @@ impl RepairedQueue {
                     last.enqueued_at.plus(std::time::Duration::from_millis(1)),
                 );
                 format!(
-                    "run `storybus replay {id} --from {} --to {} --wait`, which can bring outdated snapshots, and then `storybus replay {id} --latest`",
+                    "run `storybus replay {id} --from {} --to {} --wait`, which can bring outdated snapshots, and then `storybus replay {id} --latest --wait`",
                     from.to_rfc3339(),
                     to.to_rfc3339()
                 )
