@@ -2179,7 +2179,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. But send every kill and spike. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2195,7 +2195,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-undelivered
-      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. But send every kill and spike. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-undelivered.fifo"}]

@@ -33,19 +33,26 @@ def outdated_stories(desk: Desk, section: Section) -> set[str]:
     return set(re.findall(rf"^outdated: (.*) of {desk.producer.id}$", listed, re.M))
 
 
+def save_again(desk: Desk, stories: Iterable[str]) -> None:
+    for story in stories:
+        desk.save(story, desk.newest[story]["payload"]["story_type"])
+    desk.wait_for_archive()
+
+
 def save_again_and_replay(desk: Desk, section: Section, *expected: str) -> None:
     stories = outdated_stories(desk, section)
     check(stories == set(expected), f"the commands list {stories} as outdated")
-    for story in stories:
-        desk.save(story, desk.newest[story]["payload"]["story_type"])
+    save_again(desk, stories)
     desk.shell.paste(*section.link("Replay to each consumer").blocks)
 
 
-def repair_archive(desk: Desk, alarm: Alarm) -> None:
+def repair_archive(desk: Desk, alarm: Alarm, *ended_since: str) -> None:
+    """`ended_since` are the stories whose kill the archive gets after a newer snapshot."""
     save_queue(desk, alarm)
     desk.shell.paste(*alarm.section().blocks)
     stories = outdated_stories(desk, alarm.section().link("look for outdated"))
-    check(not stories, f"after {alarm.name}, the archive has outdated snapshots of {stories}")
+    check(stories == set(ended_since), f"after {alarm.name}, the outdated stories are {stories}")
+    save_again(desk, stories)
 
 
 def undelivered(desk: Desk) -> None:
@@ -58,14 +65,17 @@ def undelivered(desk: Desk) -> None:
             desk.save(STORY)
         event = desk.note(STORY, "ü\\ " * 40_000)
         desk.save(STORY, "KILLED")
-        wait_for(alarm.name, lambda: alarm.queued() == 13)
+        takedowns = [desk.save("archived later", "KILLED"), desk.save("spiked", "SPIKED")]
+        desk.save("spiked", "ARCHIVED")
+        wait_for(alarm.name, lambda: alarm.queued() == 16)
     desk.save("killed later", "KILLED")
+    desk.save("archived later", "ARCHIVED")
     desk.note(STORY, "overrides")
-    repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"))
+    repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"), "archived later")
     desk.shell.paste(*alarm.section().blocks)
     if alarm.section().says("with a new id, **after the replay**"):
         desk.note(STORY, "overrides")
-    desk.check_consumer(event)
+    desk.check_consumer(event, *takedowns)
     # As in an inbox, only the first delivery of each id counts.
     notes = {it["message_id"]: it["payload"] for it in desk.handled if "text" in it["payload"]}
     check([*notes.values()][-1]["text"] == "overrides", "an inbox ends with the overridden event")
@@ -163,18 +173,53 @@ def letter_damaged(desk: Desk) -> None:
     check(not desk.dead_letters(), "a damaged letter stays")
 
 
+def back_up(desk: Desk, table: str) -> str:
+    """Returns the backup's ARN."""
+    desk.wait_for_archive()
+    request = {"TableName": f"{desk.stack.name}-{table}", "BackupName": f"{desk.system}-{table}"}
+    return str(desk.stack.aws("dynamodb").create_backup(**request)["BackupDetails"]["BackupArn"])
+
+
 def archive_restored(desk: Desk) -> None:
     desk.save(STORY)
-    desk.wait_for_archive()
-    table = f"{desk.stack.name}-archive"
-    backup = desk.stack.aws("dynamodb").create_backup(TableName=table, BackupName=desk.system)
+    backup = back_up(desk, "archive")
     desk.save(STORY, "KILLED")
     desk.wait_for_archive()
-    arn = backup["BackupDetails"]["BackupArn"]
-    desk.stack.storybus("restore-stack", "--table", "archive", "--backup", arn, "--yes")
+    desk.stack.storybus("restore-stack", "--table", "archive", "--backup", backup, "--yes")
     restore = Alarm(desk.stack, "messages-damaged").section().link("Restore")
     save_again_and_replay(desk, restore.link("have those stories saved"), STORY)
     desk.check_consumer()
+
+
+def regional_outage(desk: Desk) -> None:
+    """Stories are killed and erased between the backups of the two tables, and after both."""
+    steps = Section("docs/aws-recover.md", "survive-a-regional-outage")
+    erasures = [f"storybus stories erase {story} --yes --wait" for story in ("early", "late")]
+    desk.save(STORY)
+    erased = [desk.save("early"), desk.save("late")]
+    del desk.newest["early"], desk.newest["late"]
+    archive = back_up(desk, "archive")
+    kill = desk.save(STORY, "KILLED")
+    desk.shell.paste(erasures[0])
+    bus = back_up(desk, "bus")
+    desk.shell.paste(erasures[1])
+    desk.consume()
+    desk.handled.clear()
+
+    desk.stack.storybus("restore-stack", "--table", "archive", "--backup", archive, "--yes")
+    pause = ["--pause-consumers"] if steps.says("`--pause-consumers`") else []
+    printed = desk.stack.storybus("restore-stack", "--backup", bus, *pause, "--yes")
+    desk.producer.call("jwt/messages", kill)
+    if steps.says("repeat the erasures"):
+        desk.shell.paste("\n".join(erasures))
+    stories = outdated_stories(desk, steps.link("look for outdated"))
+    check(stories == {STORY}, f"the commands list {stories} as outdated")
+    save_again(desk, stories)
+    desk.shell.paste(*steps.blocks)
+    check(not desk.workspace.drain(desk.consumer), "the consumer is not paused")
+    desk.shell.paste("\n".join(re.findall(r"storybus consumers update .*", printed)))
+    desk.check_consumer()
+    check(all(one not in desk.handled for one in erased), "an erased story is back")
 
 
 def job_set_aside(desk: Desk) -> None:
@@ -197,7 +242,14 @@ def job_set_aside(desk: Desk) -> None:
 
 
 SHORT = (undelivered, letters_set_aside, subscriptions_deleted)
-LONG = (topic_drops, archive_failed, letter_damaged, archive_restored, job_set_aside)
+LONG = (
+    topic_drops,
+    archive_failed,
+    letter_damaged,
+    archive_restored,
+    job_set_aside,
+    regional_outage,
+)
 
 
 def run(stack: Stack, cases: Iterable[Callable[[Desk], None]] = SHORT) -> None:

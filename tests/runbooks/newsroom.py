@@ -64,6 +64,8 @@ class Newsroom(contextlib.ExitStack):
         self.handled = []
         self.endpoint_status = None
         self.declined = NO_ADVICE
+        # What the last command has printed to stderr.
+        self.notes = ""
 
     def move_clock(self, seconds):
         self.seconds += seconds
@@ -164,6 +166,7 @@ class Newsroom(contextlib.ExitStack):
         if "confirm with --yes" in result.stderr:
             result = self.program.attempt(*words, "--yes")
         print(f"$ {command}\n{result.stdout}{result.stderr}")
+        self.notes = result.stderr
         assert result.returncode in (0, NOTHING_MOVED), command
         for suggested in suggestions(result.stdout):
             if suggested not in done and not suggested.startswith(self.declined):

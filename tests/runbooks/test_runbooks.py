@@ -26,6 +26,7 @@ HOUR = 3600
 DAY = 24 * HOUR
 STORY = "the mayor's trial, day 2"
 STATUS = ["storybus status"]
+EMPTY_A_QUEUE = section("docs/troubleshooting.md", "empty-a-queue")
 
 
 class Runbooks(unittest.TestCase):
@@ -152,13 +153,40 @@ class Runbooks(unittest.TestCase):
         self.room.consume("--reject", "the database is down")
         return self.fires("StorybusDeadLetters")
 
-    def test_dead_letters_with_a_kill_are_given_up(self):
-        alert = self.reject_a_kill()
-        delete, *afterwards = alert.commands("`storybus dead-letters delete CONSUMER` gives")
-        self.room.follow([f"{delete} --all", *afterwards])
-        # The advice replays all stories.
+    def kill_and_archive(self):
+        """The consumer has the live story. Returns a time before its kill."""
+        self.room.publish(STORY, 1)
+        self.room.consume()
+        self.room.run_for(2)
+        kill = self.room.publish(STORY, 2, "KILLED")
+        self.room.publish(STORY, 3, "ARCHIVED")
+        return self.room.admin(f"messages/{kill}")["published_at"]
+
+    def assert_taken_down(self, alert):
+        # A deletion does not say which stories it has touched, so the advice replays all.
         self.before["deliveries"] *= 2
         self.assert_ended_without_harm(alert)
+        types = [it["story_type"] for it in self.room.handled if it["story_id"] == STORY]
+        self.assertEqual(types[:3], ["PLANNED", "KILLED", "ARCHIVED"])
+
+    def give_up_a_kill(self):
+        time = self.kill_and_archive()
+        self.room.consume("--reject", "the database is down")
+        alert = self.fires("StorybusDeadLetters")
+        (delete,) = alert.commands("`storybus dead-letters delete CONSUMER` gives")
+        self.room.follow([f"{delete} --all"])
+        return alert, time
+
+    def test_dead_letters_with_a_kill_are_given_up_by_the_runbook(self):
+        alert, time = self.give_up_a_kill()
+        self.assertIn("snapshots again](#empty-a-queue)", alert.runbook)
+        self.room.follow(commands_in(EMPTY_A_QUEUE, "storybus replay", "**On AWS"), TIME=time)
+        self.assert_taken_down(alert)
+
+    def test_dead_letters_with_a_kill_are_given_up_by_the_note(self):
+        alert, time = self.give_up_a_kill()
+        self.room.follow(commands_in(self.room.notes), TIME=time)
+        self.assert_taken_down(alert)
 
     def test_a_story_was_archived_after_its_kill_failed(self):
         alert = self.reject_a_kill()
@@ -199,25 +227,43 @@ class Runbooks(unittest.TestCase):
         start, end = (room.admin(f"messages/{it}")["published_at"] for it in (old, kill))
         alert = Alert("StorybusMessagesExpired")
         (resend,) = alert.commands("`storybus replay CONSUMER --message", "They need")
-        period = f"storybus replay CONSUMER --from {start}"
+        period = f"storybus replay CONSUMER --from {start} --wait"
         for command, deliveries in [(resend, 2), (f"{period} --to {end}", 4), (period, 4)]:
             before = len(room.handled)
-            room.follow([f"{command} --wait"], ID=old)
+            room.follow([command], ID=old)
             self.assert_ended_without_harm(alert)
             self.assertEqual(len(room.handled) - before, deliveries)
 
-    def test_a_queue_with_a_kill_is_emptied(self):
-        room = self.room
-        room.publish(STORY, 1)
-        room.consume()
-        room.publish(STORY, 2, "KILLED")
-        room.restart_after(HOUR)
+    def test_a_queue_with_a_kill_is_emptied_by_the_runbook(self):
+        time = self.kill_and_archive()
+        self.room.restart_after(HOUR)
         alert = self.fires("StorybusConsumerStalled")
-        runbook = section("docs/troubleshooting.md", "empty-a-queue")
-        room.follow(commands_in(runbook, end="**On AWS"))
-        # A purge does not say which stories it has touched, so the advice replays all.
+        self.room.follow(commands_in(EMPTY_A_QUEUE, end="**On AWS"), TIME=time)
+        self.assert_taken_down(alert)
+
+    def test_a_queue_with_a_kill_is_emptied_by_the_note(self):
+        self.kill_and_archive()
+        self.room.restart_after(HOUR)
+        alert = self.fires("StorybusConsumerStalled")
+        self.room.follow(["storybus queue purge CONSUMER"])
+        self.room.follow(commands_in(self.room.notes))
+        self.assert_taken_down(alert)
+
+    def test_lost_dead_letters_are_replayed_after_a_restore(self):
+        """The commands are those for AWS. A replay of 100 ids outlasts one of the latest."""
+        room = self.room
+        stories = [f"story-{number}" for number in range(100)]
+        old = [room.publish(story, 1) for story in stories]
+        for story in stories:
+            room.publish(story, 2, "KILLED")
+        room.consume()
+        runbook = section("docs/aws-recover.md", "restore")
+        commands = commands_in(runbook, "After the erasures, replay", "- The queues")
+        self.assertTrue(all("--wait" in command for command in commands), commands)
+        values = {"web": CONSUMER, "ID,ID": ",".join(old)}
+        room.follow((f"{command} --json" for command in commands), **values)
         self.before["deliveries"] *= 2
-        self.assert_ended_without_harm(alert)
+        self.assert_ended_without_harm(Alert("StorybusDeadLetters"))
 
     def test_a_producer_lacks_a_permission(self):
         self.room.add_producer("vendor", "asset.*")
