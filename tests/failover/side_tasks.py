@@ -1,4 +1,4 @@
-"""Each task beside a relay's step and a receiver's listener works again after a fault of PostgreSQL.
+"""The tasks beside a relay's step and a receiver's listener outlast a fault of PostgreSQL.
 
 The faults are two restarts and silent connections. Invoices and payments flow meanwhile, and each
 partner has each of them once. `Hub.TASKS` lists the tasks that use the outbox's database. The other
@@ -44,7 +44,15 @@ class Hub:
     receipt would park its invoice.
     """
 
-    TASKS = ["spool", "resend", "receipts", "acknowledgments", "metrics", "unroutable", "hidden_rows"]
+    TASKS = [
+        "spool",
+        "resend",
+        "receipts",
+        "acknowledgments",
+        "metrics",
+        "unroutable",
+        "hidden_rows",
+    ]
 
     def __init__(self, stack, where, cluster):
         self.stack, self.where, self.cluster = stack, where, cluster
@@ -64,7 +72,9 @@ class Hub:
         self.sql("GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO relay")
         (where / "spool").mkdir()
         outbox = f"--outbox {cluster.url.replace('hub@', 'relay@')}"
-        self.start("theirs", f"receive --partners theirs.toml --into theirs --listen {self.at['theirs']}")
+        self.start(
+            "theirs", f"receive --partners theirs.toml --into theirs --listen {self.at['theirs']}"
+        )
         self.start("ours", f"receive --into ours --listen {self.at['ours']} {outbox}")
         listeners = f"--listen {self.at['monitor']} --receipts-listen {self.at['mdn']}"
         flags = "--partners partners.toml --spool spool --credentials-file login.json"
@@ -78,7 +88,9 @@ class Hub:
             self.storybus(f"partners add {name} {ours} {flags}")
             self.storybus(f"partners add {name} {theirs} --partners theirs.toml")
         ours, theirs = self.where / "partners.toml", self.where / "theirs.toml"
-        bank = f'[partners.bank]\nurl = "http://127.0.0.1:{self.bank.server_port}/"\nmemory = "1d"\n'
+        bank = (
+            f'[partners.bank]\nurl = "http://127.0.0.1:{self.bank.server_port}/"\nmemory = "1d"\n'
+        )
         ours.write_text(ours.read_text().replace('"5m"', '"3m"') + bank)
         allowed = f'partner_receipt_urls = ["{mdn}"]\nreceipt ='
         theirs.write_text(theirs.read_text().replace("receipt =", allowed))
@@ -89,10 +101,15 @@ class Hub:
     def start(self, name, words):
         command, log = [storybus.binary(), *words.split()], self.where / f"{name}.log"
         self.programs[name] = self.stack.enter_context(started(command, self.where, log))
-        self.wait(f"start of {name}", lambda: "relaying" in self.log(name) or "receiving" in self.log(name))
+        self.wait(
+            f"start of {name}",
+            lambda: "relaying" in self.log(name) or "receiving" in self.log(name),
+        )
 
     def start_bus(self, *flags, handover=None):
-        bus = serving(storybus.binary(), self.where, f"--addr={self.at['bus']}", *flags, handover=handover)
+        bus = serving(
+            storybus.binary(), self.where, f"--addr={self.at['bus']}", *flags, handover=handover
+        )
         self.running_bus.enter_context(bus)
 
     def log(self, name="relay"):
@@ -113,7 +130,9 @@ class Hub:
     def metric(self, name):
         with urllib.request.urlopen(f"http://{self.at['monitor']}/metrics", timeout=30) as answer:
             lines = answer.read().decode().splitlines()
-        return sum(float(it.split()[-1]) for it in lines if it.startswith(f"storybus_sender_{name}"))
+        return sum(
+            float(it.split()[-1]) for it in lines if it.startswith(f"storybus_sender_{name}")
+        )
 
     def enqueue(self, target):
         """Repeats the transaction while the database is away."""
@@ -206,7 +225,7 @@ class Hub:
         self.wait("warning of row-level security", lambda: "row-level security" in self.log())
 
     def check_partners(self):
-        # A step whose commit had no answer may have claimed invoices, which are parked without a request.
+        # A commit without an answer may have claimed invoices, which are parked without a request.
         unsent = """SELECT key || ' --target ' || target FROM sender_log
             WHERE state = 'parked' AND id NOT IN (SELECT message_id FROM edi_requests)"""
         unfinished = "SELECT 1 FROM sender_log WHERE state <> 'delivered' AND target NOT LIKE %s"
@@ -233,7 +252,8 @@ def restart(hub, mode):
 
 def silence(hub):
     """A lock first makes the tasks wait for answers, which then never come."""
-    waiting = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND usename = 'relay' AND query LIKE %s"
+    waiting = """SELECT 1 FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' AND usename = 'relay' AND query LIKE %s"""
     with psycopg.connect(hub.direct) as db:
         db.execute("LOCK edi_requests")
         hub.wait("waiting watcher", lambda: hub.sql(waiting, "%receipt_due_at <=%"))

@@ -159,7 +159,8 @@ for (const name of Object.keys(SOURCES)) {
   test(`an older snapshot after a kill has no effect with ${name}`, async (t) => {
     const { db, adapt, committed } = await open(t, name);
     const kill = first.nextSnapshot({ story_type: "KILLED" });
-    for (const it of [kill, kill, first]) await inbox.handle(db, it, (tx) => enqueue(adapt(tx), it));
+    for (const it of [kill, kill, first])
+      await inbox.handle(db, it, (tx) => enqueue(adapt(tx), it));
     assert.deepEqual(await committed(), [kill.messageId]);
   });
 }
@@ -174,7 +175,11 @@ test("the rows of an adapter may come with a count, or be arrays themselves", as
     t.after(() => db.end());
     const manager = {
       query: async (text, values) => form(await db.query(text, values)),
-      transaction: (work) => db.query("BEGIN").then(() => work(manager)).then(() => db.query("COMMIT")),
+      transaction: (work) =>
+        db
+          .query("BEGIN")
+          .then(() => work(manager))
+          .then(() => db.query("COMMIT")),
     };
     const adapter = fromTypeOrm(manager);
     await inbox.createTable(adapter);

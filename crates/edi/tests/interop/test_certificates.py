@@ -188,7 +188,8 @@ def test_a_metric_shows_a_broken_renewal_of_a_relay_and_a_receiver(hub):
 
     def both_show(value):
         lines = hub.metrics().splitlines() + hub.metrics(hub.receiver_monitor).splitlines()
-        return all(f"storybus_{it}_tls_needs_renewal {value}" in lines for it in ("sender", "receiver"))
+        names = [f"storybus_{it}_tls_needs_renewal" for it in ("sender", "receiver")]
+        return all(f"{name} {value}" in lines for name in names)
 
     assert both_show(0)
     for certificate, value in [("ACME.crt", 1), ("good.crt", 0)]:
