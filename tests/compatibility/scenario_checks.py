@@ -19,6 +19,10 @@ def read_everything(room: Newsroom) -> None:
     # First, because a ticket lasts five minutes.
     room.sign_in({"ticket": room.facts["ticket"]})
     room.tokens["operator"] = room.facts["tokens"]["operator"]
+    # The bus may have to read a story anew, and one request reads only for a limited time.
+    status = "story-status?story_id=long"
+    if room.facts["answers"].get(f"{room.workspace}/{status}", {}).get("complete"):
+        wait_for("the whole status of a story", lambda: room.admin(status)["complete"])
     for path, answer in room.facts["answers"].items():
         still_says(answer, room.call("operator", f"admin/{path}"), path)
     audit = room.call("operator", "admin/audit?limit=100")["entries"]
