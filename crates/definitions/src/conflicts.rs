@@ -39,7 +39,7 @@ pub(super) fn system_releases(
             (None, _) => {}
             (Some(_), Some(own)) => releases.push((*own, Settings::from_iter([("system_ids".to_owned(), staying.into())]))),
             (Some(system), None) => faults.push(format!(
-                "{}: the system_id {system:?} belongs to producer {:?} ({}), which is not in the file; take it from that producer first, or add that id here to rename it",
+                "{}: the system_id {system:?} belongs to producer {:?} ({}), which is not in the file; if that is the same producer, add its id here, with the name that it should have; otherwise take the system_id from it first",
                 definitions.describe(&definitions.entries[wanted_by[system]]),
                 name(&owner.settings),
                 owner.id

@@ -1,7 +1,7 @@
 //! The directory of a spool or a receiver, whose empty folders a cleanup job may remove at any time.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
@@ -35,12 +35,7 @@ impl RootFolder {
             return Ok(());
         }
         let create = || {
-            if fs::metadata(&self.path)?.dev() != self.device {
-                return Err(io::Error::other(format!(
-                    "{} is on another device than at the start; mount it again, or restart if that is intended",
-                    self.path.display()
-                )));
-            }
+            self.require_same_device()?;
             match DirBuilder::new().mode(mode).create(folder) {
                 Err(_) if folder.is_dir() => {}
                 created => created?,
@@ -50,6 +45,27 @@ impl RootFolder {
         };
         create().map_err(failed_to("create the missing folder", folder))
     }
+
+    fn require_same_device(&self) -> io::Result<()> {
+        let (kind, fault) = match fs::metadata(&self.path) {
+            Ok(found) if found.dev() == self.device => return Ok(()),
+            Ok(_) => (
+                ErrorKind::Other,
+                "is on another device than at the start; mount it again, or restart if that is intended",
+            ),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                (error.kind(), "is missing; mount it again, or put it back")
+            }
+            Err(error) => return Err(error),
+        };
+        Err(io::Error::new(kind, format!("{} {fault}", self.path.display())))
+    }
+}
+
+/// Gives a lock file some text, so that a cleanup of empty files keeps it, and its directory.
+pub(crate) fn label_lock_file(mut file: &File) {
+    // The lock works without it, as on a full disk.
+    drop(file.write_all(b"storybus locks this file while it runs. Do not delete it.\n"));
 }
 
 /// Adds the path, which the system's errors lack.

@@ -77,7 +77,8 @@ impl Receiver {
         for partner in all.iter().filter(|it| it.agreement.as2().is_some()) {
             if let Some(other) = partners.insert(partner.agreement.inbox_names(), partner.clone()) {
                 let why = format!(
-                    "{} and {} have the same AS2 names, so a receiver cannot tell them apart",
+                    "{} and {} have the same AS2 names, so a receiver cannot tell them apart: \
+                     agree on different names, or give it a file with only one of them",
                     other.target, partner.target
                 );
                 return Err(ConfigError::new("as2.to", why));

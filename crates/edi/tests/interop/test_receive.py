@@ -284,4 +284,5 @@ def test_a_cleanup_of_empty_folders_stops_nothing(hub, peer):
         assert post(hub, peer.build(invoice(3), "m-3"))[0] == 503 and not gone.exists()
         (hub.folder / "away").rename(gone)
     receiver.logs("inbox/.storybus/staging")
+    assert inbox / ".storybus/lock" in [it for it in inbox.rglob("*") if it.stat().st_size]
     assert outcome(hub, peer.build(invoice(3), "m-3")) == PROCESSED

@@ -20,7 +20,7 @@ use storybus_sender::message::PayloadHash;
 use storybus_sender::ports::{Random as _, SystemClock, SystemRandom};
 use tokio::task::spawn_blocking;
 
-use crate::root_folder::{RootFolder, SHARED, again_if_missing, failed_to};
+use crate::root_folder::{RootFolder, SHARED, again_if_missing, failed_to, label_lock_file};
 use storybus_host::private_file;
 
 /// Inside the directory, so that a rename stays on one file system.
@@ -58,11 +58,12 @@ impl Directory {
             fs::create_dir_all(folder)?;
         }
         File::open(&visible)?.sync_all()?;
-        let lock = File::create(state.join("lock"))?;
+        let lock = (File::options().create(true).truncate(false).write(true)).open(state.join("lock"))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => bail!("another `storybus receive` uses this directory"),
             locked => locked?,
         }
+        label_lock_file(&lock);
         let directory = Self {
             inbox: Inbox::open(&visible.join(Inbox::FILE)).await?,
             paths: Paths {

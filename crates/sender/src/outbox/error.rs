@@ -123,7 +123,7 @@ impl From<sqlx::Error> for Trouble {
 pub enum OutboxError {
     /// The address names no outbox.
     #[error(
-        "not the address of an outbox: {reason}; it is a path, sqlite:PATH, or postgres://USER@HOST/DATABASE"
+        "not the address of an outbox: {reason}; give a path, sqlite:PATH, or postgres://USER@HOST/DATABASE"
     )]
     Address {
         /// What is wrong with it.

@@ -46,7 +46,7 @@ pub(super) fn of_new_partner(path: &Path, name: &str) -> Vec<String> {
     {
         warnings.push(format!(
             "{other} and {name} would share their message ids, so nothing starts with {shown} once both have \
-             their certificates: set a different {protocol}.domain for each"
+             their certificates: set a different {protocol}.domain for {name}"
         ));
     }
     if let Some((other, _)) = as2.first() {

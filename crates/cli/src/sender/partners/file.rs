@@ -220,11 +220,11 @@ impl Partners {
                 let same = if table == "as2" {
                     "AS2 names and domain"
                 } else {
-                    "domain"
+                    "domain, which by default derives from the parties, the service and the action"
                 };
                 bail!(
                     "{} has the same {same}, so equal keys would share a message id: \
-                     set a different {table}.domain for each, such as \"retailer.hub.example\"",
+                     set a different {table}.domain for the newer of the two, such as \"retailer.hub.example\"",
                     other.target()
                 );
             }

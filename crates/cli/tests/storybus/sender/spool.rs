@@ -161,6 +161,20 @@ fn a_file_waits_while_the_outbox_cannot_store_it() {
 }
 
 #[test]
+fn the_log_says_once_that_the_spool_is_missing_and_then_that_it_works() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    spool(&home);
+    let _running = relay(&home, &[]);
+    let logs = |text| wait_for(text, || home.read("log").contains(text).then_some(()));
+    logs("watching for files");
+    fs::rename(home.path("in"), home.path("away")).unwrap();
+    logs("in is missing");
+    fs::rename(home.path("away"), home.path("in")).unwrap();
+    logs("the spool works again");
+    assert_eq!(home.read("log").matches("the spool rests").count(), 1);
+}
+
+#[test]
 fn a_parked_file_waits_with_its_answer_and_goes_on_when_it_is_resent() {
     let (home, bus) = with_bus(&["--demo"]);
     spool(&home);

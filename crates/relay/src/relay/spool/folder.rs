@@ -14,7 +14,7 @@ use rustix::fs::{Access, FlockOperation, OFlags, access, flock};
 use rustix::io::Errno;
 use storybus_sender::envelope::MAX_BUS_MESSAGE;
 
-use crate::root_folder::{RootFolder, SHARED, failed_to};
+use crate::root_folder::{RootFolder, SHARED, failed_to, label_lock_file};
 
 /// What an answer's file is called after the message's.
 pub(super) const ANSWER: &str = ".answer.json";
@@ -101,6 +101,7 @@ impl Folder {
             Errno::WOULDBLOCK => anyhow!("--spool {shown}: another relay watches it; one is enough"),
             other => anyhow!(other).context(format!("--spool {shown}: cannot be locked")),
         })?;
+        label_lock_file(&lock);
         Ok(Self {
             root: RootFolder::open(root).with_context(|| format!("--spool {shown}"))?,
             found: Vec::new(),

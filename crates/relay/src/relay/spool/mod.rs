@@ -49,6 +49,8 @@ pub(super) const ENDED: usize = 10_000;
 const LOOK: Duration = Duration::from_millis(500);
 /// The pause after an outbox that failed.
 const TROUBLE: Duration = Duration::from_secs(1);
+/// How often the log repeats a fault that lasts.
+const WARN_AGAIN: Duration = Duration::from_secs(60);
 /// How long a piece of work may still wait for the database after a stop.
 const STOP_TIME: Duration = Duration::from_secs(10);
 
@@ -61,6 +63,8 @@ pub(super) struct Spool {
     metrics: Arc<Metrics>,
     health: Arc<Health>,
     sweep: Sweep,
+    /// When the log has last warned, unless a whole round has gone well since.
+    warned_at: Option<Duration>,
 }
 
 impl Spool {
@@ -80,6 +84,7 @@ impl Spool {
             metrics,
             health,
             sweep: Sweep::default(),
+            warned_at: None,
         })
     }
 
@@ -88,7 +93,7 @@ impl Spool {
     pub(super) fn run(mut self, handle: &Handle, stop: &Stop, mut ended: mpsc::Receiver<String>) {
         tracing::info!(folder = %self.folder.root().display(), "watching for files");
         while !stop.is_requested() {
-            let mut pause = LOOK;
+            let (mut pause, mut has_failed) = (LOOK, false);
             let began = self.clock.elapsed();
             match run_unless_stopped(handle, stop, self.take()) {
                 Ok(has_taken) => {
@@ -99,6 +104,7 @@ impl Spool {
                 }
                 Err(error) => {
                     self.health.spool_failed(&format!("{error:#}"), began);
+                    has_failed = true;
                     pause = self.troubled(&error);
                 }
             }
@@ -113,7 +119,13 @@ impl Spool {
             match run_unless_stopped(handle, stop, self.sweep()) {
                 Ok(true) => pause = Duration::ZERO,
                 Ok(false) => {}
-                Err(error) => pause = pause.max(self.troubled(&error)),
+                Err(error) => {
+                    has_failed = true;
+                    pause = pause.max(self.troubled(&error));
+                }
+            }
+            if !has_failed && self.warned_at.take().is_some() {
+                tracing::info!("the spool works again");
             }
             if pause.is_zero() {
                 continue;
@@ -147,8 +159,15 @@ impl Spool {
     }
 
     /// Logs it; how long to wait.
-    fn troubled(&self, error: &anyhow::Error) -> Duration {
-        tracing::warn!(error = format!("{error:#}"), "the spool rests; nothing is lost");
+    fn troubled(&mut self, error: &anyhow::Error) -> Duration {
+        let now = self.clock.elapsed();
+        if self.warned_at.is_none_or(|at| now >= at + WARN_AGAIN) {
+            self.warned_at = Some(now);
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "the spool rests until this fault is corrected; its files wait, and nothing is lost"
+            );
+        }
         TROUBLE
     }
 }

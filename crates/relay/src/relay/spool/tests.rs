@@ -94,6 +94,9 @@ fn unfinished_files_wait_in_any_case_until_they_have_their_name() {
 fn a_directory_has_one_relay() {
     let root = tempfile::tempdir().unwrap();
     let first = Folder::open(root.path()).unwrap();
+    let mut cleanup = std::process::Command::new("find");
+    cleanup.arg(root.path()).args(["-empty", "-delete"]);
+    assert!(cleanup.status().unwrap().success());
     let told = Folder::open(root.path()).unwrap_err().to_string();
     assert!(told.contains("another relay watches it"), "{told}");
     drop(first);
@@ -274,6 +277,7 @@ fn nothing_is_created_in_place_of_a_lost_share() {
     fs::remove_file(&root).unwrap();
     let told = folder.take().unwrap_err().to_string();
     assert!(told.contains("spool/taking") && !root.exists(), "{told}");
+    assert!(told.contains("spool is missing"), "{told}");
     // It is a file system of its own on Linux and on macOS.
     symlink("/dev", &root).unwrap();
     let told = folder.take().unwrap_err().to_string();
