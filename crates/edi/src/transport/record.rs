@@ -62,6 +62,9 @@ impl EdiTransport {
                     error
                 }
             };
+            if failing_since.is_none() {
+                tracing::warn!(wire_id, %error, "cannot store a partner's answer yet; the relay keeps it, and tries again");
+            }
             let now = clock.elapsed();
             let failing_for = now.saturating_sub(*failing_since.get_or_insert(now));
             if failing_for >= DATABASE_PATIENCE || !claimed.relay_awaits_database() {

@@ -32,8 +32,9 @@ def test_a_message_whose_file_fails(hub, peer):
     message = peer.build(invoice(1))
     staging = hub.folder / "inbox/.storybus/staging"
     staging.rmdir()
+    staging.touch()
     assert hub.post_message(message) == 503
-    staging.mkdir()
+    staging.unlink()
     assert hub.post_message(message) == 200
     assert hub.received() == [invoice(1)]
 
