@@ -1,4 +1,4 @@
-//! A replay or a redrive that starts beside another job of its consumer.
+//! A replay or a redrive that starts while another job of its consumer runs.
 
 use serde_json::{Value, json};
 

@@ -88,7 +88,7 @@ pub(super) fn of_topics(values: Option<&Vec<String>>) -> impl Iterator<Item = Wa
         }
         if prefix.contains(SEPARATORS) {
             return Some(format!(
-                "`{prefix}` is one prefix, not a list; give each as an entry of its own, in the console one on each line"
+                "`{prefix}` is one prefix, not a list; give each as a separate entry. In the console, write one on each line"
             ));
         }
         let begins = prefix.starts_with(TOPIC) || TOPIC.starts_with(prefix);
@@ -100,7 +100,9 @@ pub(super) fn of_topics(values: Option<&Vec<String>>) -> impl Iterator<Item = Wa
 #[must_use]
 pub fn system_id_mistake(id: &str) -> Option<&'static str> {
     if id.contains(SEPARATORS) {
-        Some("it is one id, not a list; give each as an entry of its own, in the console one on each line")
+        Some(
+            "it is one id, not a list; give each as a separate entry. In the console, write one on each line",
+        )
     } else if id.contains('*') {
         Some("an id has no wildcards; name each system. A consumer without sources receives from all")
     } else if id.trim() != id {

@@ -43,14 +43,14 @@ pub(super) fn blocks(payload: Value<'_>) -> BTreeSet<&str> {
 }
 
 /// A `system.audit`, as far as it concerns holds.
-pub(super) struct Decision<'a> {
+pub(super) struct HoldDecision<'a> {
     action: &'a str,
     target: u64,
     is_about_link: bool,
     cause: Option<MessageId>,
 }
 
-impl<'a> Decision<'a> {
+impl<'a> HoldDecision<'a> {
     pub(super) fn from_envelope(envelope: Value<'a>) -> Option<Self> {
         let payload = envelope.get("payload")?;
         let target = payload.get("target")?;
@@ -95,7 +95,7 @@ impl UnclearedHold {
     }
 
     /// Applies a decision, and says whether the whole hold is cleared now.
-    pub(super) fn apply(&mut self, decision: &Decision<'_>) -> bool {
+    pub(super) fn apply(&mut self, decision: &HoldDecision<'_>) -> bool {
         if decision.action != "CLEARED" && !(decision.action == "OVERRIDDEN" && self.is_overridable) {
             return false;
         }

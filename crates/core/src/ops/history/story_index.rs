@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use storybus_json::{Document, Value};
 use storybus_protocol::id::{CorrelationId, MessageId};
 
-use super::hold::{self, Decision, UnclearedHold};
+use super::hold::{self, HoldDecision, UnclearedHold};
 use crate::Bus;
 use crate::domain::archived::{Archived, Head, Order, Position};
 use crate::domain::kill_notice::is_head_of_erased;
@@ -148,7 +148,7 @@ impl StoryIndex {
         };
         if self.decisions.get(&key).is_none_or(|last| last.at <= entry.at) {
             self.decisions.insert(key, entry);
-            let decision = Decision::from_envelope(envelope)?;
+            let decision = HoldDecision::from_envelope(envelope)?;
             for open in self.open.values_mut() {
                 open.uncleared.take_if(|hold| hold.apply(&decision));
             }
