@@ -51,7 +51,19 @@ fn is_connection_string(value: &str) -> bool {
         let mut rests = CONNECTION_KEYS.iter().filter_map(|key| text.strip_suffix(key));
         rests.any(|rest| rest.is_empty() || rest.ends_with([' ', '\t', '\n', ';']))
     };
-    names.peek().is_some_and(is_name) && names.any(ends_with_key)
+    names.peek().is_some_and(is_name) && names.any(ends_with_key) && !begins_with_folder(&value)
+}
+
+/// Whether its first `NAME=VALUE` is a folder, as in `user=alice/outbox.db`. `host=/run/postgresql` is none.
+fn begins_with_folder(value: &str) -> bool {
+    let is_word =
+        |word: &str| !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
+    let folder = value
+        .split_once('/')
+        .and_then(|(folder, _)| folder.split_once('='));
+    folder.is_some_and(|(name, word)| is_word(name) && is_word(word))
+        && !value.contains("password")
+        && !value.contains("pwd")
 }
 
 /// A path for an error or a log. Content that was given in its place is left out.
@@ -85,6 +97,9 @@ mod tests {
             "connect_timeout=5 password = 'hush: a/b'",
             "Host=db;Username=app;Password=hush",
             "Driver={PostgreSQL};Pwd=hush",
+            "password=hush/a",
+            "server=db/main;Pwd=hush",
+            "host=/run/postgresql dbname=hush",
             "\"user=app password=hush\"\r",
             "{\"client_secret\": \"hush\"}",
             "'{\n  \"client_secret\": \"hush\"}'",
@@ -100,6 +115,7 @@ mod tests {
         for path in [
             "data/host=web1/outbox.db",
             "./host=web1.db",
+            "user=alice/date=2026-10-05/outbox.db",
             "/mnt/old host=a/outbox.db",
             "env=prod.db",
             "report=2026.db",

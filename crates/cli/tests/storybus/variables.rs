@@ -233,7 +233,8 @@ fn no_command_creates_a_name_with_a_line_end_or_of_a_connection_string() {
         );
         assert_eq!(entries(&home), 0, "{words} {value:?}");
     }
-    for ordinary in ["env=prod.db", "./host=web1.db", "my orders.db"] {
+    std::fs::create_dir(home.path("user=ann")).unwrap();
+    for ordinary in ["env=prod.db", "./host=web1.db", "user=ann/a.db", "my orders.db"] {
         let (code, said) = run(&home, "outbox migrate", &[("STORYBUS_OUTBOX", ordinary)]);
         assert!(
             code == 0 && home.path(ordinary).exists() && !said.contains("name"),
