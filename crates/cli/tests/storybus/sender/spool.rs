@@ -164,11 +164,12 @@ fn a_file_waits_while_the_outbox_cannot_store_it() {
 fn the_log_says_once_that_the_spool_is_missing_and_then_that_it_works() {
     let (home, _bus) = with_bus(&["--demo"]);
     spool(&home);
-    let _running = relay(&home, &[]);
+    let _running = relay(&home, &["--log", "info,storybus_relay=debug"]);
     let logs = |text| wait_for(text, || home.read("log").contains(text).then_some(()));
     logs("watching for files");
     fs::rename(home.path("in"), home.path("away")).unwrap();
     logs("in is missing");
+    logs("the spool has failed again");
     fs::rename(home.path("away"), home.path("in")).unwrap();
     logs("the spool works again");
     assert_eq!(home.read("log").matches("the spool rests").count(), 1);

@@ -167,6 +167,8 @@ impl Spool {
                 error = format!("{error:#}"),
                 "the spool rests until this fault is corrected; its files wait, and nothing is lost"
             );
+        } else {
+            tracing::debug!(error = format!("{error:#}"), "the spool has failed again");
         }
         TROUBLE
     }
