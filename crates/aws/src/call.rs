@@ -11,6 +11,7 @@ use std::time::Duration;
 use aws_config::BehaviorVersion;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_runtime_api::client::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use aws_smithy_types::retry::RetryConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
@@ -26,6 +27,8 @@ const OPERATION: Duration = Duration::from_millis(4_500);
 const IN_BACKGROUND: Duration = Duration::from_secs(60);
 /// The same for an alarm of an operator's request. CloudWatch takes three a second, and two must fit into the function's 27 s.
 const FOR_ALARM: Duration = Duration::from_secs(11);
+/// How long an answer may stall, as by the SDK's default. It matters for a receive that waits long.
+const STALLED: Duration = Duration::from_secs(5);
 /// The first pause before a repetition, doubled each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3);
@@ -53,6 +56,15 @@ pub(crate) fn time_limits() -> TimeoutConfig {
         .connect_timeout(CONNECT_TIMEOUT)
         .operation_attempt_timeout(TRY)
         .operation_timeout(TRY)
+        .build()
+}
+
+/// The SDK's watch for stalled transfers, without that of uploads. That one wakes a function ten times a
+/// second until the answer comes, and the time limit of a try already ends an upload that stalls.
+pub(crate) fn watch_only_downloads() -> StalledStreamProtectionConfig {
+    StalledStreamProtectionConfig::enabled()
+        .upload_enabled(false)
+        .grace_period(STALLED)
         .build()
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 use aws_config::SdkConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
 
-use crate::call::{Caller, command_time_limits, retries_off, sdk_behavior, time_limits};
+use crate::call::{
+    Caller, command_time_limits, retries_off, sdk_behavior, time_limits, watch_only_downloads,
+};
 use crate::config::Config;
 
 /// A deployment and the clients that reach it. Cheap to clone; a client connects when it is first used.
@@ -29,7 +31,10 @@ impl Aws {
     /// limited, whatever the settings say.
     #[must_use]
     pub fn new(shared: &SdkConfig, config: Config) -> Self {
-        Self::with_time_limits(shared, config, time_limits())
+        let shared = shared
+            .to_builder()
+            .stalled_stream_protection(watch_only_downloads());
+        Self::with_time_limits(&shared.build(), config, time_limits())
     }
 
     /// The clients of a command, which may run far from the region and have slow credentials.
