@@ -2525,3 +2525,7 @@ const _: () = { use storybus_sender::transport::AttemptRecovery as _; };
 const _: () = { fn f<'life0, 'async_trait, Any: storybus_sender::transport::AttemptRecovery>(a0: &'life0 Any) -> std::pin::Pin<Box<dyn std::future::Future<Output = Result<Vec<i64>, Box<dyn std::error::Error + Send + Sync>>> + Send + 'async_trait>> where Any: 'async_trait, 'life0: 'async_trait { storybus_sender::transport::AttemptRecovery::find_messages(a0) } };
 const _: () = { fn f<'life0, 'life1, 'async_trait, Any: storybus_sender::transport::AttemptRecovery>(a0: &'life0 Any, a1: &'life1 [i64]) -> std::pin::Pin<Box<dyn std::future::Future<Output = Result<(), Box<dyn std::error::Error + Send + Sync>>> + Send + 'async_trait>> where Any: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { storybus_sender::transport::AttemptRecovery::recover(a0, a1) } };
 const _: () = { fn f<Any: storybus_sender::transport::Transport>(a0: &Any) -> Option<std::sync::Arc<dyn storybus_sender::transport::AttemptRecovery>> { storybus_sender::transport::Transport::attempt_recovery(a0) } };
+// 0.13.0
+const _: () = { fn f(a0: storybus_sender::Outbox) -> storybus_sender::Outbox { storybus_sender::outbox::Outbox::unattended(a0) } };
+const _: () = { fn f(a0: storybus_sender::Outbox) -> storybus_sender::Outbox { storybus_sender::Outbox::unattended(a0) } };
+const _: () = { fn f(a0: &storybus_edi::Error) -> bool { storybus_edi::Error::is_of_database(a0) } };
