@@ -22,7 +22,7 @@ CRATES = ["storybus_protocol", "storybus_client", "storybus_sender", "storybus_e
 # Of storybus-edi, programs use what its guide names. The rest is public for our own program.
 INTERNAL_OF_EDI = (
     r"storybus_edi::(?!(next_number|enqueue|SCHEMA|Checks|Error|Partner|PartnerConfig|EdiTransport"
-    r"|As2Transport|Receipts|Store$|Store::(new|open)"
+    r"|As2Transport|Receipts|Store$|Store::(new|open|acknowledge_incoming)"
     r"|receiver::(SCHEMA|Receiver|Incoming|Arrival|Recognition|Rejected|Reply))\b)"
 )
 # So are these items of the other crates, each with all that it contains.

@@ -2529,3 +2529,4 @@ const _: () = { fn f<Any: storybus_sender::transport::Transport>(a0: &Any) -> Op
 const _: () = { fn f(a0: storybus_sender::Outbox) -> storybus_sender::Outbox { storybus_sender::outbox::Outbox::unattended(a0) } };
 const _: () = { fn f(a0: storybus_sender::Outbox) -> storybus_sender::Outbox { storybus_sender::Outbox::unattended(a0) } };
 const _: () = { fn f(a0: &storybus_edi::Error) -> bool { storybus_edi::Error::is_of_database(a0) } };
+const _: () = { async fn f(a0: &storybus_edi::Store, a1: &storybus_edi::receiver::Incoming) -> Result<Vec<Result<storybus_edi::Applied, storybus_edi::Error>>, storybus_edi::Error> { storybus_edi::Store::acknowledge_incoming(a0, a1).await } };
