@@ -59,8 +59,8 @@ pub(crate) fn time_limits() -> TimeoutConfig {
         .build()
 }
 
-/// The SDK's watch for stalled transfers, without that of uploads. That one wakes a function ten times a
-/// second until the answer comes, and the time limit of a try already ends an upload that stalls.
+/// Lets the SDK watch for stalled downloads, but not for stalled uploads. Watching an upload wakes the
+/// function ten times a second until the answer comes. A stalled upload still ends at the call's time limit.
 pub(crate) fn watch_only_downloads() -> StalledStreamProtectionConfig {
     StalledStreamProtectionConfig::enabled()
         .upload_enabled(false)

@@ -51,10 +51,16 @@ fn is_connection_string(value: &str) -> bool {
         let mut rests = CONNECTION_KEYS.iter().filter_map(|key| text.strip_suffix(key));
         rests.any(|rest| rest.is_empty() || rest.ends_with([' ', '\t', '\n', ';']))
     };
-    names.peek().is_some_and(is_name) && names.any(ends_with_key) && !begins_with_folder(&value)
+    let has_password = names
+        .clone()
+        .any(|name| name.ends_with("password") || name.ends_with("pwd"));
+    names.peek().is_some_and(is_name)
+        && names.any(ends_with_key)
+        && (has_password || !begins_with_folder(&value))
 }
 
-/// Whether its first `NAME=VALUE` is a folder, as in `user=alice/outbox.db`. `host=/run/postgresql` is none.
+/// Whether the text before the first slash looks like a folder named `NAME=VALUE`. This is true of
+/// `user=alice/outbox.db`, and false of `host=/run/postgresql`.
 fn begins_with_folder(value: &str) -> bool {
     let is_word =
         |word: &str| !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "._-".contains(c));
@@ -62,8 +68,6 @@ fn begins_with_folder(value: &str) -> bool {
         .split_once('/')
         .and_then(|(folder, _)| folder.split_once('='));
     folder.is_some_and(|(name, word)| is_word(name) && is_word(word))
-        && !value.contains("password")
-        && !value.contains("pwd")
 }
 
 /// A path for an error or a log. Content that was given in its place is left out.
@@ -99,6 +103,7 @@ mod tests {
             "Driver={PostgreSQL};Pwd=hush",
             "password=hush/a",
             "server=db/main;Pwd=hush",
+            "host=db/main sslpassword = hush",
             "host=/run/postgresql dbname=hush",
             "\"user=app password=hush\"\r",
             "{\"client_secret\": \"hush\"}",
@@ -116,6 +121,8 @@ mod tests {
             "data/host=web1/outbox.db",
             "./host=web1.db",
             "user=alice/date=2026-10-05/outbox.db",
+            "user=alice/passwords.db",
+            "user=pwd/outbox.db",
             "/mnt/old host=a/outbox.db",
             "env=prod.db",
             "report=2026.db",
