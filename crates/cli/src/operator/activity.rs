@@ -36,8 +36,9 @@ const REMEMBERED: usize = 20_000;
 const SEARCHED: usize = 10_000;
 /// The most pages that are read to catch up with new entries.
 const MOST_PAGES: usize = 10;
-/// A refusal is stored after its answer, so it can appear behind entries that are this much newer.
-const STORED_WITHIN: Duration = Duration::from_secs(2);
+/// A refusal is stored after its answer, so it can appear behind entries that are this much newer. It is
+/// then in the list by the next request.
+const STORED_WITHIN: Duration = PACE;
 /// How many old entries come before what is followed.
 const BEFORE: u64 = 10;
 const HEAD: [&str; 8] = [
@@ -241,6 +242,7 @@ fn follow(api: &Api, choice: &Choice, args: &ActivityArgs, producers: &Names) ->
     let mut window = Window {
         floor: (first.entries.last().map(|entry| entry.time)).filter(|_| first.next.is_some()),
         newest: first.entries.first().map(|entry| entry.time),
+        complete_until: None,
     };
     printed.new_of(first.entries);
     let mut page = api.list(choice.pager(api)?, &args.paging.or(BEFORE))?.entries;
@@ -273,13 +275,17 @@ struct Window {
     /// Entries up to this time are not printed: they are from before the first request, or from a gap.
     floor: Option<Millis>,
     newest: Option<Millis>,
+    /// The newest time before the last request. Every entry up to it was in the list by that request.
+    complete_until: Option<Millis>,
 }
 
 /// New entries, oldest first: reads pages from the newest on, until it is well among the known ones.
 fn newer(api: &Api, printed: &mut Printed, window: &mut Window) -> Result<Vec<Document<Activity>>, Failure> {
     let mut pager = unfiltered(api)?;
     let (mut entries, mut has_caught_up) = (Vec::new(), false);
-    let settled = window.newest.map(|at| at.minus(STORED_WITHIN)).max(window.floor);
+    let settled = (window.newest.map(|at| at.minus(STORED_WITHIN)))
+        .max(window.complete_until)
+        .max(window.floor);
     for _ in 0..MOST_PAGES {
         let page = api.call(pager.clone().limit(100).all())?;
         has_caught_up |= page.next.is_none() || page.entries.iter().any(|entry| printed.knows(entry.json()));
@@ -304,6 +310,7 @@ fn newer(api: &Api, printed: &mut Printed, window: &mut Window) -> Result<Vec<Do
         // The next request must not print the missed entries out of order.
         window.floor = Some(oldest_at);
     }
+    window.complete_until = window.newest;
     window.newest = window.newest.max(entries.first().map(|entry| entry.time));
     Ok(printed.new_of(entries))
 }

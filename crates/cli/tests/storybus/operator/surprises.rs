@@ -3,9 +3,10 @@
 use std::fs::File;
 
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use storybus_testkit::process::Process;
 
+use super::scripted::{Script, Turn};
 use super::{done, fails, run};
 use crate::bus::wait_for;
 use crate::client::snapshot;
@@ -72,4 +73,48 @@ fn following_prints_a_burst_or_warns_that_it_is_too_large() {
         assert_eq!(home.read("err").contains("may be missing"), is_large);
         assert_eq!(is_printed(&messages[0]), !is_large);
     }
+}
+
+#[test]
+fn following_finds_a_late_entry_of_a_burst_and_then_reads_one_page_again() {
+    const NEWEST: &str = "GET /v1/admin/tenants/w1/activity?limit=100";
+    const OLDER: &str = "GET /v1/admin/tenants/w1/activity?limit=100&before=b";
+    let page = |entries: &[(u32, &str)], next: Option<&str>| {
+        let entries = entries.iter().map(|(second, id)| {
+            let time = format!("2026-09-11T10:00:{second:02}.000Z");
+            json!({"time": time, "status": 202, "producer_id": "p1", "message_id": id})
+        });
+        Turn::from(json!({"activity": Vec::from_iter(entries), "next": next}))
+    };
+    let names = Vec::from_iter((0..100).map(|number| format!("burst-{number}")));
+    let burst = Vec::from_iter(names.iter().map(|name| (10, name.as_str())));
+    let after_burst = [&[(30, "afterwards")], &burst[..99]].concat();
+    let script = Script::new(&[
+        (
+            NEWEST,
+            &[
+                page(&[(0, "old")], None),
+                page(&burst, Some("b")),
+                page(&burst, Some("b")),
+                page(&after_burst, Some("b")),
+            ],
+        ),
+        (
+            OLDER,
+            &[page(&[(0, "old")], None), page(&[(9, "late"), (0, "old")], None)],
+        ),
+        (
+            "GET /v1/admin/tenants/w1/activity?limit=10",
+            &[page(&[(0, "old")], None)],
+        ),
+    ]);
+    let mut follow = command(&script.home, "activity");
+    follow.args(["--follow", "--json"]);
+    follow.stdout(File::create(script.home.path("out")).unwrap());
+    let _follower = Process::spawn(&mut follow).unwrap();
+    wait_for("the entry after the burst", || {
+        script.home.read("out").contains("afterwards").then_some(())
+    });
+    assert_eq!(script.home.read("out").matches("late").count(), 1);
+    assert_eq!(script.asked().iter().filter(|it| it.line == OLDER).count(), 2);
 }
