@@ -57,6 +57,28 @@ fn a_reader_gets_no_buttons() {
     assert!(!page.says("Dead letter").text().contains("Resend"));
 }
 
+#[test]
+fn a_producer_learns_nothing_of_a_consumers_failures_or_its_pause() {
+    let world = World::new();
+    let room = world.room("desk");
+    let message = world.snapshot(&room, "first");
+    world.publish(&room, message.clone());
+    let consumer = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    let receive = format!("{consumer}/messages?max=1&visibility=5");
+    for _ in 0..2 {
+        world.call(&room.consumer, "GET", &receive, json!({}));
+        world.wait(10);
+    }
+    let page = format!("message?id={}", message["message_id"].as_str().unwrap());
+    let who_reads = |text: &str| {
+        [&world.admin, &room.producer]
+            .map(|client| world.get(&world.sign_in(client), &page).text().contains(text))
+    };
+    assert_eq!(who_reads("Nothing succeeds"), [true, false]);
+    world.manage("PATCH", &consumer, json!({"paused": true}));
+    assert_eq!(who_reads("consumer is paused"), [true, false]);
+}
+
 fn kill(world: &World, room: &Room) -> Value {
     let mut kill = world.snapshot(room, "Wrong man");
     kill["payload"]["story_type"] = json!("KILLED");
