@@ -15,6 +15,8 @@ use crate::output;
 /// The most dead letters that are read before a deletion, and the most that are asked for one by one.
 const MOST_READ: usize = 2000;
 const MOST_ASKED_FOR: usize = 20;
+/// A list has the whole envelopes, so large ones would delay the deletion.
+const MOST_BYTES_READ: usize = 8 * 1024 * 1024;
 /// On AWS a message enters a queue a moment after it was published.
 const DELIVERY_MARGIN: Duration = Duration::from_secs(60);
 
@@ -36,15 +38,17 @@ impl LetterSurvey {
             }
             _ => vec![queue.dead_letters()],
         };
-        let (mut survey, mut read, mut seen) = (Self::default(), 0, HashSet::new());
+        let (mut survey, mut seen) = (Self::default(), HashSet::new());
+        let (mut read, mut bytes) = (0, 0);
         for mut pager in pagers {
             loop {
                 let page = match api.call(pager.next_page()) {
-                    Ok(Some(page)) if read < MOST_READ => page,
+                    Ok(Some(page)) if read < MOST_READ && bytes < MOST_BYTES_READ => page,
                     Ok(None) => break,
                     _ => return Self::default(),
                 };
                 read += page.entries.len();
+                bytes += page.entries.iter().map(|it| it.json().len()).sum::<usize>();
                 for letter in page
                     .entries
                     .iter()

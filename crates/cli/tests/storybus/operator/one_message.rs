@@ -218,6 +218,31 @@ fn a_deletion_advises_replays_only_if_it_has_deleted_a_takedown() {
 }
 
 #[test]
+fn a_deletion_does_not_first_download_many_large_letters() {
+    let (home, bus) = with_bus(&["--demo"]);
+    let mut producer = bus.log_in(&bus.credentials, "producer");
+    for (count, advises) in [(10, false), (100, true)] {
+        for number in 0..count {
+            let mut message = snapshot(&format!("story-{count}-{number}"), 1);
+            message["payload"]["extensions"] = json!({"com.example.script": "x".repeat(200_000)});
+            assert_eq!(producer.publish(&message).status, 202);
+        }
+        done(
+            &home,
+            &["pull", "--max", &count.to_string(), "--reject", "too long"],
+        );
+        let delete = ["dead-letters", "delete", "demo consumer", "--all", "--yes"];
+        let (code, out, err) = run(&home, &delete);
+        assert!(
+            code == 0 && out.contains(&format!("deleted {count} ")),
+            "{out}{err}"
+        );
+        // The letters that it has not read may have been kills.
+        assert_eq!(err.contains("storybus replay"), advises, "{err}");
+    }
+}
+
+#[test]
 fn status_names_a_story_whose_kill_was_refused() {
     let (home, bus) = with_bus(&["--demo"]);
     let mut producer = bus.log_in(&bus.credentials, "producer");
