@@ -4,6 +4,11 @@ use storybus_protocol::health::{FailingMessage, FailurePattern};
 
 /// The purpose of every `message dead-letter` that is printed as a next step.
 pub(super) const GIVE_UP: &str = "if only this message fails: give it up, so that its story goes on";
+/// The step for a message that the bus has not judged.
+pub(super) const READ_THE_LOG: &str = "Read the log of its client, and give up no message during an outage";
+/// On a quiet night, one bad message looks like an outage.
+pub(super) const IF_BLAMED_BY_LOG: &str =
+    "If the log shows that only this message fails, see docs/troubleshooting.md#free-a-story";
 
 /// The command that gives the message up, if the bus blames it.
 pub(super) fn give_up_command(message: &FailingMessage, carried: &str) -> Option<String> {
@@ -18,9 +23,6 @@ pub(super) fn give_up_command(message: &FailingMessage, carried: &str) -> Option
 
 /// Steps with their commands, which may be empty.
 pub(super) fn steps(message: &FailingMessage, carried: &str) -> Vec<(String, &'static str)> {
-    // On a quiet night, one bad message looks like an outage.
-    const IF_BLAMED_BY_LOG: &str =
-        "If the log shows that only this message fails, see docs/troubleshooting.md#free-a-story";
     match give_up_command(message, carried) {
         Some(command) => vec![(command, GIVE_UP)],
         None => vec![

@@ -5,12 +5,10 @@ use storybus_protocol::health::{ConsumerHealth, FailurePattern, Health, Problem}
 use storybus_protocol::rule;
 
 use super::api::Api;
-use super::failing;
+use super::failing::{self, READ_THE_LOG};
 use super::queue_access::QueueAccess;
 use crate::exit::Failure;
 use crate::output;
-
-const READ_THE_LOG: &str = "Read the log of its client, and give up no message during an outage";
 
 /// Why a consumer needs attention, and the command to run next.
 #[derive(Debug, Clone, PartialEq, Eq)]

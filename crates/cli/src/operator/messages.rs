@@ -217,7 +217,7 @@ fn failing_steps(trace: &Document<MessageTrace>, carried: &str) -> Vec<(String, 
         .into_iter()
         .min_by_key(|it| (it.pattern, Reverse(it.attempts)));
     let Some(worst) = worst else {
-        return Vec::new();
+        return unjudged_steps(trace);
     };
     let consumer = trace.consumers.iter().find(|it| it.client_id == worst.client_id);
     let name = plain(consumer.map_or(worst.client_id.as_str(), |it| &it.name));
@@ -228,6 +228,27 @@ fn failing_steps(trace: &Document<MessageTrace>, carried: &str) -> Vec<(String, 
         _ => (command, purpose.to_owned()),
     });
     worded.collect()
+}
+
+/// A bus before release 0.14 judges no message, so only the consumer's log can decide.
+fn unjudged_steps(trace: &MessageTrace) -> Vec<(String, String)> {
+    // A reason names a paused or disabled consumer, which a newer bus does not judge either.
+    let is_failing = |delivery: &Delivery| {
+        matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight)
+            && delivery.receive_count > Some(1)
+            && delivery.waits_behind.is_none()
+            && delivery.reason.is_none()
+    };
+    let mut consumers = trace.consumers.iter();
+    let Some(consumer) = consumers.find(|it| it.deliveries.iter().any(is_failing)) else {
+        return Vec::new();
+    };
+    let first = format!(
+        "{} has not settled it. {}",
+        plain(&consumer.name),
+        failing::READ_THE_LOG
+    );
+    Vec::from([first, failing::IF_BLAMED_BY_LOG.to_owned()].map(|step| (String::new(), step)))
 }
 
 fn show_own(api: &Api, own: &OwnMessages, message_id: &str, json: bool) -> Result<(), Failure> {

@@ -98,3 +98,34 @@ fn the_words_of_a_newer_bus_are_shown_as_they_are() {
         "{code} {out}{err}"
     );
 }
+
+#[test]
+fn a_message_that_fails_at_an_older_bus_leads_to_the_consumers_log() {
+    let id = message_id(1);
+    for (delivery, has_steps) in [
+        (json!({"state": "waiting", "receive_count": 25}), true),
+        (json!({"state": "in_flight", "receive_count": 2}), true),
+        (json!({"state": "in_flight", "receive_count": 1}), false),
+        (json!({"state": "acknowledged", "receive_count": 3}), false),
+        (
+            json!({"state": "waiting", "receive_count": 3, "waits_behind": message_id(2)}),
+            false,
+        ),
+        (
+            json!({"state": "waiting", "receive_count": 3, "reason": "the consumer is paused"}),
+            false,
+        ),
+    ] {
+        let trace = json!({"message_id": id, "state": "published", "archived": true, "producer_id": "p1",
+            "consumers": [{"client_id": "c1", "name": "rundown", "deliveries": [delivery]}]});
+        let script = Script::new(&[(
+            &format!("GET /v1/admin/tenants/w1/messages/{id}"),
+            &[trace.into()],
+        )]);
+        let shown = done(&script.home, &["message", "show", &id]);
+        for step in ["rundown has not settled it. Read the log", "#free-a-story"] {
+            assert_eq!(shown.contains(step), has_steps, "{shown}");
+        }
+        assert!(!shown.contains("message dead-letter"), "{shown}");
+    }
+}
