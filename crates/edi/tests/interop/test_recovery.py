@@ -141,7 +141,7 @@ def test_a_document_and_then_its_record_are_synced_before_the_receipt(hub, peer)
     assert re.search(r"synced .*/inbox\n", receiver.log()), "the start syncs the new folders"
 
 
-def test_each_begin_and_savepoint_is_a_query_of_its_own(hub, peer, postgres):
+def test_a_savepoint_and_its_begin_are_queries_of_their_own(hub, peer, postgres):
     """Pgpool-II gives a query of several statements to the primary alone, and then fails."""
     hub.outbox = postgres
     hub.run("outbox migrate --edi")
@@ -151,6 +151,12 @@ def test_each_begin_and_savepoint_is_a_query_of_its_own(hub, peer, postgres):
     before = log.stat().st_size
     hub.insert({1: invoice(1), 2: invoice(2).replace(b"INV-2", b"INV-1")})
     hub.drain(4)
-    control = rb"statement: ((?:BEGIN|SAVEPOINT|ROLLBACK|RELEASE|COMMIT).*)"
-    queries = set(re.findall(control, log.read_bytes()[before:]))
+    control = rb"\[(\d+)\] .*statement: ((?:BEGIN|SAVEPOINT|ROLLBACK|RELEASE|COMMIT).*)"
+    begins, queries = {}, set()
+    for session, query in re.findall(control, log.read_bytes()[before:]):
+        if query.startswith(b"BEGIN"):
+            begins[session] = query
+        elif b"SAVEPOINT" in query:
+            queries |= {begins[session], query}
     assert b"ROLLBACK TO SAVEPOINT edi" in queries and not [it for it in queries if b";" in it]
+    assert b"statement: BEGIN; SET LOCAL" in log.read_bytes()[before:], "for a single statement"

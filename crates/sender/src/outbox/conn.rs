@@ -8,8 +8,8 @@
 //! transaction, and two messages outside of one may reach different servers. So no statement is prepared by name, and each runs in an explicit
 //! transaction, since sqlx parses a statement and executes it in two steps.
 //!
-//! `BEGIN`, `SAVEPOINT` and their ends are each a query of their own. Pgpool-II gives a query of several statements to the primary alone, and ends the
-//! session when the standby, which is then in another state, answers a later query differently.
+//! In a transaction that may have savepoints, `BEGIN`, `SAVEPOINT` and their ends are each a query of their own. Pgpool-II gives a query of several
+//! statements to the primary alone, and ends the session when the standby, which is then in another state, refuses a savepoint.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -285,13 +285,20 @@ impl Conn<'_> {
         postgres: &'static str,
     ) -> Result<(), sqlx::Error> {
         self.begin_without_limits(sqlite, postgres).await?;
+        #[cfg(feature = "postgres")]
+        self.send_limits("").await?;
+        Ok(())
+    }
+
+    /// Tells PostgreSQL the connection's time limit, if it has one, in a query that starts with `before`.
+    #[cfg(feature = "postgres")]
+    async fn send_limits(&mut self, before: &'static str) -> Result<(), sqlx::Error> {
         // The server must give up first, because it may not notice that its client has left. Otherwise each
         // retry behind a lock would take another connection, and an abandoned transaction would keep its locks.
-        #[cfg(feature = "postgres")]
         if let (Kind::Postgres(conn), Some(limit)) = (&mut self.kind, self.time_limit) {
             let millis = (limit * 9 / 10).as_millis();
             let limits = format!(
-                "SET LOCAL statement_timeout = {millis}; SET LOCAL idle_in_transaction_session_timeout = {millis}"
+                "{before}SET LOCAL statement_timeout = {millis}; SET LOCAL idle_in_transaction_session_timeout = {millis}"
             );
             within(
                 Some(limit),
@@ -385,6 +392,13 @@ impl Conn<'_> {
     /// A transaction for one statement, if there is none. Whoever fails in it drops the connection, and so rolls it back.
     async fn begin_if_alone(&mut self) -> Result<bool, sqlx::Error> {
         let alone = self.is_postgres() && !self.open;
+        #[cfg(feature = "postgres")]
+        if alone && self.time_limit.is_some() {
+            // No savepoint can follow, so even Pgpool-II allows this query, which saves a round trip.
+            self.send_limits("BEGIN; ").await?;
+            self.open = true;
+            return Ok(true);
+        }
         if alone {
             self.begin("BEGIN", "BEGIN").await?;
         }
