@@ -43,12 +43,15 @@ impl LetterSurvey {
         for mut pager in pagers {
             loop {
                 let page = match api.call(pager.next_page()) {
-                    Ok(Some(page)) if read < MOST_READ && bytes < MOST_BYTES_READ => page,
+                    Ok(Some(page)) => page,
                     Ok(None) => break,
-                    _ => return Self::default(),
+                    Err(_) => return Self::default(),
                 };
                 read += page.entries.len();
                 bytes += page.entries.iter().map(|it| it.json().len()).sum::<usize>();
+                if page.next.is_some() && (read >= MOST_READ || bytes >= MOST_BYTES_READ) {
+                    return Self::default();
+                }
                 for letter in page
                     .entries
                     .iter()
