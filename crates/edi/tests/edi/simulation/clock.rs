@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use storybus_sender::Outbox;
 use storybus_sender::answer::Answer;
 use storybus_sender::ports::{Clock, SystemClock};
+use storybus_sender::relay::{Attempted, Observer};
 use storybus_sender::transport::{
     Attempt, AttemptRecovery, Claimed, Delivery, Outgoing, Schedule, Transport,
 };
@@ -62,7 +63,14 @@ impl Clock for IdleClock {
     }
 }
 
-/// Stops the clock while a transport works.
+/// An attempt ends with its verdict, for which the relay may ask its database. A slow answer of that must take no time.
+impl Observer for IdleClock {
+    fn attempted(&self, _: &Attempted<'_>) {
+        assert!(self.requests_under_way.fetch_sub(1, Ordering::SeqCst) > 0);
+    }
+}
+
+/// Stops the clock while a transport works. The clock must be the relay's observer.
 pub(super) struct InstantTransport {
     pub(super) inner: Box<dyn Transport>,
     pub(super) clock: Arc<IdleClock>,
@@ -75,7 +83,11 @@ impl Transport for InstantTransport {
     }
 
     async fn deliver(&self, claimed: Claimed<'_>, how: Attempt) -> Delivery {
-        self.clock.standing_still(self.inner.deliver(claimed, how)).await
+        let delivery = self.clock.standing_still(self.inner.deliver(claimed, how)).await;
+        if !matches!(delivery, Delivery::AwaitingOriginal { .. }) {
+            self.clock.requests_under_way.fetch_add(1, Ordering::SeqCst);
+        }
+        delivery
     }
 
     async fn probe(&self) -> Result<(), Answer> {

@@ -129,6 +129,7 @@ impl Hub {
             self.dice.clone(),
         )
         .transport(acme(), Arc::new(transport))
+        .observer(self.clock.clone())
         .policy(policy)
         .concurrency(CONCURRENCY as usize)
         .poll(POLL);
