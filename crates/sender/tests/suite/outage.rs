@@ -121,6 +121,8 @@ on_both! {
         let (partner, recorder) = (partner_in_maintenance(), Recorder::new());
         enqueue(&db, "m", 10).await;
         let relay = Running::start(db.relay(&partner, &recorder));
+        // If time passed between the claim and the attempt, the relay would give the message back and try the next.
+        partner.was_probed(1).await;
         db.while_time_passes_by(Duration::from_millis(200), partner.was_probed(3)).await;
         relay.stop().await;
         // The next process goes on with the probes.
