@@ -25,8 +25,6 @@ LEFT_OUT = {
     "memo push-probe/{consumer}": "a lock without a value",
     "memo push-seat/{group}/{seat}": "a lock without a value",
     "memo push-turn/{consumer}": "a lock without a value",
-    "memo recovered/{consumer}": "new in 0.14.0",
-    "memo released/{consumer}": "new in 0.14.0",
     "memo sqs-received/{consumer}/{handle}": "a time that is kept for five minutes",
 }
 
