@@ -48,7 +48,9 @@ fn a_released_memo_is_read_whole() {
         let rewrite = match Vec::from_iter(key.split('/'))[..] {
             ["traffic", ..] => rewritten::<Traffic>,
             ["reset", ..] => rewritten::<EndedRefusals>,
-            ["received" | "acknowledged", ..] | ["signed-out", "everyone"] => rewritten::<Millis>,
+            ["received" | "released" | "acknowledged" | "recovered", ..] | ["signed-out", "everyone"] => {
+                rewritten::<Millis>
+            }
             ["depth", ..] => rewritten::<Vec<(i64, u64)>>,
             ["story-index-3", ..] => rewritten::<StoryIndex>,
             // It can hide a hold, so the bus reads the story's messages again.
