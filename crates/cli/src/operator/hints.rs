@@ -41,7 +41,7 @@ pub(super) fn hints(
         &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND],
     )?
     else {
-        // A bus of release 0.6 gives a consumer no diagnosis of its own.
+        // A bus of release 0.6 does not let a consumer read its diagnosis.
         if matches!(access, QueueAccess::Own(..)) {
             return Ok(Vec::new());
         }

@@ -20,7 +20,7 @@ const MOST_BYTES_READ: usize = 8 * 1024 * 1024;
 /// On AWS a message enters a queue a moment after it was published.
 const DELIVERY_MARGIN: Duration = Duration::from_secs(60);
 
-/// What is among the dead letters that are about to be deleted. The default knows nothing.
+/// The kills and spikes among the dead letters that will be deleted. The default has read no letter.
 #[derive(Default)]
 pub(super) struct LetterSurvey {
     count: usize,

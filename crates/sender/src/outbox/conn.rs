@@ -8,7 +8,7 @@
 //! transaction, and two messages outside of one may reach different servers. So no statement is prepared by name, and each runs in an explicit
 //! transaction, since sqlx parses a statement and executes it in two steps.
 //!
-//! In a transaction that may have savepoints, `BEGIN`, `SAVEPOINT` and their ends are each a query of their own. Pgpool-II gives a query of several
+//! In a transaction that may have savepoints, `BEGIN`, `SAVEPOINT` and their ends are separate queries. Pgpool-II gives a query of several
 //! statements to the primary alone, and ends the session when the standby, which is then in another state, refuses a savepoint.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What other work on the bus does to a command, and what a command says of its own limits.
+//! Commands that run next to other work on the bus, and the warnings about their limits.
 
 use std::fs::File;
 

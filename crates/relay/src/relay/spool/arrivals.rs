@@ -104,7 +104,7 @@ impl ArrivingFiles {
         self.quiet.pop()
     }
 
-    /// A later file of this name begins anew.
+    /// A later file with this name must wait again.
     pub(super) fn taken(&mut self, name: &OsStr) {
         self.seen.remove(name);
     }
