@@ -309,11 +309,10 @@ terraform:
 cdk:
     trap local-aws/down EXIT; local-aws/up && local-aws/drill cdk
 
-# Records what later releases must keep of this one: stored data, commands, routes, Rust items and the stack; needs libfaketime and PostgreSQL
+# Records what later releases must keep of this one: stored data, commands, routes and the stack; needs libfaketime and PostgreSQL
 record-release VERSION:
     cargo build --no-default-features
     trap local-aws/down EXIT; local-aws/up && python3 tests/compatibility/record.py target/debug/storybus {{ VERSION }}
-    python3 tests/compatibility/rust/record.py {{ VERSION }}
     tests/template/run --release
 
 # A second opinion on DynamoDB: the port suites, the function proofs and the acceptance suite on Dynoxide

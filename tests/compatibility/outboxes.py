@@ -123,14 +123,14 @@ def record(program: Program) -> tuple[dict[str, Any], list[Path]]:
 IN_PLACE = "DELETE FROM sender_database"
 
 
-def edi_on_sqlite(program: Program, stored: Any, _: Any) -> None:
+def edi_on_sqlite(program: Program, stored: Any) -> None:
     """An outbox with EDI in a file opens whole."""
     with contextlib.closing(sqlite3.connect(program.folder / FILE)) as database, database:
         database.execute(IN_PLACE)
     Hub(program, FILE, "sqlite").goes_on(stored["outboxes"]["sqlite"])
 
 
-def edi_on_postgres(program: Program, stored: Any, _: Any) -> None:
+def edi_on_postgres(program: Program, stored: Any) -> None:
     """An outbox with EDI on PostgreSQL opens whole."""
     with servers.postgres("owner") as server:
         address = f"{server}/postgres"

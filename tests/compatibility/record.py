@@ -119,6 +119,9 @@ def main() -> None:
         # A test of the core decodes and encodes each of them.
         (out / "memos.json").write_text(json.dumps(stored_kinds.memos(out), indent=1) + "\n")
         stored_kinds.check(program, out)
+        # Only the last release's commands and routes are promised.
+        for surface in RELEASES.glob("*/surface.json"):
+            surface.unlink()
         shutil.copytree(out, RELEASES / version)
 
 

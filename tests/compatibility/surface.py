@@ -6,6 +6,14 @@ from typing import Any
 
 RELEASES = Path(__file__).resolve().parent / "releases"
 AWS_RECORDING = "aws.json.xz"
+CHANGELOG = RELEASES.parents[2] / "CHANGELOG.md"
+
+
+def is_announced(name: str) -> bool:
+    """Whether an upgrade step of the changelog's newest section has this name in backticks."""
+    newest = CHANGELOG.read_text("utf-8").split("\n## ")[1]
+    steps = "".join(re.findall(r"(?ms)^### When you upgrade\n(.*?)(?=^### |\Z)", newest))
+    return any(f" {name} " in f" {code} " for code in re.findall(r"`([^`]+)`", steps))
 
 
 def flags(page: str) -> list[str]:
