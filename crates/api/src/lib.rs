@@ -104,8 +104,19 @@ impl Api {
     /// The API of a bus.
     #[must_use]
     pub fn new(bus: Bus) -> Self {
+        Self::serving(bus, |_| true)
+    }
+
+    /// The API of the function `publish` on AWS, which also gets every path that the gateway does not
+    /// know. It lacks the rights for the other functions' routes, so it answers those with `404`.
+    #[must_use]
+    pub fn of_publish_function(bus: Bus) -> Self {
+        Self::serving(bus, |route| route.function == "Publish")
+    }
+
+    fn serving(bus: Bus, is_served: fn(&Route) -> bool) -> Self {
         // axum clones a handler for each request, and without a state also builds its service anew.
-        let router = router(&Arc::new(bus.clone())).with_state(());
+        let router = router(&Arc::new(bus.clone()), is_served).with_state(());
         Self { bus, router }
     }
 
@@ -149,6 +160,8 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// One line of the table.
 struct Route {
+    /// The Lambda function that serves it on AWS.
+    function: &'static str,
     method: Method,
     /// The path below `/v1`. A segment in braces matches any that is not empty.
     template: &'static str,
@@ -162,6 +175,7 @@ macro_rules! table {
     (@action $action:ident) => { Some(Action::$action) };
     ($([$function:ident] $($method:ident $template:literal => $($handler:ident)::+ $(, $action:ident)?;)*)*) => {
         &[$($(Route {
+            function: stringify!($function),
             method: Method::$method,
             template: $template,
             action: table!(@action $($action)?),
@@ -327,7 +341,7 @@ const METADATA: [&str; 2] = [
 const MAX_PATH: usize = 4096;
 
 /// The table as an axum router.
-fn router(bus: &Arc<Bus>) -> Router {
+fn router(bus: &Arc<Bus>, is_served: fn(&Route) -> bool) -> Router {
     let mut paths: Vec<(&'static str, Vec<&'static Route>)> = Vec::new();
     for route in TABLE.iter().chain(SIGNED) {
         match paths.iter_mut().find(|(template, _)| *template == route.template) {
@@ -337,7 +351,7 @@ fn router(bus: &Arc<Bus>) -> Router {
     }
     let router = Router::new().fallback(async || respond(Err(not_found().into()), Outcome::default()));
     paths.into_iter().fold(router, |router, (template, routes)| {
-        let methods = methods(bus, &routes);
+        let methods = methods(bus, &routes, is_served);
         let router = match template {
             "/.well-known/oauth-authorization-server" => METADATA
                 .into_iter()
@@ -350,7 +364,7 @@ fn router(bus: &Arc<Bus>) -> Router {
 }
 
 /// The methods of one path. `HEAD` is refused here, because axum would run the handler of `GET`.
-fn methods(bus: &Arc<Bus>, routes: &[&'static Route]) -> MethodRouter {
+fn methods(bus: &Arc<Bus>, routes: &[&'static Route], is_served: fn(&Route) -> bool) -> MethodRouter {
     let allow: Vec<&str> = routes.iter().map(|route| route.method.as_str()).collect();
     let (allow, template) = (
         allow.join(", "),
@@ -370,7 +384,10 @@ fn methods(bus: &Arc<Bus>, routes: &[&'static Route]) -> MethodRouter {
         let bus = bus.clone();
         let answer = move |request: Request<HttpBody>| answer(bus.clone(), route, request);
         match MethodFilter::try_from(route.method.clone()) {
-            Ok(method) => methods.on(method, answer),
+            Ok(method) if is_served(route) => methods.on(method, answer),
+            Ok(method) => methods.on(method, async || {
+                respond(Err(not_found().into()), Outcome::default())
+            }),
             // The table has only standard methods.
             Err(_) => methods,
         }

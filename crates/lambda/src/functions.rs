@@ -51,9 +51,9 @@ fn front_of(deployment: &Deployment, bus: Bus, console: impl FnOnce(Api, Console
 /// other function.
 #[must_use]
 pub fn publish(deployment: &Deployment) -> Front {
-    front(deployment, wiring::publish(deployment), |api, _| {
-        api.with(entrances())
-    })
+    let bus = Bus::new(wiring::publish(deployment), deployment.settings.bus());
+    let api = Api::of_publish_function(bus).with(entrances());
+    Front::new(api, Arc::clone(&deployment.meter))
 }
 
 /// The handler of the function `pull`, through which consumers receive and acknowledge messages.

@@ -41,3 +41,24 @@ async fn a_request_causes_only_the_calls_that_it_needs() {
         assert_eq!(on_a_new_instance(&stack, event).await, (status, calls.to_owned()));
     }
 }
+
+/// With a wrong prefix, the gateway knows no route and calls `publish`, which cuts the prefix off.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_routes_of_other_functions_get_404_and_cause_no_call() {
+    let stack = Stack::start(Duration::from_secs(30)).await;
+    for (method, path, status) in [
+        ("POST", "/graphics/v1/oauth/token", 404),
+        ("GET", "/graphics/v1/.well-known/jwks.json", 404),
+        ("GET", "/graphics/v1/tenants/w1/consumers/c1/messages", 404),
+        ("GET", "/graphics/v1/admin/tenants", 404),
+        ("GET", "/bus/v1/openapi.json", 200),
+        ("GET", "/v1/oauth/token", 405),
+    ] {
+        let mut event: Value = serde_json::from_str(&stack.publish("{}")).unwrap();
+        event["rawPath"] = json!(path);
+        event["requestContext"]["domainName"] = json!("bus.example.org");
+        event["requestContext"]["http"]["method"] = json!(method);
+        let answer = on_a_new_instance(&stack, event.to_string()).await;
+        assert_eq!(answer, (status, String::new()), "{method} {path}");
+    }
+}
