@@ -260,12 +260,12 @@ def summarise(program: str, plan: Plan, file: pathlib.Path) -> None:
     print(f"URL: {stack.own_url() if account.endpoint else outputs['BaseUrl']}")
     if target := outputs.get("DomainTarget"):
         print(f"Its domain must be a CNAME of {target}.")
-    email = plan.parameters.get("AlarmEmail")
-    if email and not plan.value("AlarmTopicArn"):
-        print(f"Alarms reach {email} only after it has confirmed the mail from AWS.")
-    elif not (plan.value("AlarmEmail") or plan.value("AlarmTopicArn")):
+    email = None if plan.value("AlarmTopicArn") else plan.value("AlarmEmail")
+    if email == "none":
         print("Alarms notify no one, not even of a refused kill. To get them by mail, run the")
         print("same command again with AlarmEmail=ADDRESS.")
+    elif email and "AlarmEmail" in plan.parameters:
+        print(f"Alarms reach {email} only after it has confirmed the mail from AWS.")
     advise_on_instances(account)
     stages = visible_stages(stack)
     advise_on_stages(stages)

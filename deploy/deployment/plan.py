@@ -124,6 +124,7 @@ def make_plan(stack: Stack, given: dict[str, str], is_sandbox: bool) -> Plan:
     if is_sandbox:
         check_sandbox(plan)
         plan.parameters = ({} if plan.deployed else sandbox_parameters()) | given
+    require_alarm_recipient(plan, is_sandbox)
     if plan.deployed or "ExistingTables" in given:
         return plan
     tables = left_tables(stack.account, stack.name)
@@ -138,6 +139,18 @@ def make_plan(stack: Stack, given: dict[str, str], is_sandbox: bool) -> Plan:
             "Choose another name, or restore or delete the tables (docs/aws-recover.md)."
         )
     return plan
+
+
+def require_alarm_recipient(plan: Plan, is_sandbox: bool) -> None:
+    """The template has the same rule, but CloudFormation applies it only after the build."""
+    if plan.value("AlarmEmail") or plan.value("AlarmTopicArn"):
+        return
+    if not is_sandbox:
+        raise DeployError(
+            f"the alarms of {plan.stack.name} would notify no one, not even of a refused kill\n"
+            "Add AlarmEmail=ADDRESS or AlarmTopicArn=ARN, or AlarmEmail=none if you want that."
+        )
+    plan.parameters["AlarmEmail"] = "none"
 
 
 def check_sandbox(plan: Plan) -> None:

@@ -17,7 +17,8 @@ HOUR = 3600
 
 def deploy(sandbox: Sandbox) -> str:
     """deploy/up creates the stack and an operator, and gets a message through the bus."""
-    given = (f"{name}={value}" for name, value in sandbox.parameters.items())
+    values = {"AlarmEmail": "none"} | sandbox.parameters
+    given = (f"{name}={value}" for name, value in values.items())
     findings = sandbox.run(sandbox.program, "deploy-preflight", sandbox.name, *given).stdout
     check("no parameter" not in findings, findings)
     location = {"CreateBucketConfiguration": {"LocationConstraint": sandbox.region}}

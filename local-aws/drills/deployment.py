@@ -148,7 +148,7 @@ def short(source: Stack) -> str:
         stack.aws("kms").disable_key(KeyId=key)
         foresees(stack, "state is Disabled", f"KmsKeyArn={key}")
         stack.aws("kms").enable_key(KeyId=key)
-        stack.storybus("deploy-preflight", f"KmsKeyArn={key}")
+        stack.storybus("deploy-preflight", f"KmsKeyArn={key}", "AlarmEmail=none")
         deployment.succeeds(KmsKeyArn=key)
         check_with_slow_credentials(stack)
         check_key(stack, key)

@@ -19,6 +19,7 @@ from .stack import Stack, local
 from .upgrade import make_bundle
 
 QUICK = ("ArchiveSettleSeconds=1", "GrantsSeconds=1", "PushAllow=127.0.0.1")
+SILENT = "AlarmEmail=none"
 VENDOR = "044455556666"
 ANYONE = json.dumps(
     {"Statement": [{"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"}]}
@@ -120,21 +121,25 @@ def check_reader_accounts(stack: Stack) -> None:
 def fail_then_succeed(shell: Shell, source: Stack, stack: Stack) -> str:
     """Returns the output of the run that succeeds."""
     shell.run(f"env -u AWS_ACCESS_KEY_ID deploy/up {stack.name}", "Log in", code=1)
-    shell.run(f"deploy/up {stack.name}", "nothing was changed", code=1, answer="n\n")
-    shell.up(stack, "", "first error: Setup", "signing key in Secrets Manager", code=1)
+    shell.run(f"deploy/up {stack.name}", "would notify no one", code=1)
+    shell.run(f"deploy/up {stack.name} {SILENT}", "nothing was changed", code=1, answer="n\n")
+    shell.up(stack, SILENT, "first error: Setup", "signing key in Secrets Manager", code=1)
     check(len(stack.resources().get("tables", [])) == 2, "the failure in Setup has left no tables")
     leave_empty_stack(stack)
     output = stack.storybus("deploy-preflight", code=1)
+    check("alarms need a recipient" in output, f"it says {output}")
     check("will be a new stack" in output and "-bus exists" in output, f"it says {output}")
 
     expected = ("left unused", "at most 10 functions", "everything works", "5 waiting consumers")
-    output = shell.up(stack, f"ReaderAccounts={VENDOR} PointInTimeRecovery=false", *expected)
+    words = f"{SILENT} ReaderAccounts={VENDOR} PointInTimeRecovery=false"
+    output = shell.up(stack, words, *expected, "Alarms notify no one")
+    check("AlarmTopic" not in stack.outputs(), "AlarmEmail=none has made a topic")
     check(stack.parameters()["ExistingTables"] == "false", "the stack does not own its tables")
     pasted = [line for line in output.partition("link into")[2].splitlines()[2:] if line][:-2]
     shell.run("\n".join(pasted), "/console/")
-    for words in ((), ("--new-operator",)):
+    for flags in ((), ("--new-operator",)):
         refusal = stack.storybus(
-            "deploy-check", "--credentials-file", source.credentials_file, *words, code=2
+            "deploy-check", "--credentials-file", source.credentials_file, *flags, code=2
         )
         check("belongs to another bus" in refusal, f"it says {refusal}")
     shell.up(stack, "--sandbox", "is no sandbox", code=1)
@@ -200,7 +205,7 @@ def continue_with_tables(shell: Shell, stack: Stack, output: str) -> None:
     shell.remove(output)
     check(list(stack.resources()) == ["tables"], f"left: {stack.resources()}")
     shell.up(stack, "--sandbox", "may hold data", code=1)
-    shell.up(stack, "", "continue with the data", "everything works")
+    shell.up(stack, SILENT, "continue with the data", "everything works")
     # This needs the earlier operator, and the new address in its file.
     login = f"--credentials-file {stack.credentials_file}"
     shell.run(f"storybus workspaces show {workspace.id} {login}")

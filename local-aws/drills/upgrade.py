@@ -36,13 +36,17 @@ def command_of(bundle: pathlib.Path, task: str, stack: Stack) -> list[str]:
     return [stack.name if word == "STACK" else word for word in words if "=" not in word]
 
 
-def sam(stack: Stack, directory: pathlib.Path, words: list[str], values: dict[str, str]) -> None:
-    """Runs SAM, and answers its question with yes."""
+def sam(
+    stack: Stack, directory: pathlib.Path, words: list[str], values: dict[str, str], code: int = 0
+) -> str:
+    """Runs SAM, answers its question with yes, and returns its output."""
     program = local.environment() / "bin" / words[0]
     command = [program, *words[1:], *(f"{name}={value}" for name, value in values.items())]
     env = local.env(stack.address)
     done = subprocess.run(command, cwd=directory, env=env, input=b"y\n", capture_output=True)
-    check(done.returncode == 0, f"{words} failed: {(done.stdout + done.stderr).decode()[-3000:]}")
+    output = (done.stdout + done.stderr).decode()
+    check(done.returncode == code, f"{words} ended with {done.returncode}: {output[-3000:]}")
+    return output
 
 
 def physical_ids(stack: Stack) -> set[str]:
@@ -76,7 +80,12 @@ def upgrade_by_deploy_up(stack: Stack, bundle: pathlib.Path) -> None:
 
 def upgrade(stack: Stack, source: Stack, old: pathlib.Path | None, new: pathlib.Path) -> None:
     change = command_of(new, "change a parameter", stack)
-    sam(stack, old or new, change, {k: v for k, v in source.parameters().items() if k in LOCAL})
+    values = {k: v for k, v in source.parameters().items() if k in LOCAL}
+    if not old:
+        refusal = sam(stack, new, change, values, code=1)
+        check("Alarms need a recipient" in " ".join(refusal.split()), f"SAM says {refusal}")
+        values["AlarmEmail"] = "none"
+    sam(stack, old or new, change, values)
     stack.check_bus()
     began, workspace = rfc3339(time.time() - 1), Workspace(stack)
     consumer = workspace.consumer()
@@ -151,7 +160,7 @@ def module(source: Stack, bundle: pathlib.Path, credentials: pathlib.Path) -> No
     for file in [bundle / "module.yaml", *bundle.glob("functions/*")]:
         s3.upload_file(str(file), prefix, str(file.relative_to(bundle)))
     values = {k: v for k, v in source.parameters().items() if k in LOCAL}
-    values |= {"Prefix": prefix, "CodeBucket": prefix}
+    values |= {"Prefix": prefix, "CodeBucket": prefix, "AlarmEmail": "none"}
     created = stack.aws("cloudformation").create_stack(
         StackName=stack.name,
         TemplateURL=f"{source.address}/{prefix}/module.yaml",

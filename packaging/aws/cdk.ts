@@ -4,6 +4,8 @@ import { App, CfnOutput, CfnStack, Stack, Token } from "aws-cdk-lib";
 const app = new App();
 const bucket: string = app.node.getContext("bucket");
 const release: string = app.node.getContext("release");
+// Who gets the alarms. With the word none, they notify no one.
+const alarmEmail: string = app.node.getContext("alarmEmail");
 const stack = new Stack(app, "Newsroom");
 const templates = `https://${bucket}.s3.${stack.region}.${stack.urlSuffix}`;
 const prefix = "storybus";
@@ -11,7 +13,7 @@ const prefix = "storybus";
 const bus = new CfnStack(stack, "Bus", {
   templateUrl: `${templates}/module-${release}.yaml`,
   // Name every parameter that you change here: a nested stack keeps no others.
-  parameters: { Prefix: prefix, CodeBucket: bucket },
+  parameters: { Prefix: prefix, CodeBucket: bucket, AlarmEmail: alarmEmail },
 });
 
 // Vendors with their own address and limits, such as { graphics: { Rate: "20", Burst: "40" } }.

@@ -8,6 +8,11 @@ variable "release" {
   description = "The version in the name of the uploaded template, such as 1.2.0"
 }
 
+variable "alarm_email" {
+  type        = string
+  description = "Who gets the alarms. With the word none, they notify no one"
+}
+
 variable "stages" {
   type        = map(object({ rate = number, burst = number, closed = optional(bool, false) }))
   default     = {}
@@ -27,6 +32,7 @@ resource "aws_cloudformation_stack" "bus" {
   parameters = {
     Prefix     = "storybus"
     CodeBucket = var.bucket
+    AlarmEmail = var.alarm_email
   }
 
   # Terraform gives up after 30 minutes, and a gradual Release alone can take that long.

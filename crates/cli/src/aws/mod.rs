@@ -125,7 +125,7 @@ It checks the stack's name, the parameters, Lambda's quotas, tables that an earl
 unfinished restore, CodeDeploy for a gradual Release, and the policy of a KmsKeyArn.
 
 Examples:
-  storybus deploy-preflight storybus
+  storybus deploy-preflight storybus AlarmEmail=desk@example.org
   storybus deploy-preflight storybus PullConcurrency=50 Release=Canary10Percent10Minutes
 
 Exit codes: 0 no obstacle was found; 1 the deployment would fail; 2 no AWS credentials or region.";

@@ -95,8 +95,12 @@ pub(super) fn conflicts<'a>(value: impl Fn(&str) -> Option<&'a str>) -> impl Ite
             "PushConcurrency must be 0, or at least 5: Lambda refuses a push consumer that may use more than is reserved",
         ),
         (
-            value("AlarmEmail").is_some_and(|address| !address.contains('@')),
-            "AlarmEmail must be an email address",
+            value("AlarmEmail").is_none() && value("AlarmTopicArn").is_none(),
+            "alarms need a recipient: set AlarmEmail or AlarmTopicArn, or AlarmEmail=none to notify no one",
+        ),
+        (
+            value("AlarmEmail").is_some_and(|address| address != "none" && !address.contains('@')),
+            "AlarmEmail must be an email address, or none",
         ),
         (
             value("ReaderAccounts").is_some_and(|list| !list.split(',').all(is_account)),
@@ -155,11 +159,26 @@ mod tests {
     }
 
     #[test]
+    fn alarms_need_a_recipient_or_an_explicit_none() {
+        for (name, value, count) in [
+            ("ArchiveDays", "9", 1),
+            ("AlarmEmail", "None", 1),
+            ("AlarmEmail", "none", 0),
+            ("AlarmEmail", "desk@example.org", 0),
+            ("AlarmTopicArn", "arn:aws:sns:eu-west-1:111122223333:desk", 0),
+        ] {
+            let found = conflicts(|asked| (asked == name).then_some(value));
+            assert_eq!(found.count(), count, "{name}={value}");
+        }
+    }
+
+    #[test]
     fn values_must_fit_each_other() {
         let count = |values: &[(&str, &'static str)]| {
             conflicts(|name| {
                 values
                     .iter()
+                    .chain(&[("AlarmEmail", "none")])
                     .find(|(key, _)| *key == name)
                     .map(|(_, value)| *value)
             })
