@@ -108,7 +108,7 @@ Parameters:
   AlarmEmail:
     Type: String
     Default: ""
-    Description: An email address for alarm notifications. The stack creates an SNS topic for it. Without this or AlarmTopicArn, alarms notify no one.
+    Description: An email address for alarm notifications, for which the stack creates an SNS topic. Required unless AlarmTopicArn is set. With the word none, alarms notify no one.
   AlarmTopicArn:
     Type: String
     Default: ""
@@ -174,6 +174,11 @@ Parameters:
     Description: The URL of the AWS emulator, for the local stack only. Leave it empty on AWS.
 
 Rules:
+  AlarmsReachSomeone:
+    RuleCondition: !Equals [!Ref AlarmTopicArn, ""]
+    Assertions:
+      - Assert: !Not [!Equals [!Ref AlarmEmail, ""]]
+        AssertDescription: Alarms need a recipient. Set AlarmEmail or AlarmTopicArn, or AlarmEmail=none to notify no one.
   CertificateForDomain:
     RuleCondition: !Not [!Equals [!Ref DomainName, ""]]
     Assertions:
@@ -199,7 +204,7 @@ Conditions:
   ReservesPull: !Not [!Equals [!Ref PullConcurrency, "0"]]
   ReservesPush: !Not [!Equals [!Ref PushConcurrency, "0"]]
   HasAlarmTopic: !Not [!Equals [!Ref AlarmTopicArn, ""]]
-  MakesAlarmTopic: !And [!Not [!Condition HasAlarmTopic], !Not [!Equals [!Ref AlarmEmail, ""]]]
+  MakesAlarmTopic: !And [!Not [!Condition HasAlarmTopic], !Not [!Equals [!Ref AlarmEmail, ""]], !Not [!Equals [!Ref AlarmEmail, none]]]
   Notifies: !Or [!Condition HasAlarmTopic, !Condition MakesAlarmTopic]
   IsClosed: !And [!Equals [!Ref ThrottleBurst, "0"], !Or [!Equals [!Ref ThrottleRate, "0"], !Equals [!Ref ThrottleRate, "0.0"]]]
   HasBaseUrl: !Not [!Equals [!Ref BaseUrl, ""]]
@@ -958,13 +963,17 @@ Resources:
             Version: "2012-10-17"
             Statement:
               - {Effect: Allow, Action: ["logs:CreateLogStream", "logs:PutLogEvents"], Resource: !GetAtt ArchiveLogs.Arn}
-              # How long a workspace keeps a story's last snapshot.
+              # How long a workspace keeps a story's last snapshot, and which consumers need copies of a message.
               - Effect: Allow
-                Action: [dynamodb:GetItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
               - Effect: Allow
-                Action: [dynamodb:Query, dynamodb:PutItem]
+                Action: [dynamodb:GetItem, dynamodb:Query, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
+              # Those copies, while SNS may not apply a new filter yet.
+              - Effect: Allow
+                Action: [sqs:SendMessage]
+                Resource: !Sub "arn:${AWS::Partition}:sqs:${AWS::Region}:${AWS::AccountId}:${AWS::StackName}-c*.fifo"
               - {Effect: Allow, Action: ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
 
   ArchiveFunction:
@@ -2206,7 +2215,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-failed
-      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. But send every kill and spike. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Correct the cause, and send them to the archive before any replay. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-failed.fifo"}]
@@ -2222,7 +2231,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-set-aside-archive-undelivered
-      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Replay nothing until you have sent them to the archive. Leave out each snapshot whose story has a newer one, or a killed story comes back. But send every kill and spike. A move task cannot leave one out, so use none. Replays then give these messages out of order. See docs/aws-recover.md#the-archive-has-missed-messages.
+      AlarmDescription: Published messages are missing from the archive, and are in the queue that this alarm watches. Correct the cause, and send them to the archive before any replay. See docs/aws-recover.md#the-archive-has-missed-messages.
       Namespace: AWS/SQS
       MetricName: ApproximateNumberOfMessagesVisible
       Dimensions: [{Name: QueueName, Value: !Sub "${AWS::StackName}-archive-undelivered.fifo"}]

@@ -284,6 +284,7 @@ sns.publish_internal = publish
 # https://docs.aws.amazon.com/sns/latest/dg/sns-dead-letter-queues.html
 # https://docs.aws.amazon.com/sns/latest/dg/sns-message-attributes.html
 # Recordings: LocalStack, test_message_to_fifo_sqs and test_publish_fifo_messages_to_dlq; stackd, sns/fifo.json and sns/delivery.json.
+# None shows a direct send that repeats the id of a topic's message. The rehearsal tries that in `dropped_copy`.
 deliver_any = original(sns, "_deliver_to_sqs")
 topic_of = original(sns, "_topic_by_arn_any_scope")
 queue_of = original(sqs, "_queue_by_arn")

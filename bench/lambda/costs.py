@@ -121,7 +121,8 @@ def archive(kind: str, size: Size) -> dict[str, float]:
     return {
         "SNS and SQS": into_a_queue(size) + (size.sqs_requests + 1) * SQS,
         "Lambda": LAMBDA + seconds("archive", ARCHIVE_MS) + LINE * LOGS,
-        "DynamoDB": (size.item_writes + INDEX_WRITES[kind]) * WRITE + READ,
+        # One read is for the message's place, and one for the filters that have changed lately.
+        "DynamoDB": (size.item_writes + INDEX_WRITES[kind]) * WRITE + 2 * READ,
         "last snapshot": last_snapshot if kind == "snapshot" else 0,
         "a month of storage and backup": (size.archived + INDEX_BYTES[kind]) * (STORED + RESTORABLE),
     }

@@ -53,9 +53,27 @@ def queue_attribute(sandbox: Sandbox, url: str, name: str) -> str:
     return str(found["Attributes"][name])
 
 
-def trial_topic(sandbox: Sandbox) -> str:
-    name, fifo = f"{sandbox.name}-trial.fifo", {"FifoTopic": "true"}
+def trial_topic(sandbox: Sandbox, prefix: str = "", **attributes: str) -> str:
+    name, fifo = f"{sandbox.name}-{prefix}trial.fifo", {"FifoTopic": "true", **attributes}
     return str(sandbox.aws("sns").create_topic(Name=name, Attributes=fifo)["TopicArn"])
+
+
+def subscribe_queue(sandbox: Sandbox, topic: str, url: str) -> None:
+    """With raw delivery, like the queue of a consumer."""
+    # A new queue can be used after a second.
+    time.sleep(1)
+    arn = queue_attribute(sandbox, url, "QueueArn")
+    statement = {
+        "Effect": "Allow",
+        "Principal": {"Service": "sns.amazonaws.com"},
+        "Action": "sqs:SendMessage",
+        "Resource": arn,
+        "Condition": {"ArnEquals": {"aws:SourceArn": topic}},
+    }
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    sandbox.aws("sqs").set_queue_attributes(QueueUrl=url, Attributes={"Policy": policy})
+    raw = {"RawMessageDelivery": "true"}
+    sandbox.aws("sns").subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn, Attributes=raw)
 
 
 def publish_quote(sandbox: Sandbox, topic: str) -> None:
@@ -152,6 +170,54 @@ def filters(sandbox: Sandbox) -> None:
     left = sandbox.aws("sqs").list_queues
     prefix = f"{sandbox.name}-{workspace.consumer.id}"
     wait_for("its queues to go", lambda: not left(QueueNamePrefix=prefix).get("QueueUrls"))
+
+
+def dropped_copy(sandbox: Sandbox) -> None:
+    """SQS keeps one of a topic's message and a direct copy, as the archiver sends after a change."""
+    sqs, sns = sandbox.aws("sqs"), sandbox.aws("sns")
+    scope = {"DeduplicationScope": "messageGroup", "FifoThroughputLimit": "perMessageGroupId"}
+    url = trial_queue(sandbox, "copy-", **scope)
+    topic = trial_topic(sandbox, "copy-", FifoThroughputScope="MessageGroup")
+    subscribe_queue(sandbox, topic, url)
+    numbers: dict[str, list[str]] = {}
+
+    def message(name: str) -> dict[str, str]:
+        return {"MessageGroupId": "trial", "MessageDeduplicationId": name}
+
+    def has_arrived(name: str) -> bool:
+        # SQS can throttle the first receive of a FIFO queue.
+        with contextlib.suppress(sqs.exceptions.RequestThrottled):
+            found = sqs.receive_message(QueueUrl=url, WaitTimeSeconds=2, AttributeNames=["All"])
+            for it in found.get("Messages", []):
+                numbers.setdefault(it["Body"], []).append(it["Attributes"]["SequenceNumber"])
+                sqs.delete_message(QueueUrl=url, ReceiptHandle=it["ReceiptHandle"])
+        return name in numbers
+
+    def publish(name: str) -> str:
+        sns.publish(TopicArn=topic, Message=name, **message(name))
+        return name
+
+    def copy(name: str) -> str:
+        answer = sqs.send_message(QueueUrl=url, MessageBody=name, **message(name))
+        return str(answer["SequenceNumber"])
+
+    # SNS drops messages until the queue's new policy applies.
+    wait_for("the subscription", lambda: has_arrived(publish(f"probe-{time.time_ns()}")) or numbers)
+    publish("published-first")
+    wait_for("the topic's message", lambda: has_arrived("published-first"))
+    number_of_copy = copy("published-first")
+    copy("copied-first")
+    publish("copied-first")
+    publish("last")
+    wait_for("the last message", lambda: has_arrived("last"))
+    for name in ("published-first", "copied-first"):
+        count = len(numbers.get(name, []))
+        check(count == 1, f"{name} came {count} times, so a change of a filter causes duplicates")
+    check(
+        [number_of_copy] == numbers["published-first"],
+        "SQS drops the copy, but answers with a new sequence number. So the bus cannot notice "
+        "when a newer snapshot overtakes a copy",
+    )
 
 
 def reader_role(sandbox: Sandbox) -> None:
@@ -439,6 +505,7 @@ def deletion_policies(sandbox: Sandbox) -> None:
 
 ALL = (
     *(challenge, first_message, dead_letter, time_of_move, filters, reader_role, push, probe),
-    *(push_concurrency, failing_push, freed_story, refused_kill, own_rate, gateway_throttle),
-    *(drop_metric, closed_topic, key_removal, own_key, protected_keys, deletion_policies),
+    *(dropped_copy, push_concurrency, failing_push, freed_story, refused_kill, own_rate),
+    *(gateway_throttle, drop_metric, closed_topic, key_removal, own_key, protected_keys),
+    deletion_policies,
 )

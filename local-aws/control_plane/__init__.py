@@ -1,7 +1,7 @@
 """Makes MiniStack enforce the limits of AWS's control plane that crates/aws/src/limits.rs lists.
 
 Callers that sign with the key `unlimited` are exempt from throttles and delays, and so is
-CloudFormation. Eventual consistency is not emulated: lists and filters change at once.
+CloudFormation. Lists change at once, and so do filters unless a test asks for a delay.
 """
 
 from . import (
@@ -11,6 +11,7 @@ from . import (
     clock,
     delivery,
     dynoxide,
+    filters,
     function_logs,
     gateway,
     holds,
@@ -33,6 +34,7 @@ def install() -> None:
     parse_once.install()
     runtime_api.install()
     queues.install()
+    filters.install()
     rates.install()
     recursion.install()
     stacks.install()

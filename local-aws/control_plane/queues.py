@@ -5,6 +5,8 @@ https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_PurgeQ
 """
 
 import asyncio
+import contextlib
+import time
 from time import monotonic
 from typing import Any
 
@@ -14,6 +16,8 @@ from .patching import Function, Json, service, wrap
 DELAY = 60
 # A queue attribute that AWS does not have: the least time between two SendMessageBatch calls.
 PACE = "EmulatorSecondsPerBatch"
+# Another one: while it is `true`, a purge also deletes the messages of the minute after it.
+SLOW_PURGE = "EmulatorSlowPurge"
 
 sqs = service("sqs")
 deleted_at: dict[str, float] = {}
@@ -48,7 +52,17 @@ def purge(inner: Function, data: Json, url: str) -> Any:
     return response
 
 
+def continue_purge(queue: Json) -> None:
+    since = queue.get("storybus_purged_at")
+    if since is not None and queue["attributes"].get(SLOW_PURGE) == "true":
+        ends_at = time.time() - monotonic() + since + DELAY
+        queue["messages"] = [it for it in queue["messages"] if it["sent_at"] >= ends_at]
+
+
 async def dispatch(inner: Function, action: str, data: Json, url: str) -> Any:
+    if action in ("ReceiveMessage", "SetQueueAttributes"):
+        with contextlib.suppress(sqs._Err), sqs._queues_lock:
+            continue_purge(sqs._get_q(data.get("QueueUrl", url)))
     if action == "SendMessageBatch":
         queue = sqs._get_q(data.get("QueueUrl", url))
         if pace := queue["attributes"].get(PACE):

@@ -46,13 +46,12 @@ def save_again_and_replay(desk: Desk, section: Section, *expected: str) -> None:
     desk.shell.paste(*section.link("Replay to each consumer").blocks)
 
 
-def repair_archive(desk: Desk, alarm: Alarm, *ended_since: str) -> None:
-    """`ended_since` are the stories whose kill the archive gets after a newer snapshot."""
+def repair_archive(desk: Desk, alarm: Alarm) -> None:
+    """The emulator has no redrive of its own. The commands for the other queue do the same."""
     save_queue(desk, alarm)
     desk.shell.paste(*alarm.section().blocks)
-    stories = outdated_stories(desk, alarm.section().link("look for outdated"))
-    check(stories == set(ended_since), f"after {alarm.name}, the outdated stories are {stories}")
-    save_again(desk, stories)
+    stories = outdated_stories(desk, Alarm(desk.stack, "made-anew").section())
+    check(not stories, f"after {alarm.name}, these stories are outdated: {stories}")
 
 
 def undelivered(desk: Desk) -> None:
@@ -71,7 +70,7 @@ def undelivered(desk: Desk) -> None:
     desk.save("killed later", "KILLED")
     desk.save("archived later", "ARCHIVED")
     desk.note(STORY, "overrides")
-    repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"), "archived later")
+    repair_archive(desk, Alarm(desk.stack, "set-aside-archive-undelivered"))
     desk.shell.paste(*alarm.section().blocks)
     if alarm.section().says("with a new id, **after the replay**"):
         desk.note(STORY, "overrides")
@@ -143,8 +142,6 @@ def archive_failed(desk: Desk) -> None:
     desk.shell.paste(erase)
     del desk.newest["erased"]
     repair_archive(desk, alarm)
-    if alarm.section().says("erase it again"):
-        desk.shell.paste(erase)
     desk.shell.paste('storybus replay "$CONSUMER" --latest --wait')
     desk.check_consumer()
     archived = desk.shell.paste('storybus message list --from "$FROM"')

@@ -18,6 +18,8 @@ CRATES = Path(__file__).resolve().parents[2] / "crates"
 LEFT_OUT = {
     "key CLOSING": "exists only while a stack is deleted",
     "key PENDING": "exists only during a change of queues, or until a sweep ends a failed one",
+    "key SETTLING": "new since the last recording; each new consumer writes one",
+    "key copies": "exists only while the archiver is behind a story's newest snapshot",
     "table damaged_message": "only `repair` fills it, from a damaged database",
     "memo expired-dead-letters/{consumer}": "a number that is shown for one day",
     "memo job-start/{consumer}": "a lock for the time of one request",

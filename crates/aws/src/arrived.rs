@@ -144,6 +144,13 @@ impl Arrived {
         self.group.rsplit_once('.').map_or("", |(workspace, _)| workspace)
     }
 
+    /// Whether the message has the deduplication id of its publish. It has another one after it was
+    /// moved between queues, as by SQS's own redrive.
+    pub(crate) fn is_from_topic(&self) -> bool {
+        let id = self.deduplication_id.rsplit_once('.');
+        id.is_some_and(|(workspace, _)| workspace == self.workspace())
+    }
+
     /// The bus's message id. It is the last part of the deduplication id. Where SQS has replaced
     /// that, as in a dead-letter queue, it is read from the body.
     pub fn message_id(&self) -> Result<MessageId, StoreError> {

@@ -13,6 +13,7 @@ use storybus_core::ports::queues::RETENTION;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use crate::Aws;
+use crate::arrived::Arrived;
 use crate::dynamodb::item::{Attributes as _, Item, b, expiry, json, key, n};
 use crate::dynamodb::keys;
 use crate::dynamodb::query::Range;
@@ -33,7 +34,7 @@ pub(crate) struct QueuedMessage<'a> {
     body: &'a [u8],
     attributes: &'a Attributes,
     enqueued_at: Millis,
-    /// Whether a replay or redrive may have sent the message. If so, it was published earlier than
+    /// Whether a job or an operator may have sent the message. If so, it was published earlier than
     /// `enqueued_at`.
     is_moved: bool,
 }
@@ -46,6 +47,23 @@ impl<'a> From<&'a Delivery> for QueuedMessage<'a> {
             attributes: &delivery.attributes,
             enqueued_at: delivery.enqueued_at,
             is_moved: delivery.redelivery.is_some(),
+        }
+    }
+}
+
+impl Arrived {
+    /// Describes a message from the archive's queue.
+    pub(crate) fn queued<'a>(
+        &'a self,
+        message_id: MessageId,
+        attributes: &'a Attributes,
+    ) -> QueuedMessage<'a> {
+        QueuedMessage {
+            message_id,
+            body: self.body.as_bytes(),
+            attributes,
+            enqueued_at: self.sent_at,
+            is_moved: !self.is_from_topic(),
         }
     }
 }

@@ -218,7 +218,17 @@ pub const ARCHIVE_RANGES: Grants = &[
 /// Writing published messages to the archive.
 pub const ARCHIVE_WRITE: Grants = &[
     (On::ArchiveTable, &["dynamodb:Query", "dynamodb:PutItem"]),
-    (On::BusTable, &["dynamodb:GetItem"]),
+    (On::BusTable, &["dynamodb:GetItem", "dynamodb:Query"]),
+];
+
+/// Sending copies of new messages to the consumers whose filters SNS may not apply yet.
+pub const ARCHIVE_COPIES: Grants = &[
+    (On::ConsumerQueues, &["sqs:SendMessage"]),
+    (
+        On::BusTable,
+        &["dynamodb:GetItem", "dynamodb:BatchGetItem", "dynamodb:Query"],
+    ),
+    (On::ArchiveTable, &["dynamodb:GetItem", "dynamodb:PutItem"]),
 ];
 
 /// Reading the last snapshot of one story.

@@ -33,6 +33,7 @@ mod push_sources;
 mod queue_age;
 pub mod registry;
 pub mod resources;
+mod settling;
 mod sns_attributes;
 mod sso;
 mod upkeep;

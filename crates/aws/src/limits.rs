@@ -54,7 +54,7 @@
 //! | SQS throttles the first receives of an idle FIFO queue, and refuses the attempt id of a throttled receive | the retry uses a new attempt id (`queues/receive.rs`) |
 //! | the name of a deleted queue is free after [60 seconds][create] | a consumer's id is never used again; the sweeper retries until it can re-create the queue |
 //! | SQS and SNS list a new or deleted resource up to a minute late | the sweeper skips resources that are younger than 5 minutes |
-//! | a filter takes [15 minutes][filter] to take full effect | the API's response has that time in `settled_by` |
+//! | a filter takes [15 minutes][filter] to take full effect | the archiver sends copies of what SNS may miss (`archive/copies`), and a receive drops what it lets through (`queues/barred.rs`) |
 //! | a policy refers to a role by its unique id, so a re-created role loses its access | setting a consumer's reader role again, even to the same ARN, rewrites the policy |
 //! | an event source mapping cannot be changed while it is being created, changed or deleted | removing an endpoint answers 503 until then; the sweeper does the rest (`push_sources.rs`) |
 //! | a new account may have 10 concurrent functions instead of 1,000 | `storybus deploy-check` warns; a push consumer gets more than five only if they fit (`push_sources.rs`) |

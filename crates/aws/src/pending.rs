@@ -9,6 +9,9 @@
 //! process starts a creation or change until the item is deleted or counts as abandoned. A deletion
 //! does not wait for the lock, but overwrites the item. Some steps take no lock, such as updating
 //! only the alarms, tags or encryption.
+//!
+//! SNS and SQS know nothing of this lock, so they also obey a process that has lost it. Such a
+//! process finds that out when it ends the item, and must then apply the stored settings again.
 
 use std::time::Duration;
 
@@ -155,8 +158,20 @@ impl Pending {
         Ok(ended == Committed::Done)
     }
 
+    /// Leaves the item of a change as an abandoned one, which another process can take over at once.
+    /// Returns `false` if the item no longer has this token.
+    pub(crate) async fn abandon(&self, aws: &Aws) -> Result<bool, StoreError> {
+        let abandoned = Self {
+            at: self.at.minus(ABANDONED_AFTER),
+            ..self.clone()
+        };
+        let taken = abandoned.take(aws, self.doing, self.token.clone()).await?;
+        Ok(taken.is_some())
+    }
+
     /// Takes over another process's item, with a new token and operation. Returns `None` if the
-    /// item has been deleted or taken over since it was read.
+    /// item has been deleted or taken over since it was read. The item keeps its time, so an
+    /// abandoned change stays one.
     pub(crate) async fn take(
         &self,
         aws: &Aws,

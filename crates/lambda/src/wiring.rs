@@ -210,6 +210,7 @@ pub const PARTS: &[(&str, &[(&str, Grants)])] = &[
         "archive",
         &[
             ("archiver", grants::ARCHIVE_WRITE),
+            ("copies for new filters", grants::ARCHIVE_COPIES),
             ("messages of its queue", grants::FED_BY_ARCHIVE),
         ],
     ),

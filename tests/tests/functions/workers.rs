@@ -208,7 +208,12 @@ async fn of_the_archive(workers: &Workers) {
         };
         let batch = stack.drain(&queue).await;
         let worker = functions::archive(&workers.deployment);
-        let was_refused = workers.work_until_done(&worker, &batch, call).await;
+        let (again, was_refused) = workers.work(&worker, &batch, Some(call)).await;
+        // The consumer is new, so it gets a copy. If that is refused, an alarm takes the place of a retry.
+        let undelivered = stack.aws.config().undelivered_name(&stack.consumer);
+        let is_reported = !stack.drain(&undelivered).await.is_empty();
+        assert_eq!(again.is_empty() == is_reported, was_refused, "call {call}");
+        assert_eq!(workers.work(&worker, &again, None).await.0, [], "call {call}");
         for message in &batch {
             let found = ports
                 .archive

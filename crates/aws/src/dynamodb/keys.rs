@@ -25,6 +25,7 @@
 //! | marker that a message has become a dead letter | `DIED#<consumer>` | SQS's message id | | `dead_letters` |
 //! | rejection that is deferred until the next receive | `REJECTED#<consumer>` | SQS's message id | | `dead_letters` |
 //! | a recent erasure | `ERASURES#<workspace>` | time and story | | `erasures` |
+//! | a period in which SNS may apply a consumer's former filter | `SETTLING#<workspace>` | its end, and the consumer | | `settling` |
 //! | how far the audit log was searched for deleted workspaces | `DELETIONS` | `-` | | `deleted_workspaces` |
 //! | when a queue was last purged | `PURGED#<workspace>` | consumer | | `queue_control` |
 //! | refused publish | `REFUSED#<workspace>#<day>` | time and log event | | `activity` |
@@ -34,6 +35,7 @@
 //! | public keys | `KEYS` | `-` | | `signing_keys` |
 //! | the key that signs receipt handles | `SEAL` | `-` | | `queues` |
 //! | progress of applying the stack's tags and settings to resources | `TAGS` | `-` | | `retag` |
+//! | request to apply all consumers' settings again | `TAGS` | `reapply` | | `retag` |
 //! | what the table was restored from (in both tables) | `#restored` | `-` | | `restore` |
 //! | marker that the stack is being deleted | `CLOSING` | `-` | | `teardown` |
 //!
@@ -47,7 +49,8 @@
 //! | directory entry of a partition | `<workspace>#buckets` | `<hour>#<shard>` | |
 //! | time before which the archive is complete | `#watermark` | `-` | `until` |
 //! | history of the retention setting | `#retention` | `-` | `periods` |
-//! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`, `e`, `x`; `p` is the message's `sk`, and `k` is its `c` |
+//! | last snapshot of a story | `<workspace>#snapshots#<shard>` | the story's digest | `b`, `h`, `t`, `e`, `x`; `p` is the message's `sk`, `k` its `c`, and `n` its sequence number |
+//! | unfinished copies of a story's snapshots | `<workspace>#copies#<digest, hex>` | `-` | `doc` |
 //! | progress of backfilling the snapshots of older stories | `<workspace>#snapshots` | `fill` | `after`, `done` |
 //! | progress of applying a new retention to snapshots | `<workspace>#snapshots` | `retention` | `seconds`, `start_at`, `after`, `done` |
 //!
@@ -101,6 +104,16 @@ pub(crate) fn tombstones(workspace: &WorkspaceId) -> String {
 /// The partition of a workspace's recent erasures.
 pub(crate) fn erasures(workspace: &WorkspaceId) -> String {
     format!("ERASURES#{workspace}")
+}
+
+/// The partition of the periods in which a workspace's subscriptions are settling.
+pub(crate) fn settling(workspace: &WorkspaceId) -> String {
+    format!("SETTLING#{workspace}")
+}
+
+/// The key of the archiver's note on the copies of a story's snapshots.
+pub(crate) fn copies(workspace: &WorkspaceId, story: &[u8; 16]) -> Item {
+    key(format!("{workspace}#copies#{}", hex(story)), ONLY)
 }
 
 /// Stories that a process creates in the same millisecond are numbered, to keep their order. This
@@ -195,6 +208,11 @@ pub(crate) fn seal() -> Item {
 /// resources that the bus created.
 pub(crate) fn tags() -> Item {
     key("TAGS", ONLY)
+}
+
+/// The key of the item whose presence asks the sweep to apply all consumers' settings again.
+pub(crate) fn reapply_request() -> Item {
+    key("TAGS", "reapply")
 }
 
 /// The key of the item whose presence means that the stack is being deleted.

@@ -18,17 +18,13 @@ pub(crate) mod topic;
 pub(crate) mod workspaces;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use storybus_core::Ports;
 use storybus_core::ports::{Clock, Connections, EngineCapabilities, EngineStores, Random, SecretHasher};
 
 use crate::Aws;
 use crate::registry::{MAX_CONSUMERS, MAX_WORKSPACES};
-
-/// How long SNS may take to apply a new or changed filter policy.
-/// <https://docs.aws.amazon.com/sns/latest/dg/message-filtering-apply.html>
-const FILTER_SETTLES_IN: Duration = Duration::from_secs(15 * 60);
+use crate::settling::FILTER_SETTLES_IN;
 
 impl Aws {
     /// Creates all ports of a bus.

@@ -3,7 +3,9 @@
 //! It compares the registered workspaces and consumers with the queues in SQS and the subscriptions
 //! of each topic. A missing resource may also just be in the middle of its creation or deletion. So
 //! a repair first takes the same lock as those operations ([`pending`](crate::pending)), and then
-//! reads the registry again. Only subscribing the archive's queue takes no lock.
+//! reads the registry again. Subscribing the archive's queue takes no lock, and the repair of a topic
+//! takes only that of the workspace. If a consumer changes during a repair, its settings are applied
+//! again afterwards.
 //!
 //! - *A queue or a subscription* is re-created with the consumer's settings. Messages that were
 //!   published meanwhile are in the consumer's `-undelivered` queue, or in no queue of the

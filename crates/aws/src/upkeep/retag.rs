@@ -65,10 +65,11 @@ struct Progress {
 
 impl Aws {
     /// Makes the next sweeps apply every consumer's stored settings to its resources again.
+    ///
+    /// The request is an item of its own, because a running sweep would overwrite it in the progress.
     pub(crate) async fn reapply_settings(&self) -> Result<(), StoreError> {
-        let mut progress = Progress::load(self).await?;
-        progress.stale_settings = true;
-        progress.restart(self).await
+        let request = Action::put(keys::reapply_request());
+        self.write_one(&self.config.table, request).await.map(drop)
     }
 
     /// Applies the stack's tags to the next batch of resources, as
@@ -124,6 +125,12 @@ impl Aws {
             };
             progress.save(aws).await?;
         }
+        if aws.item(keys::reapply_request()).await?.is_some() {
+            (progress.stale_settings, progress.after, progress.done) = (true, None, false);
+            progress.save(aws).await?;
+            let request = Action::delete(keys::reapply_request());
+            aws.write_one(&aws.config.table, request).await?;
+        }
         if progress.done && !progress.stale_settings {
             return Ok(true);
         }
@@ -149,7 +156,7 @@ impl Aws {
                     aws.encrypt_queues(&consumer).await?;
                 }
                 if let Some(connections) = connections.filter(|_| progress.stale_settings) {
-                    reapply(connections, &workspace, &consumer).await?;
+                    reapply(aws, connections, &workspace, &consumer).await?;
                 }
             }
             count += 1 + consumers.len();
@@ -168,6 +175,7 @@ impl Aws {
 /// Applies a consumer's stored settings to its resources. If that fails, the record of the
 /// unfinished change stays (`pending.rs`), and a later sweep retries.
 async fn reapply(
+    aws: &Aws,
     connections: &DynamoConnections,
     workspace: &WorkspaceId,
     consumer: &ConnectionId,
@@ -178,10 +186,11 @@ async fn reapply(
     let begun = begun.map_err(|error| StoreError::Unavailable {
         reason: error.to_string(),
     })?;
-    // If another change holds the lock, that change applies the settings itself.
-    if let Some(pending) = begun
-        && let Err(error) = connections.restore(&pending).await
-    {
+    let Some(pending) = begun else {
+        // The change that holds the lock may have written its settings before they were overwritten.
+        return aws.reapply_settings().await;
+    };
+    if let Err(error) = connections.restore(&pending).await {
         tracing::error!(%consumer, %error, "cannot update the queues and alarms of a consumer");
     }
     Ok(())
@@ -194,11 +203,6 @@ impl Progress {
             .map(|item| item.need_json("doc"))
             .transpose()?
             .unwrap_or_default())
-    }
-
-    async fn restart(&mut self, aws: &Aws) -> Result<(), StoreError> {
-        (self.after, self.done) = (None, false);
-        self.save(aws).await
     }
 
     async fn save(&self, aws: &Aws) -> Result<(), StoreError> {

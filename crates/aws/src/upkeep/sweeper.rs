@@ -23,8 +23,8 @@ const SILENT_FOR: Duration = Duration::from_secs(3 * 60);
 /// A job that has stored no progress for this long is reported as stuck: sending its message again
 /// has not helped.
 const STUCK_FOR: Duration = Duration::from_secs(20 * 60);
-/// An unfinished change of AWS resources (see `pending.rs`) that is this old counts as abandoned,
-/// and the sweep finishes or undoes it. The repair of a topic is taken over sooner.
+/// An unfinished creation or deletion of AWS resources (see `pending.rs`) that is this old counts as
+/// abandoned, and the sweep undoes or finishes it.
 const LEFT_FOR: Duration = Duration::from_secs(15 * 60);
 /// The time that one sweep may spend on backfilling snapshots and updating their expiry.
 const SNAPSHOT_UPKEEP: Duration = Duration::from_secs(40);
@@ -114,11 +114,12 @@ impl Sweeper {
             }
         }
         for pending in self.aws.pending().await? {
-            // Take over the repair of a topic sooner than other work. Publishing is blocked until
-            // it is finished, and two concurrent repairs do no harm.
-            let left_for = match (&pending.whose, pending.doing) {
-                (Whose::Workspace(_), Doing::Changing) => ABANDONED_AFTER,
-                _ => LEFT_FOR,
+            // Take over a change sooner than other work. Until it is settled, a topic accepts no
+            // message, or a subscription has a filter that the operator was refused. The archiver
+            // covers for that filter only for a limited time (`settling.rs`).
+            let left_for = match pending.doing {
+                Doing::Changing => ABANDONED_AFTER,
+                Doing::Making | Doing::Removing => LEFT_FOR,
             };
             if pending.at.until(now) < left_for {
                 continue;
@@ -187,6 +188,13 @@ impl Sweeper {
     }
 
     async fn settle(&self, pending: &Pending) -> Result<(), RegistryError> {
+        if let (Whose::Consumer(..), Doing::Changing) = (&pending.whose, pending.doing) {
+            // Take a fresh lock, so that an operator's change waits instead of being overwritten.
+            return match self.connections.begin(pending.whose.clone()).await? {
+                Some(mine) => self.mender.restore(&mine).await,
+                None => Ok(()),
+            };
+        }
         let doing = match pending.doing {
             // Undo an abandoned creation. Its owner is not registered, and can no longer be once
             // this sweep has taken over the pending item.

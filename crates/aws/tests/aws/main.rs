@@ -6,6 +6,7 @@ mod caches;
 mod conformance;
 mod counts;
 mod engine;
+mod filter_changes;
 mod late_letters;
 mod lossy;
 mod registry;

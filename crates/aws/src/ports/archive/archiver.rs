@@ -1,4 +1,5 @@
-//! Writes the messages from the archive's SQS queue into the archive's table.
+//! Writes the messages from the archive's SQS queue into the archive's table, and then has them
+//! [copied](super::copies) to the consumers whose filters are new.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};
@@ -11,6 +12,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
 use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
+use super::copies::{Copier, Stored};
 use super::place::{Place, behind, end_of, hour, shard, sixteen, time};
 use super::{
     BODY, CHECKSUMS, CORRELATION, EPOCH, HEAD, MESSAGE, STORY, TRACE, body_checksum, head_checksum,
@@ -42,21 +44,33 @@ pub struct Archiver {
     /// Caches each workspace's retention of snapshots. All workspaces are in one DynamoDB
     /// partition, which a read for every snapshot would overload.
     snapshot_retention: Cache<WorkspaceId, Duration>,
+    copier: Copier,
 }
 
 /// A message whose item is built and ready to be written.
-struct Ready {
+struct Ready<'a> {
     workspace: WorkspaceId,
-    place: Place,
     item: Item,
-    /// The digest of the story's id, if the message is a snapshot of a story.
-    story: Option<[u8; 16]>,
+    /// Whether the message belongs to a story that was erased after its publication.
+    is_erased: bool,
+    stored: Stored<'a>,
+}
+
+/// The result of storing a message group.
+#[derive(Default)]
+struct StoredGroup<'a> {
+    /// How many messages were handled before the first failure.
+    count: usize,
+    /// Those of them that came straight from the topic. A message that an operator has moved into
+    /// the queue was published at an unknown time, so it is not copied.
+    to_copy: Vec<Stored<'a>>,
 }
 
 impl Archiver {
     pub(super) fn new(aws: Aws) -> Self {
         Self {
             snapshot_retention: Cache::new(aws.cache_time),
+            copier: Copier::new(aws.clone()),
             aws,
             listed: Mutex::default(),
         }
@@ -78,17 +92,43 @@ impl Archiver {
             }
         }
         let stored = join_all(groups.iter().map(|group| self.group(group))).await;
-        let again = groups.iter().zip(stored);
-        let again = again.flat_map(|(group, stored)| group.iter().skip(stored));
+        let uncopied = self.copy(&stored).await;
+        let again = groups.iter().zip(&stored).flat_map(|(group, stored)| {
+            let is_uncopied = group.iter().any(|it| uncopied.contains(it.group.as_str()));
+            group.iter().skip(if is_uncopied { 0 } else { stored.count })
+        });
         again.map(|message| message.sqs_message_id.clone()).collect()
     }
 
-    /// Stores the messages of one message group. Returns how many were stored before the first
-    /// failure.
-    async fn group(&self, group: &[&Arrived]) -> usize {
-        let mut ready: Vec<Ready> = Vec::with_capacity(group.len());
+    /// Has the stored messages copied, and returns the message groups for which that failed.
+    async fn copy<'a>(&self, groups: &[StoredGroup<'a>]) -> HashSet<&'a str> {
+        let mut by_workspace: HashMap<WorkspaceId, Vec<&[Stored<'a>]>> = HashMap::new();
+        for group in groups {
+            if let Some(Ok(workspace)) = group.to_copy.first().map(|it| it.message.workspace().parse()) {
+                by_workspace.entry(workspace).or_default().push(&group.to_copy);
+            }
+        }
+        let copying = by_workspace
+            .iter()
+            .map(|(workspace, groups)| self.copier.copy(workspace, groups));
+        let results = join_all(copying).await.into_iter().flatten();
+        let failed = by_workspace
+            .values()
+            .flatten()
+            .zip(results)
+            .filter_map(|(group, result)| {
+                let first = group.first()?.message;
+                tell(first, &result.err()?);
+                Some(first.group.as_str())
+            });
+        failed.collect()
+    }
+
+    /// Stores the messages of one message group, up to the first failure.
+    async fn group<'a>(&self, group: &[&'a Arrived]) -> StoredGroup<'a> {
+        let mut ready: Vec<Ready<'a>> = Vec::with_capacity(group.len());
         for message in group {
-            match self.ready(message, ready.last()).await {
+            match self.ready(message, ready.last().map(|it| it.stored.place)).await {
                 Ok(one) => ready.push(one),
                 Err(error) => {
                     tell(message, &error);
@@ -99,16 +139,22 @@ impl Archiver {
         // The writes can run concurrently, because the sort keys determine the order. If one fails,
         // its message stays in the queue. The archive then counts as incomplete from that time on
         // (`watermark.rs`), so a replay waits at the gap.
-        let stored = join_all(ready.iter().map(|one| self.store(one))).await;
-        let failed = stored.into_iter().zip(group).position(|(result, message)| {
-            let failed = result.err();
-            failed.iter().for_each(|error| tell(message, error));
-            failed.is_some()
-        });
-        failed.unwrap_or(ready.len())
+        let results = join_all(ready.iter().map(|one| self.store(one))).await;
+        let mut group = StoredGroup::default();
+        for (result, Ready { stored, .. }) in results.into_iter().zip(ready) {
+            if let Err(error) = result {
+                tell(stored.message, &error);
+                break;
+            }
+            group.count += 1;
+            group
+                .to_copy
+                .extend(stored.message.is_from_topic().then_some(stored));
+        }
+        group
     }
 
-    async fn ready(&self, message: &Arrived, before: Option<&Ready>) -> Result<Ready, StoreError> {
+    async fn ready<'a>(&self, message: &'a Arrived, before: Option<Place>) -> Result<Ready<'a>, StoreError> {
         let attributes = message.message_attributes()?;
         let correlation = message.correlation_id()?;
         let workspace: WorkspaceId = message
@@ -125,7 +171,7 @@ impl Archiver {
             message_id: message.message_id()?,
         };
         place.at = match before {
-            Some(before) => place.at.max(before.place.at),
+            Some(before) => place.at.max(before.at),
             None => self.not_before(&workspace, correlation, &place).await?,
         };
         let mut item = key(
@@ -155,11 +201,24 @@ impl Archiver {
         ];
         item.insert(CHECKSUMS.to_owned(), b(checksums.concat()));
         item.insert("expires_at".to_owned(), n(seconds(gone)));
+        // An erasure waits for the archive's queue, but not for messages that were set aside.
+        let is_erased = !message.is_from_topic() && {
+            let erasures = self.aws.recent_erasures(&workspace).await?;
+            let queued = message.queued(place.message_id, &attributes);
+            erasures
+                .cover(&self.aws, queued, crate::pace::now_millis())
+                .await?
+        };
         Ok(Ready {
-            story: about.story.filter(|_| attributes.is_snapshot()),
             workspace,
-            place,
             item,
+            is_erased,
+            stored: Stored {
+                message,
+                story: about.story.filter(|_| attributes.is_snapshot()),
+                attributes,
+                place,
+            },
         })
     }
 
@@ -210,10 +269,15 @@ impl Archiver {
         Ok(at)
     }
 
-    async fn store(&self, ready: &Ready) -> Result<(), StoreError> {
+    async fn store(&self, ready: &Ready<'_>) -> Result<(), StoreError> {
+        if ready.is_erased {
+            return Ok(());
+        }
         self.list(ready).await?;
         let snapshot = async {
-            let Some(digest) = ready.story else { return Ok(()) };
+            let Some(digest) = ready.stored.story else {
+                return Ok(());
+            };
             let story = StoryKey {
                 workspace: ready.workspace.clone(),
                 digest,
@@ -235,8 +299,8 @@ impl Archiver {
 
     /// Adds the message's partition to the workspace's list of partitions. Readers of a time range
     /// query only listed partitions, so this must happen before the message is stored.
-    async fn list(&self, ready: &Ready) -> Result<(), StoreError> {
-        let (hour, shard) = (ready.place.hour(), ready.place.shard);
+    async fn list(&self, ready: &Ready<'_>) -> Result<(), StoreError> {
+        let (hour, shard) = (ready.stored.place.hour(), ready.stored.place.shard);
         let partition = keys::archive_partition(ready.workspace.as_str(), hour, shard);
         if self.listed().contains(&partition) {
             return Ok(());

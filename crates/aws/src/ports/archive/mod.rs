@@ -15,6 +15,7 @@
 
 mod archiver;
 mod buckets;
+mod copies;
 mod eraser;
 mod lookup;
 mod merge;

@@ -3,20 +3,22 @@
 //! It is a copy of the message's item in the archive. The copy lacks the keys of the indexes
 //! `by_message`, `by_story` and `by_correlation`, so lookups do not find the message twice.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Position};
 use storybus_core::domain::record::StoryKey;
-use storybus_core::ports::StoreError;
+use storybus_core::ports::{StoreError, Stories as _};
+use storybus_json::Document;
 use storybus_protocol::id::WorkspaceId;
 
 use super::place::{Place, sixteen};
-use super::{CORRELATION, MESSAGE, STORY, item_body, item_head, item_place};
+use super::{CORRELATION, EPOCH, MESSAGE, STORY, item_body, item_head, item_place};
 use crate::clients::Aws;
-use crate::dynamodb::item::{Attributes as _, Item, expiry, s, unreadable};
+use crate::dynamodb::item::{Attributes as _, Item, expiry, n, s, unreadable};
 use crate::dynamodb::keys;
-use crate::dynamodb::writes::Action;
+use crate::dynamodb::writes::{Action, Check, Committed};
 use crate::ports::workspaces;
 
 /// The number of partitions for a workspace's snapshots. Each allows about 1,000 write units a
@@ -27,6 +29,9 @@ pub(super) const PLACE: &str = "p";
 /// The attribute that holds the original item's key for `by_correlation`. It has another name here,
 /// to keep the copy out of that index.
 const OWN_CORRELATION: &str = "k";
+/// The attribute that holds the snapshot's sequence number. It is absent if the number is too long
+/// for DynamoDB, and in items of release 0.14 or earlier.
+const NUMBER: &str = "n";
 
 /// Returns a story's *slot*: the shard and the sort key of its snapshot. Reading all snapshots goes
 /// through the slots in order.
@@ -84,7 +89,10 @@ pub(super) async fn retention(aws: &Aws, workspace: &WorkspaceId) -> Result<Dura
     Ok(workspace.map_or(archive, |workspace| workspace.snapshot_retention(archive)))
 }
 
-/// Stores a copy of an archive item as its story's last snapshot, unless a later one is stored.
+/// Stores a copy of an archive item as its story's last snapshot, unless a newer one is stored.
+///
+/// Snapshots do not always arrive in order: an operator may move old ones into the archive's queue.
+/// So their epochs and sequence numbers decide. The usual write compares those in its condition.
 pub(super) async fn store(
     aws: &Aws,
     story: &StoryKey,
@@ -92,13 +100,65 @@ pub(super) async fn store(
     retention: Duration,
 ) -> Result<(), StoreError> {
     let place = item_place(&item)?;
+    let number = item_head(&item).ok().and_then(|head| head.about.sequence_number);
+    let number = number.and_then(|number| number.parse::<u128>().ok());
     item.retain(|name, _| name != MESSAGE && name != STORY);
     rename(&mut item, "sk", PLACE);
     rename(&mut item, CORRELATION, OWN_CORRELATION);
     item.extend(key(story));
     item.insert("expires_at".to_owned(), expiry(place.at.plus(retention)));
-    let put = Action::put(item)
-        .when("attribute_not_exists(pk) OR p < :place")
-        .value(":place", s(place.text()));
-    aws.write_one(&aws.config.archive_table, put).await.map(drop)
+    item.extend(number.map(|number| (NUMBER.to_owned(), n(number))));
+    let put = || Action::put(item.clone());
+    let mut write = match (number, item.get(EPOCH)) {
+        (None, _) => put().when("attribute_not_exists(pk)"),
+        (Some(number), None) => put()
+            .when("attribute_not_exists(pk) OR (attribute_not_exists(e) AND n < :number)")
+            .value(":number", n(number)),
+        (Some(number), Some(epoch)) => put()
+            .when("attribute_not_exists(pk) OR (e = :epoch AND n < :number)")
+            .value(":epoch", epoch.clone())
+            .value(":number", n(number)),
+    };
+    // A round is repeated only if another snapshot of the story was stored meanwhile.
+    while let Committed::Refused { checks, .. } = aws.write_one(&aws.config.archive_table, write).await? {
+        let stored = checks.first().and_then(Check::item);
+        let stored = stored.ok_or_else(|| unreadable("the snapshot that failed a condition"))?;
+        if !replaces(aws, story, &item, stored).await? {
+            break;
+        }
+        write = put()
+            .when("attribute_not_exists(p) OR p = :seen")
+            .value(":seen", stored.get(PLACE).cloned().unwrap_or_else(|| s("")));
+    }
+    Ok(())
+}
+
+/// Whether the snapshot item `new` is to replace `stored`.
+async fn replaces(aws: &Aws, story: &StoryKey, new: &Item, stored: &Item) -> Result<bool, StoreError> {
+    let is_later = new.text(PLACE) > stored.text(PLACE);
+    let ranks = read(new.clone()).ok().zip(read(stored.clone()).ok());
+    match ranks.and_then(|(new, stored)| compare(&new, &stored)) {
+        Some(Ordering::Greater) => Ok(true),
+        // After a restore of the main table, a story can go on below a snapshot that the bus has lost.
+        Some(Ordering::Less) if is_later => {
+            let named = aws.stories().get(story).await?;
+            Ok(named.map(|it| it.story.head) == Some(place(new)?.message_id))
+        }
+        Some(Ordering::Less) => Ok(false),
+        Some(Ordering::Equal) | None => Ok(is_later),
+    }
+}
+
+/// Orders two snapshots by epoch, and then by sequence number, which is a decimal of any size.
+fn compare(one: &Archived, other: &Archived) -> Option<Ordering> {
+    let documents = [
+        Document::parse(&one.body).ok()?,
+        Document::parse(&other.body).ok()?,
+    ];
+    let [first, second] = documents.each_ref().map(|document| {
+        let payload = document.root().get("payload")?;
+        payload.get("sequence_number")?.as_number()
+    });
+    let epochs = (one.head.attributes.story_epoch).cmp(&other.head.attributes.story_epoch);
+    Some(epochs.then(first?.cmp(&second?)))
 }

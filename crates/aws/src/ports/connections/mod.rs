@@ -137,6 +137,22 @@ impl DynamoConnections {
         }
     }
 
+    /// Has the archiver cover for SNS, which may miss messages once the subscription is touched.
+    async fn begin_settling(&self, consumer: &Connection) -> Result<(), StoreError> {
+        let workspace = consumer.workspace.as_ref();
+        let workspace = workspace.ok_or_else(|| internal("a consumer has a workspace"))?;
+        self.aws
+            .begin_settling(workspace, &consumer.id, self.clock.now())
+            .await
+    }
+
+    /// Gives a consumer's AWS resources these settings.
+    async fn apply(&self, consumer: &Connection) -> Result<(), RegistryError> {
+        self.begin_settling(consumer).await?;
+        let changed = self.aws.change_consumer(&in_force(consumer)).await;
+        changed.map_err(refused)
+    }
+
     /// Creates a new consumer's AWS resources, and then stores the consumer.
     async fn make(
         &self,
@@ -145,6 +161,7 @@ impl DynamoConnections {
         connection: &Connection,
         audit: &AuditEntry,
     ) -> Result<(), RegistryError> {
+        self.begin_settling(connection).await?;
         let made = self.aws.make_consumer(workspace, &in_force(connection)).await;
         made.map_err(refused)?;
         self.write(self.plan_create(connection, Some(pending), audit)?)
@@ -159,8 +176,7 @@ impl DynamoConnections {
         connection: &Connection,
         audit: &AuditEntry,
     ) -> Result<(), RegistryError> {
-        let changed = self.aws.change_consumer(&in_force(connection)).await;
-        changed.map_err(refused)?;
+        self.apply(connection).await?;
         let (plan, late) = self.plan_update(before, connection, Some(pending), audit)?;
         self.write(plan).await?;
         self.let_go(connection, late).await;
@@ -243,32 +259,63 @@ impl DynamoConnections {
         let Some(stored) = self.get(id).await? else {
             return Ok(self.aws.remove_pending(pending).await?);
         };
-        let changed = self.aws.change_consumer(&in_force(&stored)).await;
-        changed.map_err(refused)?;
-        if !pending.clear(&self.aws).await? && self.get(id).await?.is_none() {
-            // The consumer was deleted meanwhile, so remove the resources that we may just have
-            // created again.
-            self.aws.remove_consumer(workspace, id).await?;
+        let applied = self.apply(&stored).await;
+        // After a failure the item stays for the next sweep, but must not keep the operator out.
+        let had_lock = match &applied {
+            Ok(()) => pending.clear(&self.aws).await?,
+            Err(_) => pending.abandon(&self.aws).await?,
+        };
+        if !had_lock {
+            self.correct_stale_write(workspace, id).await?;
         }
-        Ok(())
+        applied
+    }
+
+    /// Corrects a consumer's resources after this process has written settings to them while another
+    /// process changed or deleted the consumer. Those settings may have overwritten newer ones.
+    async fn correct_stale_write(
+        &self,
+        workspace: &WorkspaceId,
+        id: &ConnectionId,
+    ) -> Result<(), RegistryError> {
+        if self.get(id).await?.is_none() {
+            return Ok(self.aws.remove_consumer(workspace, id).await?);
+        }
+        match self.begin(Whose::Consumer(workspace.clone(), id.clone())).await? {
+            Some(pending) => Box::pin(self.restore(&pending)).await,
+            // The other change is still running, and its settings are not stored yet.
+            None => Ok(self.aws.reapply_settings().await?),
+        }
     }
 
     /// Subscribes a consumer's queue to its workspace's topic again. Returns the consumer, or
     /// `None` if it was deleted.
+    ///
+    /// This takes no lock, because the topic accepts no message until every queue is subscribed.
     pub(crate) async fn subscribe_again(
         &self,
         workspace: &WorkspaceId,
         id: &ConnectionId,
     ) -> Result<Option<Connection>, RegistryError> {
-        let Some(stored) = self.get(id).await? else {
+        let Some(before) = self.get(id).await? else {
             return Ok(None);
         };
-        self.aws.subscribe_consumer(&in_force(&stored)).await?;
-        let stored = self.get(id).await?;
-        if stored.is_none() {
+        self.begin_settling(&before).await?;
+        self.aws.subscribe_consumer(&in_force(&before)).await?;
+        // Read the lock first: a change ends it in the transaction that stores the consumer.
+        let is_changing = self.aws.item(keys::pending(id.as_str())).await?.is_some();
+        let Some(stored) = self.get(id).await? else {
             self.aws.remove_consumer(workspace, id).await?;
+            return Ok(None);
+        };
+        if is_changing || resources_differ(&before, &stored) {
+            // One consumer whose settings cannot be applied must not keep the topic closed.
+            if let Err(error) = self.correct_stale_write(workspace, id).await {
+                tracing::warn!(consumer = %id, %error, "a consumer's settings are left to the next sweep");
+                self.aws.reapply_settings().await?;
+            }
         }
-        Ok(stored)
+        Ok(Some(stored))
     }
 }
 

@@ -6,6 +6,7 @@
 //! ignores [`Receive::max_receives`]. Where a queue has no redrive policy, as with push, the core
 //! counts the attempts instead.
 
+mod barred;
 mod handle;
 mod memo_kinds;
 mod orders;

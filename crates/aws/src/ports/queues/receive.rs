@@ -8,6 +8,7 @@ use aws_sdk_sqs::types::{Message, MessageSystemAttributeName as System};
 use aws_smithy_types::timeout::TimeoutConfig;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
+use storybus_core::domain::connection::Connection;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::StoreError;
@@ -37,7 +38,7 @@ const MOST_REFUSED: u32 = 10;
 
 /// Whether a consumer may receive, according to its stored settings.
 enum Gate {
-    Open,
+    Open(Box<Connection>),
     /// The consumer is paused: the receive waits, and returns no messages.
     Paused,
     /// The consumer does not exist or is disabled: the receive returns at once, without messages.
@@ -49,7 +50,7 @@ impl SqsQueues {
         Ok(match self.consumer(queue).await? {
             Some((connection, _)) if connection.disabled => Gate::Closed,
             Some((_, consumer)) if consumer.paused => Gate::Paused,
-            Some(_) => Gate::Open,
+            Some((connection, _)) => Gate::Open(Box::new(connection)),
             None => Gate::Closed,
         })
     }
@@ -60,10 +61,10 @@ impl SqsQueues {
         receive: &Receive,
     ) -> Result<Vec<Delivery>, StoreError> {
         let mut left = receive.wait;
-        loop {
+        let consumer = loop {
             match self.gate(queue).await? {
                 Gate::Closed => return Ok(Vec::new()),
-                Gate::Open => break,
+                Gate::Open(consumer) => break consumer,
                 Gate::Paused if left.is_zero() => return Ok(Vec::new()),
                 Gate::Paused => {
                     let span = left.min(LOOK_AGAIN);
@@ -71,7 +72,7 @@ impl SqsQueues {
                     left -= span;
                 }
             }
-        }
+        };
         // A receive with an attempt id may be a retry of one from up to five minutes ago. SQS
         // treats both as one receive, so the messages may have been in flight for that long.
         let mut hidden_since = self.clock.now();
@@ -92,8 +93,16 @@ impl SqsQueues {
                 if received.is_empty() {
                     return Ok(None);
                 }
+                // A long poll must not prolong the time for which a former filter is used.
+                let present = match wait.is_zero() {
+                    true => None,
+                    false => self.connections.get(&queue.consumer).await?,
+                };
+                let consumer = present.as_ref().unwrap_or(&consumer);
                 let orders = Box::pin(self.orders(queue, &received)).await?;
-                Box::pin(self.screen(queue, received, &orders)).await.map(Some)
+                Box::pin(self.screen(queue, consumer, received, &orders))
+                    .await
+                    .map(Some)
             })
             .await;
             let Some(batch) = batch? else { break };
@@ -101,7 +110,7 @@ impl SqsQueues {
         }
         Box::pin(self.note_repeated(queue, &kept, receive.visibility)).await;
         let (handles, deliveries): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
-        if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open) {
+        if left.is_zero() || deliveries.is_empty() || matches!(self.gate(queue).await?, Gate::Open(_)) {
             return Ok(deliveries);
         }
         // The consumer was paused or disabled during the long poll: make the messages visible
@@ -113,7 +122,7 @@ impl SqsQueues {
     /// Converts the messages that Lambda has received from one consumer's queue to deliveries.
     ///
     /// Each delivery comes with its SQS message id. As in a receive, the result leaves out messages
-    /// that the bus did not send, and erased or already rejected ones.
+    /// that the bus did not send, and erased, barred or already rejected ones.
     ///
     /// # Errors
     ///
@@ -129,8 +138,8 @@ impl SqsQueues {
         let consumer = source.and_then(|arn| self.aws.config.consumer_of_queue(arn));
         let consumer = consumer.ok_or_else(|| unreadable("eventSourceARN"))?;
         let connection = self.connections.get(&consumer).await?;
-        let workspace = connection.and_then(|connection| connection.workspace);
-        let workspace = workspace.ok_or_else(|| StoreError::QueueGone {
+        let found = connection.and_then(|connection| Some((connection.workspace.clone()?, connection)));
+        let (workspace, connection) = found.ok_or_else(|| StoreError::QueueGone {
             queue: self.aws.config.queue_name(&consumer),
         })?;
         let (queue, now, seal) = (
@@ -152,7 +161,9 @@ impl SqsQueues {
         // An operator can order that a message become a dead letter. For a push consumer, the
         // core's `Pusher` stores and carries out such orders itself, so none are passed here.
         let orders = DeadLetterOrders::default();
-        let handed = Box::pin(self.screen(&queue, handed, &orders)).await?.into_iter();
+        let handed = Box::pin(self.screen(&queue, &connection, handed, &orders))
+            .await?
+            .into_iter();
         let handed = handed
             .map(|(handle, delivery)| (handle.sqs_message_id, delivery))
             .collect();

@@ -1,9 +1,11 @@
 //! Filters a received batch before the consumer sees it. It removes messages that were erased, that
-//! the consumer has already rejected, or that an operator has ordered to become dead letters.
+//! the consumer's filter bars, that the consumer has already rejected, or that an operator has
+//! ordered to become dead letters.
 
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use storybus_core::domain::connection::Connection;
 use storybus_core::domain::delivery::{Delivery, QueueKey};
 use storybus_core::ports::StoreError;
 use storybus_core::ports::memos::bookkeeping;
@@ -19,13 +21,20 @@ impl SqsQueues {
     pub(super) async fn screen(
         &self,
         queue: &QueueKey,
+        consumer: &Connection,
         received: Vec<(Handle, Delivery)>,
         orders: &DeadLetterOrders,
     ) -> Result<Vec<(Handle, Delivery)>, StoreError> {
         let erasures = self.cached_erasures(queue).await?;
         let mut checks = Vec::new();
         for (handle, delivery) in &received {
-            checks.push(self.is_withdrawn(queue, &erasures, orders, handle, delivery));
+            checks.push(async {
+                if self.is_barred(queue, consumer, delivery).await? {
+                    return Ok(true);
+                }
+                self.is_withdrawn(queue, &erasures, orders, handle, delivery)
+                    .await
+            });
         }
         let verdicts = try_join_all(checks).await?;
         let (mut kept, mut withdrawn) = (Vec::new(), Vec::new());

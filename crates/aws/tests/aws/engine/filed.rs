@@ -1,5 +1,5 @@
 //! Stands in for the Lambda function `archive`: it archives all queued messages before a test reads
-//! the archive.
+//! the archive or changes a consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,13 @@ use aws_sdk_sqs::types::MessageSystemAttributeName as System;
 use futures::future::join_all;
 use storybus_aws::{Archiver, Arrived, Config, DynamoArchive};
 use storybus_core::domain::archived::{Archived, Head, Part, Position, Selection, TimeRange};
+use storybus_core::domain::connection::Connection;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::archive::{HeadQuery, PartLimits};
-use storybus_core::ports::{Archive, StoreError};
-use storybus_protocol::id::{MessageId, WorkspaceId};
+use storybus_core::ports::audit::AuditEntry;
+use storybus_core::ports::workspaces::RegistryError;
+use storybus_core::ports::{Archive, Connections, StoreError};
+use storybus_protocol::id::{ConnectionId, ConnectionKind, MessageId, WorkspaceId};
 
 /// Moves messages from the archive's queue into its table.
 pub(crate) struct Filing {
@@ -159,5 +162,53 @@ impl Archive for Filed {
 
     fn is_position(&self, position: &Position) -> bool {
         self.archive.is_position(position)
+    }
+}
+
+/// [`Connections`] that archive all queued messages before each creation and update. The fake clock
+/// dates those earlier than the emulator's messages, so the archiver would otherwise copy messages
+/// from before the change.
+pub(crate) struct FiledConnections {
+    pub(crate) port: Arc<dyn Connections>,
+    pub(crate) filing: Arc<Filing>,
+}
+
+#[async_trait]
+impl Connections for FiledConnections {
+    async fn create(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
+        self.filing.all().await;
+        self.port.create(connection, audit).await
+    }
+
+    async fn update(&self, connection: &Connection, audit: &AuditEntry) -> Result<(), RegistryError> {
+        self.filing.all().await;
+        self.port.update(connection, audit).await
+    }
+
+    async fn get(&self, id: &ConnectionId) -> Result<Option<Connection>, StoreError> {
+        self.port.get(id).await
+    }
+
+    async fn list(
+        &self,
+        workspace: Option<&WorkspaceId>,
+        kind: ConnectionKind,
+        after: Option<&ConnectionId>,
+        limit: usize,
+    ) -> Result<Vec<Connection>, StoreError> {
+        self.port.list(workspace, kind, after, limit).await
+    }
+
+    async fn delete(&self, id: &ConnectionId, audit: &AuditEntry) -> Result<(), RegistryError> {
+        self.port.delete(id, audit).await
+    }
+
+    async fn producer_of_role(
+        &self,
+        workspace: &WorkspaceId,
+        account: &str,
+        role_name: &str,
+    ) -> Result<Option<Connection>, StoreError> {
+        self.port.producer_of_role(workspace, account, role_name).await
     }
 }

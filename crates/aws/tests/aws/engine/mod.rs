@@ -5,7 +5,7 @@ mod activity;
 mod filed;
 mod moved;
 mod queues;
-mod wall;
+pub(crate) mod wall;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -23,7 +23,7 @@ use storybus_testkit::suite::{Ability, Engine, EngineStores, Factory, World};
 use storybus_testkit::{FakeClock, PlainHasher, SeededRandom};
 
 use activity::Followed;
-use filed::{Filed, Filing};
+use filed::{Filed, FiledConnections, Filing};
 use moved::{Moved, Moving};
 use wall::Wall;
 
@@ -169,6 +169,10 @@ impl Engine for AwsEngine {
             dead_letters: Arc::new(Moved {
                 port: aws.dead_letters(clock),
                 moving,
+                filing: self.filing.clone(),
+            }),
+            connections: Arc::new(FiledConnections {
+                port: connections,
                 filing: self.filing.clone(),
             }),
             snapshots: archive.clone(),

@@ -18,6 +18,8 @@ pub(crate) enum Fate {
     DiesBefore,
     /// The service carries out the request, but the caller crashes before it gets the response.
     DiesAfter,
+    /// The request reaches the service only after [`Gate::during`] has done its work.
+    Held,
 }
 
 impl Fate {
@@ -37,6 +39,7 @@ struct State {
     action: &'static str,
     fate: Fate,
     died: Notify,
+    released: Notify,
     /// Host and port of the emulator.
     target: String,
 }
@@ -66,6 +69,24 @@ impl Gate {
         Self::counting(action, target, 0, Fate::Refused).await
     }
 
+    /// Starts a proxy that holds the first call with this text in its request.
+    pub(crate) async fn holding(target: &str, text: &'static str) -> Self {
+        Self::counting(text, target, 0, Fate::Held).await
+    }
+
+    /// Waits for the held call, does `work`, and then lets the call go on.
+    pub(crate) async fn during<T>(&self, work: impl Future<Output = T>) -> T {
+        self.state.died.notified().await;
+        let result = work.await;
+        self.release();
+        result
+    }
+
+    /// Lets the held call go on.
+    pub(crate) fn release(&self) {
+        self.state.released.notify_one();
+    }
+
     async fn counting(action: &'static str, target: &str, at: usize, fate: Fate) -> Self {
         let state = Arc::new(State {
             calls: AtomicUsize::new(0),
@@ -73,6 +94,7 @@ impl Gate {
             action,
             fate,
             died: Notify::new(),
+            released: Notify::new(),
             target: target.trim_start_matches("http://").to_owned(),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -97,7 +119,7 @@ impl Gate {
         self.state.calls.load(Ordering::SeqCst)
     }
 
-    /// Waits until the simulated crash has happened.
+    /// Waits until the simulated crash has happened, or the call is held.
     pub(crate) async fn died(&self) {
         self.state.died.notified().await;
     }
@@ -109,7 +131,12 @@ async fn serve(mut stream: TcpStream, state: Arc<State>) {
         return;
     };
     let is_counted = head.contains(state.action) || String::from_utf8_lossy(&body).contains(state.action);
-    let fate = (is_counted && state.calls.fetch_add(1, Ordering::SeqCst) == state.at).then_some(state.fate);
+    let mut fate =
+        (is_counted && state.calls.fetch_add(1, Ordering::SeqCst) == state.at).then_some(state.fate);
+    if fate.take_if(|fate| *fate == Fate::Held).is_some() {
+        state.died.notify_one();
+        state.released.notified().await;
+    }
     if fate == Some(Fate::Refused) {
         let body = r#"{"__type":"AccessDeniedException","message":"on purpose"}"#;
         let head = format!(

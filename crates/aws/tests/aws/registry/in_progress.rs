@@ -21,7 +21,7 @@ async fn until_it_dies(gate: &Gate, work: impl Future<Output = Answer>) {
 async fn the_queues_of_a_half_made_consumer_stay_for_15_minutes() {
     let world = World::new().await;
     world.make_workspace(&world.aws, "1").await.unwrap();
-    let gate = Gate::new(&world.aws.config().queue_endpoint, 3, Fate::DiesAfter).await;
+    let gate = Gate::new(&world.aws.config().queue_endpoint, 4, Fate::DiesAfter).await;
     until_it_dies(&gate, world.make_consumer(&world.gated(&gate), "1")).await;
     assert_eq!(world.aws.orphans().await.unwrap().count(), 0);
     for (later, queues) in [(Duration::from_mins(15) - MS, 2), (MS, 0)] {
@@ -36,7 +36,7 @@ async fn a_change_of_a_consumer_keeps_others_out_for_two_minutes() {
     let world = World::new().await;
     world.make_workspace(&world.aws, "1").await.unwrap();
     world.make_consumer(&world.aws, "1").await.unwrap();
-    let gate = Gate::new(&world.aws.config().queue_endpoint, 3, Fate::DiesAfter).await;
+    let gate = Gate::new(&world.aws.config().queue_endpoint, 4, Fate::DiesAfter).await;
     until_it_dies(&gate, world.change_consumer(&world.gated(&gate), "1")).await;
     world.clock.advance(Duration::from_mins(2) - MS);
     let early = world.change_consumer(&world.aws, "1").await;

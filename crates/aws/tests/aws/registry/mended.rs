@@ -97,7 +97,7 @@ impl World {
         sns.unsubscribe().subscription_arn(arn).send().await.unwrap();
     }
 
-    async fn remove_topic(&self, n: &str) {
+    pub(super) async fn remove_topic(&self, n: &str) {
         let workspace = format!("w{n}").parse().unwrap();
         self.aws.remove_topic(&workspace).await.unwrap();
     }

@@ -1,11 +1,12 @@
 //! Tests creating, changing and deleting workspaces and consumers with their AWS resources: what
 //! remains if any one call fails or the process crashes there, and the limits on their number.
 
-mod gate;
+pub(crate) mod gate;
 mod in_progress;
 mod limits;
 mod mended;
 mod orphans;
+mod overtaken;
 mod policies;
 mod receives;
 mod tags;
@@ -29,7 +30,7 @@ use storybus_testkit::suite::sample;
 
 use gate::{Fate, Gate};
 
-/// Longer than the 15 minutes after which the sweeper settles an unfinished change.
+/// Longer than the 15 minutes after which the sweeper settles an unfinished creation or deletion.
 const LATER: Duration = Duration::from_secs(16 * 60);
 
 struct World {
@@ -329,7 +330,7 @@ async fn a_teardown_leaves_nothing() {
         world.make_consumer(&world.aws, n).await.unwrap();
     }
     // Leave a third consumer half created.
-    let gate = Gate::new(&world.aws.config().queue_endpoint, 3, Fate::DiesAfter).await;
+    let gate = Gate::new(&world.aws.config().queue_endpoint, 4, Fate::DiesAfter).await;
     let aws = world.gated(&gate);
     world.make_workspace(&world.aws, "3").await.unwrap();
     tokio::select! {

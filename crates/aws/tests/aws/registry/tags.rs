@@ -18,7 +18,7 @@ fn listed<'a>(tags: impl Iterator<Item = (&'a str, &'a str)>) -> String {
 }
 
 impl World {
-    async fn follow_stack(&self) -> Result<bool, StoreError> {
+    pub(super) async fn follow_stack(&self) -> Result<bool, StoreError> {
         self.aws.follow_stack(&self.connections(&self.aws)).await
     }
 

@@ -220,8 +220,8 @@ async fn a_changed_filter_takes_the_next_message(world: &mut World) {
     world.send(&workspace, &letter(1, "a.b", "som.x", "s")).await;
     let mut connection = world.connections().get(&queue.consumer).await.unwrap().unwrap();
     connection.version += 1;
-    if let Role::Consumer(Consumer { filter: stored, .. }) = &mut connection.role {
-        *stored = filter(&["a.c"], &[], &[]);
+    if let Role::Consumer(consumer) = &mut connection.role {
+        consumer.set_filter(filter(&["a.c"], &[], &[]), world.now());
     }
     let audit = sample::audit("consumer.update", &["w1", "c1"], world.now());
     world.connections().update(&connection, &audit).await.unwrap();

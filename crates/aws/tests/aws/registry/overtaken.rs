@@ -1,0 +1,119 @@
+//! Tests that a consumer's resources end with the operator's settings, if the operator changes them
+//! while the sweep writes the former ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storybus_core::ports::workspaces::RegistryError;
+
+use super::gate::{Fate, Gate};
+use super::{LATER, World};
+
+/// After this time, the lock of a change counts as abandoned.
+const LOCK: Duration = Duration::from_mins(2);
+
+impl World {
+    /// The consumer `c1`, whose change was interrupted some time ago.
+    async fn with_interrupted_change() -> Self {
+        let world = Self::new().await;
+        world.make_workspace(&world.aws, "1").await.unwrap();
+        world.make_consumer(&world.aws, "1").await.unwrap();
+        world.follow_stack().await.unwrap();
+        let gate = Gate::new(&world.aws.config().queue_endpoint, 4, Fate::DiesAfter).await;
+        let aws = world.gated(&gate);
+        tokio::select! {
+            answer = world.change_consumer(&aws, "1") => unreachable!("it has ended: {answer:?}"),
+            () = gate.died() => {}
+        }
+        world.clock.advance(LATER);
+        world
+    }
+
+    async fn holding(&self, text: &'static str) -> Gate {
+        Gate::holding(&self.aws.config().queue_endpoint, text).await
+    }
+
+    async fn sweep_through(&self, gate: &Gate) -> usize {
+        let (aws, clock) = (self.gated(gate), Arc::new(self.clock.clone()));
+        let sweeper = aws.sweeper(clock, self.random.clone());
+        Box::pin(sweeper.sweep()).await.unwrap().unsettled
+    }
+}
+
+#[tokio::test]
+async fn a_change_waits_while_the_sweep_settles_an_earlier_one() {
+    let world = World::with_interrupted_change().await;
+    let gate = world.holding("SetQueueAttributes").await;
+    let changing = gate.during(world.change_consumer(&world.aws, "1"));
+    let (unsettled, answer) = futures::join!(world.sweep_through(&gate), changing);
+    assert!(
+        unsettled == 0 && matches!(answer, Err(RegistryError::Changed)),
+        "{answer:?}"
+    );
+    world.change_consumer(&world.aws, "1").await.unwrap();
+    assert_eq!(world.visibility("1").await, "77");
+}
+
+#[tokio::test]
+async fn a_sweep_that_has_lost_its_lock_applies_the_new_settings() {
+    let world = World::with_interrupted_change().await;
+    let gate = world.holding("SetQueueAttributes").await;
+    let changing = gate.during(async {
+        world.clock.advance(LOCK);
+        world.change_consumer(&world.aws, "1").await.unwrap();
+    });
+    futures::join!(world.sweep_through(&gate), changing);
+    assert_eq!(world.visibility("1").await, "77");
+}
+
+#[tokio::test]
+async fn a_change_that_was_overwritten_before_its_end_is_applied_by_a_later_sweep() {
+    let world = World::with_interrupted_change().await;
+    let (sweep_gate, change_gate) = (
+        world.holding("SetQueueAttributes").await,
+        world.holding("PutMetricAlarm").await,
+    );
+    let aws = world.gated(&change_gate);
+    let mut sweeping = Box::pin(world.sweep_through(&sweep_gate));
+    tokio::select! {
+        _ = &mut sweeping => unreachable!("its call is held"),
+        () = sweep_gate.died() => world.clock.advance(LOCK),
+    }
+    let meanwhile = change_gate.during(async {
+        sweep_gate.release();
+        sweeping.await;
+        // This sweep still finds the change at work.
+        world.follow_stack().await.unwrap();
+    });
+    futures::join!(world.change_consumer(&aws, "1"), meanwhile)
+        .0
+        .unwrap();
+    assert_eq!(world.visibility("1").await, "60");
+    world.follow_stack().await.unwrap();
+    assert_eq!(world.visibility("1").await, "77");
+}
+
+#[tokio::test]
+async fn a_repair_that_fails_does_not_lock_the_operator_out() {
+    let world = World::with_interrupted_change().await;
+    let gate = Gate::refusing(&world.aws.config().queue_endpoint, "SetQueueAttributes").await;
+    assert_eq!(world.sweep_through(&gate).await, 1);
+    world.change_consumer(&world.aws, "1").await.unwrap();
+    assert_eq!(world.visibility("1").await, "77");
+}
+
+#[tokio::test]
+async fn the_repair_of_a_topic_ends_with_the_new_filter() {
+    let world = World::new().await;
+    world.make_workspace(&world.aws, "1").await.unwrap();
+    world.make_consumer(&world.aws, "1").await.unwrap();
+    world.clock.advance(LATER);
+    world.remove_topic("1").await;
+    // The sweep has read the consumer, and has not subscribed its queue yet.
+    let gate = world.holding("CreateQueue").await;
+    let changing = gate.during(world.change_consumer(&world.aws, "1"));
+    futures::join!(world.sweep_through(&gate), changing).1.unwrap();
+    world.publish("1", 1).await.unwrap();
+    let queue = world.aws.config().queue_name(&world.consumer("1").id);
+    assert_eq!(world.drain(&queue).await, [0; 0]);
+}
