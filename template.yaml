@@ -908,13 +908,18 @@ Resources:
               - Effect: Allow
                 Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:Query, dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem, dynamodb:ConditionCheckItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus"
-              # Which snapshot is the newest one, if the last publish of its story was interrupted.
+              # A redrive ends with the newest snapshots. Like a replay, it first waits until the archive surely has them.
               - Effect: Allow
-                Action: [dynamodb:GetItem]
+                Action: [dynamodb:GetItem, dynamodb:BatchGetItem, dynamodb:PutItem]
                 Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive"
               - Effect: Allow
                 Action: [dynamodb:Query]
-                Resource: !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                Resource:
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-bus/index/by_list"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_message"
+                  - !Sub "arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/${AWS::StackName}-archive/index/by_story"
+              - {Effect: Allow, Action: ["sqs:GetQueueAttributes"], Resource: !GetAtt ArchiveQueue.Arn}
+              - {Effect: Allow, Action: ["cloudwatch:GetMetricStatistics"], Resource: "*"}
               - Effect: Allow
                 Action: [sqs:SendMessage]
                 Resource:
@@ -2056,7 +2061,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-throttles-publish
-      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation. If a restore still holds the producers, run `storybus restore-stack STACK --admit-producers` instead.
+      AlarmDescription: Lambda had no free instance, so clients got 503. Raise the account's concurrency, or the function's reservation.
       Namespace: AWS/Lambda
       MetricName: Throttles
       Dimensions: [{Name: FunctionName, Value: !Sub "${AWS::StackName}-publish"}]
@@ -2295,7 +2300,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-server-errors
-      AlarmDescription: The API answered 5xx. The access log says to which requests, and the function's log why. A 503 means that a store was unavailable or throttled; a 500 a fault of the bus, a denied action or a missing table.
+      AlarmDescription: The API answered 5xx. The access log says to which requests, and the function's log why. A 503 means that a store was unavailable or throttled, or that the bus is held; a 500 a fault of the bus, a denied action or a missing table.
       Namespace: AWS/ApiGateway
       MetricName: 5xx
       Dimensions: [{Name: ApiId, Value: !Ref Api}]
@@ -2507,7 +2512,7 @@ Resources:
     Type: AWS::CloudWatch::Alarm
     Properties:
       AlarmName: !Sub ${AWS::StackName}-dead-letters
-      AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive them with `--skip-outdated`, and then run `storybus dead-letters delete CONSUMER --outdated`.
+      AlarmDescription: A consumer has dead letters, which expire after 14 days. `storybus status` and the log of `setup` name it. Redrive them, and then run `storybus dead-letters delete CONSUMER --outdated`.
       Namespace: StoryBus
       MetricName: ConsumersWithDeadLetters
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
@@ -2544,6 +2549,23 @@ Resources:
       AlarmDescription: A message keeps failing, a push endpoint is down or gone, or messages wait for a consumer with a long visibility timeout. `storybus status` and the log of `setup` name the consumer.
       Namespace: StoryBus
       MetricName: ConsumersStalled
+      Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
+      Statistic: Sum
+      Period: 300
+      EvaluationPeriods: 3
+      DatapointsToAlarm: 2
+      Threshold: 0
+      ComparisonOperator: GreaterThanThreshold
+      TreatMissingData: notBreaching
+      AlarmActions: !If [Notifies, [!If [HasAlarmTopic, !Ref AlarmTopicArn, !Ref AlarmTopic]], !Ref AWS::NoValue]
+
+  BusHeld:
+    Type: AWS::CloudWatch::Alarm
+    Properties:
+      AlarmName: !Sub ${AWS::StackName}-held
+      AlarmDescription: The bus is held after a restore, so it serves no producer or consumer. Repeat the changes of clients and the erasures since the backup, and then run `storybus restores resume`. See docs/aws-recover.md#the-hold.
+      Namespace: StoryBus
+      MetricName: Held
       Dimensions: [{Name: Deployment, Value: !Ref "AWS::StackName"}, {Name: Function, Value: setup}]
       Statistic: Sum
       Period: 300

@@ -26,7 +26,8 @@ TRANSFER = 0.09 / GB  # to the internet
 
 # --- Sizes and counts.
 LINE = 900  # the function's line of log and metrics
-PUBLISH = {"event": {"reads": 0, "ms": 40}, "snapshot": {"reads": 1, "ms": 50}}
+# The model assumes that an event has a story_id, so the bus reads whether its story is erased.
+PUBLISH = {"event": {"reads": 1, "ms": 45}, "snapshot": {"reads": 1, "ms": 50}}
 INDEX_WRITES = {"event": 2, "snapshot": 3}  # entries in the archive's indexes
 INDEX_BYTES = {"event": 100 + 406, "snapshot": 100 + 609}
 RECORD, RECORD_DAYS = 215 + 100, 7
@@ -36,7 +37,7 @@ PUSH_MS = 130  # an endpoint that answers in 100 ms
 
 # --- A month of a stack, whatever it does.
 MONTH = 30 * 86_400
-ALARMS, ALARM = 47, 0.10  # and two for each consumer
+ALARMS, ALARM = 48, 0.10  # and two for each consumer
 SECRET, METRICS, POLLING, DASHBOARD = 0.40, 25 * 0.30, 0.32, 3.00
 INTERNAL_QUEUES = 4  # Lambda polls these, and the queue of each push consumer
 WAIT_SECONDS = 20

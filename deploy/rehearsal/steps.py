@@ -77,6 +77,7 @@ def restore(sandbox: Sandbox) -> None:
     to = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(point))
     sandbox.storybus("restore-stack", sandbox.name, "--to", to, "--yes")
     login = ("--url", sandbox.base_url, "--credentials-file", sandbox.credentials_file)
+    sandbox.storybus("restores", "resume", "--yes", *login)
     sandbox.storybus("deploy-check", sandbox.name, *login)
     ids = {it["name"]: it["tenant"] for it in operator(sandbox).call("GET")["tenants"]}
     check(ids.keys() & {"earlier", "later"} == {"earlier"}, f"the workspaces are {list(ids)}")

@@ -9,6 +9,8 @@
               without tables is deleted
   restores    through a seeded sequence of finished and aborted restores, the bus knows its backup
   held        after a restore, producers and consumers wait until changes and erasures are repeated
+  plain       without further flags, jobs end with the newest snapshots, an erased story takes no
+              event, and a login has no more rights than it was given
   replay      a replay of more than 16 invocations delivers each message once and in order
   recursion   without `RecursiveLoop: Allow`, Lambda stops such a replay
   push        an endpoint that is away gets every message once and in order when it is back
@@ -19,7 +21,8 @@
   stages      a vendor floods its stage of deploy/stage, and no other producer gets a 429
   stage-stack such a stage follows its bus to a domain, closes with it, and is removed before it
   late-retry  a retry that the topic has forgotten is not delivered again
-  retention   a receive lasts 12 hours at most, and messages and dead letters 14 days
+  retention   a receive lasts 12 hours at most, and messages and dead letters 14 days; a planned
+              story's last snapshot outlasts the archive
   teardown    deleting a stack with 50 consumers leaves no queue, topic, alarm or mapping
 
 All drills run by default, in this order. `late-retry` and `retention` move the emulator's clock,
@@ -54,6 +57,7 @@ from . import (
     health,
     held_restore,
     late_retry,
+    plain,
     push,
     reader,
     rehearsal,
@@ -70,6 +74,7 @@ from .checks import Failure
 from .stack import Stack, local
 
 DRILLS = ["first-day", "deployment", "rehearsal", "denied", "restore", "restores", "held"]
+DRILLS += ["plain"]
 DRILLS += ["replay", "recursion", "push", "catch-up", "health", "reader", "stages", "stage-stack"]
 DRILLS += ["late-retry", "retention", "teardown"]
 ON_REQUEST = ["upgrade", "terraform", "cdk"]
@@ -125,6 +130,7 @@ def main() -> None:
         "restore": restore.run,
         "restores": lambda stack: restore_sequence.run(stack, options.long),
         "held": lambda stack: held_restore.run(stack, options.long),
+        "plain": plain.run,
         "replay": replay.long if options.long else replay.short,
         "recursion": replay.stopped,
         "push": push.long if options.long else push.short,

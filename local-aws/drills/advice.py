@@ -204,17 +204,17 @@ def regional_outage(desk: Desk) -> None:
     desk.handled.clear()
 
     desk.stack.storybus("restore-stack", "--table", "archive", "--backup", archive, "--yes")
-    pause = ["--pause-consumers"] if steps.says("`--pause-consumers`") else []
-    printed = desk.stack.storybus("restore-stack", "--backup", bus, *pause, "--yes")
-    desk.producer.call("jwt/messages", kill)
+    desk.stack.storybus("restore-stack", "--backup", bus, "--yes")
     if steps.says("repeat the erasures"):
         desk.shell.paste("\n".join(erasures))
+    alarm = Alarm(desk.stack, "held")
+    check(alarm.section().text == steps.link("end the hold").text, "held has other advice")
+    desk.shell.paste(*alarm.section().blocks)
+    desk.producer.call("jwt/messages", kill)
     stories = outdated_stories(desk, steps.link("look for outdated"))
     check(stories == {STORY}, f"the commands list {stories} as outdated")
     save_again(desk, stories)
     desk.shell.paste(*steps.blocks)
-    check(not desk.workspace.drain(desk.consumer), "the consumer is not paused")
-    desk.shell.paste("\n".join(re.findall(r"storybus consumers update .*", printed)))
     desk.check_consumer()
     check(all(one not in desk.handled for one in erased), "an erased story is back")
 

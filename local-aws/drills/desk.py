@@ -7,7 +7,6 @@ import uuid
 
 from .bus import Workspace, rfc3339, unique_name
 from .checks import check, wait_for
-from .faults import backdate
 from .runbook import Shell
 from .stack import Json, Stack, local
 
@@ -21,8 +20,6 @@ class Desk:
         self.system = unique_name()
         self.producer = self.workspace.connect("producers", system_ids=[self.system])
         self.consumer = self.workspace.connect("consumers", max_receives=1)
-        # A replay of the latest would wait 15 minutes for the filter of a new consumer.
-        backdate(stack, f"CONN#{self.consumer.id}")
         self.shell = Shell(
             stack,
             directory,

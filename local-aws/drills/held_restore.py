@@ -1,12 +1,12 @@
-"""The guide's restore, which holds producers and consumers until changes have been repeated."""
+"""The guide's restore, after which the bus is held until changes have been repeated."""
 
 import json
 import pathlib
-import re
 import shlex
 import subprocess
 import tempfile
 import threading
+import urllib.error
 import urllib.request
 import uuid
 
@@ -14,15 +14,17 @@ from .bus import Client, Workspace, unique_name
 from .checks import check, wait_for
 from .deployment import Deployment
 from .health import reader_role
+from .newer_stack import seen_as_release
 from .push import Firewall
 from .restore import interrupt, next_second
+from .runbook import Alarm
 from .stack import Json, Stack, local
 
 ERASED_TEXT = "The witness lives at the harbour"
 
 
 class Newsroom:
-    """Each consumer allows one receive, so a pause that cost one would leave a dead letter."""
+    """Each consumer allows one receive, so a hold that cost one would leave a dead letter."""
 
     def __init__(self, stack: Stack, partner: Firewall, website: Firewall) -> None:
         self.stack = stack
@@ -72,72 +74,70 @@ class Newsroom:
         return int(answer["Attributes"][name])
 
 
-def resume_commands(output: str) -> dict[str, str]:
-    found = re.finditer(r"storybus consumers update (\S+) .*--unpause.*", output)
-    return {command[1]: command[0] for command in found}
-
-
 def live_headlines(envelopes: list[Json]) -> list[str]:
     stories = [envelope["payload"] for envelope in envelopes]
     return [story["headline"] for story in stories if story["story_type"] != "KILLED"]
 
 
-def check_advice(stack: Stack, output: str) -> str:
-    """Returns the command that admits the producers, which every refusal must name."""
-    region = ["--region", local.REGION]
-    admit = f"storybus restore-stack {stack.name} {' '.join(region)} --admit-producers"
+def check_held(stack: Stack, room: Newsroom, output: str) -> None:
+    """Clients are refused, and each command and the alarm say how to go on."""
+    receive = f"tenants/{room.workspace.id}/consumers/{room.rundown.id}/messages?wait=0"
+    for client, path, body in ((room.rundown, receive, None), (room.producer, "jwt/messages", {})):
+        form = {"client_id": client.id, "client_secret": client.secret}
+        token = client.send("oauth/token", form={"grant_type": "client_credentials", **form})
+        try:
+            said = str(local.call(client.base_url, path, token=token["access_token"], body=body))
+        except urllib.error.HTTPError as error:
+            said = f"{error.code} {error.read().decode()}"
+        check(said.startswith("503") and "bus.held" in said, f"{path} answered {said}")
     bus = ["--url", stack.base_url(), "--credentials-file", stack.credentials_file]
-    aborted = stack.storybus("restore-stack", "--abort", *region)
-    for said in (output, aborted, stack.storybus("deploy-check", *region, *bus, code=1)):
-        check(admit in said and "no restore" not in said, f"the hold is not explained in: {said}")
-    check(f"{stack.outputs()['ConsoleUrl']}overview" in output, f"no console in: {output}")
-    overview = stack.base_url().removesuffix("v1/") + "console/overview"
-    with urllib.request.urlopen(overview, timeout=30) as page:
-        check(b"Sign in" in page.read(), "the console does not open while producers are held")
-    return admit
+    aborted = stack.storybus("restore-stack", "--abort")
+    for said in (output, aborted, stack.storybus("deploy-check", *bus, code=1)):
+        is_explained = "storybus restores resume" in said and "no restore" not in said
+        check(is_explained, f"the hold is not explained in: {said}")
+    check(f"({room.reader.id}) directly" in output, f"no warning of the role in: {output}")
+    check(room.rundown.id not in output, f"a warning of a consumer without a role in: {output}")
+    with urllib.request.urlopen(stack.outputs()["ConsoleUrl"], timeout=30) as page:
+        check(b"Sign in" in page.read(), "the console does not open while the bus is held")
+
+
+def count_alarms(stack: Stack) -> float:
+    """What one sweep adds to the metric of the alarm `held`."""
+    alarm = Alarm(stack, "held")
+    before = sum(alarm.values())
+    stack.sweep()
+    return sum(alarm.values()) - before
 
 
 def restore(stack: Stack, tables: str, partner: Firewall, website: Firewall) -> None:
     room = Newsroom(stack, partner, website)
-    elsewhere = Workspace(stack).consumer()
-    words = ["--to", next_second(), "--table", tables, "--region", local.REGION]
-    words += ["--hold-producers", "--pause-consumers"]
+    words = ["--to", next_second(), "--table", tables]
 
     room.change(room.partner, disabled=True)
     room.change(room.website, paused=True)
-    room.change(room.rundown, paused=True)
     # Otherwise `push` would hide the messages for a minute, which may outlast the restore.
     stack.enable_mappings(False, "push")
     room.publish("later", "A later story")
     room.publish("erased", ERASED_TEXT)
     room.erase("erased")
 
-    interrupt(stack, "the consumers are paused", "UpdateContinuousBackups", *words)
+    with seen_as_release(stack, "0.13.0") as older:
+        said = older.storybus("restore-stack", *words, "--yes", code=2)
+        check("cannot hold the bus" in said, f"the restore of an older stack said: {said}")
+    interrupt(stack, f"waiting for {stack.name}-bus\n", "UpdateContinuousBackups", *words)
     output = stack.storybus("restore-stack", *words, "--yes")
     wait_for("the function push", lambda: room.in_flight(room.partner) or partner.handled)
-    check(not room.workspace.drain(room.rundown), "a consumer received before it was resumed")
-    commands = resume_commands(output)
-    paused = (room.partner, room.website, room.rundown, room.reader, elsewhere)
-    check(set(commands) >= {it.id for it in paused}, f"a consumer is not listed in: {output}")
-    check("#" not in str(commands), f"zsh would take a comment for arguments: {commands}")
-    check(room.dormant.id not in output, "the restore lists a pause that the backup had")
-    repeated = stack.storybus("restore-stack", *words, "--yes")
-    check(resume_commands(repeated) == commands, f"a repetition lists others: {repeated}")
-    check(f"({room.reader.id}) directly" in output, f"no warning of the role in: {output}")
-    status = room.shell(f"storybus status --workspace {room.workspace.id}")
-    check(status.count("paused") >= len(paused), f"status does not show the pauses: {status}")
-    admit = check_advice(stack, output)
+    check_held(stack, room, output)
+    check(count_alarms(stack), "the hold fires no alarm")
+    request = {"TableName": f"{stack.name}-bus", "BackupName": f"held-{tables}"}
+    held_backup = stack.aws("dynamodb").create_backup(**request)["BackupDetails"]["BackupArn"]
 
     room.change(room.partner, disabled=True)
-    room.shell(admit)
-    if tables == "both":
-        # The bus knows nothing of the story any more, so the guide has it published first.
-        room.publish("erased", "Withdrawn")
     room.erase("erased")
-    for command in commands.values():
-        room.shell(command)
+    room.shell(Alarm(stack, "held").section().blocks[0])
     repeated = stack.storybus("restore-stack", *words, "--yes")
-    check(not resume_commands(repeated), f"a repetition has paused them again: {repeated}")
+    check("is held" not in repeated, f"a repetition has held the bus again: {repeated}")
+    check(not count_alarms(stack), "the alarm goes on")
 
     wait_for("the pushes", lambda: stack.queued(room.website.id) == 0)
     for envelopes in (room.workspace.drain(room.rundown), website.handled):
@@ -146,6 +146,10 @@ def restore(stack: Stack, tables: str, partner: Firewall, website: Firewall) -> 
         check(len(envelopes) > 1, "a consumer did not get the kill")
     check(not partner.handled, "a story was pushed to the disabled partner")
     check(room.workspace.admin(f"consumers/{room.dormant.id}")["paused"], "an old pause has ended")
+
+    output = stack.storybus("restore-stack", "--backup", held_backup, "--resume", "--yes")
+    check("is held" not in output.partition("1. ")[0], f"--resume said: {output}")
+    room.publish("unattended", "The backup's own hold has ended too")
 
 
 def run(source: Stack, is_long: bool) -> str:

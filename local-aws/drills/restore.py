@@ -46,6 +46,10 @@ def is_stopped(stack: Stack) -> bool:
     return refuses
 
 
+def resume(stack: Stack) -> None:
+    operator(stack).call("admin/restore/resume", method="POST")
+
+
 def table(stack: Stack, name: str) -> Any:
     return stack.aws("dynamodb").describe_table(TableName=f"{stack.name}-{name}")["Table"]
 
@@ -192,8 +196,10 @@ def give_up(stack: Stack, backup: str, restore_path: str) -> None:
     output = stack.storybus("restore-stack", "--abort")
     check("already replaced" in output and not is_stopped(stack), f"--abort said: {output}")
     check_settings(stack, "bus")
-    newest = operator(stack).call(restore_path)["open"]["restored_at"]
-    check(newest > earlier, "the bus does not know of this restore, so no producer would resend")
+    newest = operator(stack).call(restore_path)["open"]
+    check(newest["restored_at"] > earlier, "the bus does not know of this restore")
+    check(newest.get("held") and "restores resume" in output, f"--abort holds nothing: {output}")
+    resume(stack)
     output = stack.storybus("restore-stack", "--abort")
     check("no restore is in progress" in output, f"--abort said: {output}")
 
@@ -244,6 +250,8 @@ def restore(stack: Stack) -> int:
 
     refusals(stack, too_early, good)
     kills, output = run_with_kills(stack, "--to", good, "--table", "both", "--yes")
+    check(workspace.admin("restore")["open"].get("held"), "the kills have lost the hold")
+    resume(stack)
 
     check(not is_stopped(stack), "the traffic is still stopped")
     check(indexes(stack) == expected, f"the indexes are {indexes(stack)}")
@@ -274,7 +282,7 @@ def restore(stack: Stack) -> int:
     drop_table(stack, f"{stack.name}-bus")
     stack.storybus("restore-stack", "--abort", code=2)
     before = next(arn for name, arn in backups(stack).items() if "-bus-before-" in name)
-    output = stack.storybus("restore-stack", "--backup", before, "--yes")
+    output = stack.storybus("restore-stack", "--backup", before, "--resume", "--yes")
     check("since the backup of 20" in output, f"the backup's time is not in: {output}")
     check(operator(stack).call(path)["visibility_seconds"] == 777, "the backup lacks a change")
     output = stack.storybus("restore-stack", "--backup", before, "--yes")

@@ -1,9 +1,12 @@
-"""The 12 hours of a receive and the 14 days of messages and dead letters, on a moved clock."""
+"""How long receives, messages, dead letters and last snapshots last, on a moved clock."""
 
+import pathlib
+import tempfile
 import uuid
 
 from .bus import Client, Workspace
 from .checks import check, wait_for
+from .desk import Desk
 from .stack import Json, Stack
 
 HOUR = 3600
@@ -14,6 +17,10 @@ def run(stack: Stack) -> str:
     workspace = Workspace(stack)
     holder, rejecter, in_time, too_late = (workspace.consumer() for _ in range(4))
     sent = workspace.publish(1)
+    with tempfile.TemporaryDirectory() as directory:
+        desk = Desk(stack, pathlib.Path(directory))
+    planned = desk.save("election")
+    desk.save("ferry", "ACTIVE")
 
     def call(consumer: Client, path: str, body: Json | None = None) -> Json:
         return dict(consumer.call(f"tenants/{workspace.id}/consumers/{consumer.id}/{path}", body))
@@ -27,7 +34,7 @@ def run(stack: Stack) -> str:
 
     def later(seconds: int) -> None:
         stack.move_clock(seconds)
-        for client in (workspace.operator, holder, in_time, too_late):
+        for client in (workspace.operator, desk.workspace.operator, holder, in_time, too_late):
             client.renew_at = 0
 
     wait_for("the archive", lambda: stack.queued("archive") == 0)
@@ -48,4 +55,11 @@ def run(stack: Stack) -> str:
     later(2 * HOUR)
     check(not workspace.drain(too_late), "a message stayed in its queue for more than 14 days")
     check(dead_letters() == 0, "a dead letter stayed for more than 14 days")
+
+    later(31 * DAY)
+    newcomer = desk.workspace.consumer()
+    job = desk.workspace.admin(f"consumers/{newcomer.id}/replays", {"latest": True})["job_id"]
+    wait_for("the replay", lambda: desk.workspace.admin(f"jobs/{job}")["state"] == "done")
+    got = desk.workspace.drain(newcomer)
+    check(got == [planned], f"after 45 days, a new consumer gets {got}")
     return "a receive ended after 12 hours, a message and a dead letter after 14 days"

@@ -7,13 +7,22 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The bus at {{ $labels.instance }} does not answer"
+          summary: "The bus at {{ $labels.instance }} does not answer, or /metrics refuses Prometheus, which needs a login from another machine or container"
           runbook: docs/troubleshooting.md#on-one-machine
+
+      - alert: StorybusHeld
+        expr: storybus_held == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The bus at {{ $labels.instance }} is held after a restore, and serves no producer or consumer until an admin resumes it"
+          runbook: docs/backups.md#after-a-restore
 
       - alert: StorybusConsumerStalled
         expr: |
           (storybus_queue_oldest_seconds > 300
-            unless storybus_consumer_paused == 1 unless storybus_consumer_disabled == 1)
+            unless storybus_consumer_paused == 1 unless storybus_consumer_disabled == 1
+            unless on (job, instance) storybus_held == 1)
           * on (job, instance, consumer) group_left (name, workspace) storybus_consumer_info
         for: 5m
         labels: {severity: warning}
@@ -119,7 +128,9 @@ groups:
           runbook: docs/troubleshooting.md#on-one-machine
 
       - alert: StorybusServerErrors
-        expr: sum by (job, instance) (rate(storybus_requests_total{status=~"5.."}[5m])) > 0
+        expr: |
+          sum by (job, instance) (rate(storybus_requests_total{status=~"5.."}[5m])) > 0
+          unless on (job, instance) storybus_held == 1
         for: 10m
         labels: {severity: warning}
         annotations:

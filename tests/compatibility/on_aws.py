@@ -73,7 +73,7 @@ class EmulatedStack:
         table = f"{self.stack.name}-bus"
         backup = self.stack.aws("dynamodb").create_backup(TableName=table, BackupName=table)
         arn = backup["BackupDetails"]["BackupArn"]
-        self.stack.storybus("restore-stack", "--backup", arn, "--yes")
+        self.stack.storybus("restore-stack", "--backup", arn, "--resume", "--yes")
 
     def interrupt(self, room: Newsroom, message: str) -> None:
         """SNS does not answer until the function's time is over."""

@@ -229,12 +229,14 @@ class LocalStack(Deployment):
     def restore(self, during_outage, is_copied):
         """A table cannot be copied into place."""
         during_outage()
-        self.restore_stack("--backup", self.backup, "--hold-producers", "--yes")
+        self.restore_stack("--backup", self.backup, "--yes")
         self.was_restored = True
         return True
 
     def admit_producers(self):
-        self.restore_stack("--admit-producers")
+        self.once(lambda: self.command("restores", "resume", "--yes"))
+        # The stack's GrantsSeconds.
+        time.sleep(2)
 
     def restore_stack(self, *flags):
         variables = local.env(self.sqs_endpoint)

@@ -80,6 +80,7 @@ fn delivery(job: job::Job, consumer: ConnectionId) -> Job {
         consumer,
         state: job.state,
         moved: job.moved,
+        newest_snapshots: job.last_phase.delivered,
         scanned: job.scanned,
         message_ids: None,
         missing: None,

@@ -246,6 +246,7 @@ static TABLE: &[Route] = table! {
     DELETE "/admin/tenants/{tenant}" => admin::tenant_delete, ManageBus;
     GET "/admin/tenants/{tenant}/restore" => restore::status, ViewWorkspace;
     POST "/admin/tenants/{tenant}/restore/close" => restore::close, ManageWorkspace;
+    POST "/admin/restore/resume" => restore::resume, ManageBus;
 
     POST "/admin/tenants/{tenant}/producers" => admin::producer_create, ManageWorkspace;
     GET "/admin/tenants/{tenant}/producers" => admin::producer_list, ViewWorkspace;

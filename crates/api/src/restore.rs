@@ -39,6 +39,14 @@ pub(crate) async fn close(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
     Ok(no_content())
 }
 
+/// `POST /admin/restore/resume`.
+pub(crate) async fn resume(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    no_members(call)?;
+    principal.restore_resume().await?;
+    Ok(no_content())
+}
+
 /// The restore that the producer of a publish knows, if it says so.
 pub(crate) fn known_restore(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
     Ok(numbers(headers, KNOWN_RESTORE, 1)?.pop())

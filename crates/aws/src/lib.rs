@@ -47,7 +47,7 @@ pub use partition::{AwsPartition, service_endpoint};
 pub use ports::activity::DynamoActivity;
 pub use ports::archive::{Archiver, DynamoArchive};
 pub use ports::audit::DynamoAudit;
-pub use ports::cached::{CachedConnections, CachedWorkspaces};
+pub use ports::cached::{CachedConnections, CachedWorkspaces, FRESH_FOR};
 pub use ports::connections::DynamoConnections;
 pub use ports::dead_letters::{DynamoDeadLetters, Moved, Mover};
 pub use ports::jobs::DynamoJobs;

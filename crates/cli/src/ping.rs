@@ -23,6 +23,7 @@ use crate::settings::{BusArgs, USUAL_ADDRESS};
 
 const ATTEMPT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
+const HELD: &str = "held";
 const MAX_ANSWER: usize = 64 * 1024;
 
 /// `storybus ping`.
@@ -31,7 +32,7 @@ const MAX_ANSWER: usize = 64 * 1024;
     after_help = "It asks /healthz, which checks the store. Where that route is not served, as behind a proxy or on AWS, it checks only that
 the API answers. Without a URL, a profile or a credentials file it asks http://127.0.0.1:8787.
 
-Exit codes: 0 the bus is up; 1 it is not; 2 a flag cannot be used.
+Exit codes: 0 the bus is up, also if it is held after a restore; 1 it is not; 2 a flag cannot be used.
 
 Examples:
   storybus ping
@@ -66,6 +67,9 @@ pub fn ping(args: &PingArgs) -> Result<u8, Failure> {
     });
     match (&result, args.json) {
         (Ok((url, status)), true) => output::value(&json!({"url": url, "status": status}))?,
+        (Ok((url, HELD)), false) => output::text(&format!(
+            "{url} is up, but held after a restore: storybus restores show lists the steps\n"
+        ))?,
         (Ok((url, status)), false) => output::text(&format!("{url} is {status}\n"))?,
         (Err(failure), true) => output::document(&refusals::document(failure))?,
         (Err(_), false) => {}
@@ -139,7 +143,9 @@ async fn status(base: &str, trust: &ServerTrust) -> Result<&'static str, String>
     }
     // Other programs have a /healthz, too.
     match get(&http, &format!("{base}.well-known/jwks.json")).await? {
-        (200, keys) if keys["keys"].is_array() => Ok(if health["status"] == "ok" {
+        (200, keys) if keys["keys"].is_array() => Ok(if health["held"] == true {
+            HELD
+        } else if health["status"] == "ok" {
             "healthy"
         } else {
             "reachable"

@@ -78,7 +78,7 @@ pub struct ServeArgs {
     /// Create a demo workspace, producer and consumer, and print commands to try
     #[arg(long)]
     pub demo: bool,
-    /// Create and update the workspaces and clients of this TOML or JSON file at each start, like storybus apply. Their credentials go
+    /// Create the workspaces and clients of this TOML or JSON file, and apply its edits at each start. Their credentials go
     /// to clients/ in the data directory
     #[arg(long, value_name = "FILE", env = "STORYBUS_DEFINITIONS", value_parser = file_name())]
     pub definitions: Option<PathBuf>,
@@ -110,6 +110,9 @@ pub struct ServeArgs {
     /// Let push endpoints be in these networks besides the public internet, also with http://. Such as 10.20.0.0/16,127.0.0.1
     #[arg(long, value_name = "NETWORKS", env = "STORYBUS_PUSH_ALLOW")]
     pub push_allow: Option<Networks>,
+    /// Let these networks read /metrics without a login, as this machine may. Such as 10.20.0.0/16
+    #[arg(long, value_name = "NETWORKS", env = "STORYBUS_METRICS_ALLOW")]
+    pub metrics_allow: Option<Networks>,
     /// Push nothing to the consumers' endpoints; their messages wait. For a copy of a live bus
     #[arg(long, env = "STORYBUS_NO_PUSH", value_parser = WithoutLineEnd(BoolishValueParser::new()))]
     pub no_push: bool,
@@ -282,6 +285,7 @@ fn options(args: &ServeArgs) -> Result<Options, Failure> {
         connections: usize::try_from(args.connections).unwrap_or(usize::MAX),
         proxies: args.proxies.clone(),
         push_networks: args.push_allow.clone().unwrap_or_default(),
+        metrics_networks: args.metrics_allow.clone().unwrap_or_default(),
         pushes: !args.no_push,
         #[cfg(feature = "faults")]
         faults: args.faults,

@@ -43,6 +43,7 @@ macro_rules! table {
 static TABLE: &[Route] = table! {
     "overview" {
         "overview" => overview::show, ViewAccount;
+        "restore-resume" => restore::resume, ManageBus;
         "restore-close" => restore::close, ManageWorkspace;
         "zone" => account::choose_zone;
         "sign-out" => account::sign_out;

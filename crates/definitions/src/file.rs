@@ -133,10 +133,21 @@ impl Definitions {
     /// The SHA-256 of what the file says. Comments, layout and the order of keys do not count.
     #[must_use]
     pub fn digest(&self) -> String {
-        let mut content = without_nulls(&self.file);
-        content.sort_all_objects();
-        let digest = Sha256::digest(content.to_string());
-        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+        digest_of(without_nulls(&self.file))
+    }
+
+    /// Its workspaces and clients.
+    #[must_use]
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// Entries without a file, for a plan.
+    pub(super) fn of_entries(entries: Vec<Entry>) -> Self {
+        Self {
+            file: File::default(),
+            entries,
+        }
     }
 
     /// Whether a client has a fixed secret.
@@ -212,14 +223,19 @@ impl Definitions {
     }
 }
 
+/// The SHA-256 of a value, whatever the order of its keys.
+pub(super) fn digest_of(mut value: serde_json::Value) -> String {
+    value.sort_all_objects();
+    let digest = Sha256::digest(value.to_string());
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 fn entry<M: Members>(kind: Kind, parent: Option<usize>, defined: &Defined<M>) -> Entry {
+    let mut written = members_of(&defined.members);
+    written.retain(|_, value| !value.is_null());
+    written.insert("name".to_owned(), defined.name.as_str().into());
     let mut settings = members_of(&M::defaults());
-    settings.extend(
-        members_of(&defined.members)
-            .into_iter()
-            .filter(|(_, value)| !value.is_null()),
-    );
-    settings.insert("name".to_owned(), defined.name.as_str().into());
+    settings.extend(written.clone());
     Entry {
         kind,
         id: defined.id.clone(),
@@ -229,6 +245,7 @@ fn entry<M: Members>(kind: Kind, parent: Option<usize>, defined: &Defined<M>) ->
             .filter_map(|key| settings.remove_entry(*key))
             .collect(),
         settings,
+        written: written.keys().cloned().collect(),
         parent,
     }
 }

@@ -227,7 +227,11 @@ async fn keeps_an_admin<R: Registry>(
 }
 
 /// The settings of an entry that differ on the bus. `known` are the ids of its workspaces.
-fn differences(entry: &Entry, existing: &Existing, known: &HashSet<&str>) -> BTreeMap<String, Difference> {
+pub(super) fn differences(
+    entry: &Entry,
+    existing: &Existing,
+    known: &HashSet<&str>,
+) -> BTreeMap<String, Difference> {
     // Neither the order of an operator's workspaces counts, nor one that was deleted.
     let (wanted, held) = (workspaces(&entry.settings), workspaces(&existing.settings));
     let has_its_workspaces = wanted.is_empty() == held.is_empty()
@@ -297,17 +301,6 @@ impl Plan<'_> {
                 let same = change.settings.is_empty() && !change.replaces_secret;
                 change.action = if same { Action::Unchanged } else { Action::Update };
             }
-            if existing.is_none() && entry.kind == Kind::Operator && !entry.settings.contains_key("role") {
-                let scope = if workspaces(&entry.settings).is_empty() {
-                    "all"
-                } else {
-                    "its"
-                };
-                self.warnings.push(format!(
-                    "{}: it has no role, so it becomes an admin of {scope} workspaces",
-                    change.describe()
-                ));
-            }
             if change
                 .settings
                 .get("push_url")
@@ -335,6 +328,12 @@ impl Plan<'_> {
         for ((entry, existing), change) in self.entries.iter().zip(found).zip(&self.changes) {
             let fault = push_headers::without_value(&entry.settings, *existing);
             faults.extend(fault.map(|fault| format!("{}: {fault}", change.describe())));
+            if existing.is_none() && entry.kind == Kind::Operator && !entry.settings.contains_key("role") {
+                faults.push(format!(
+                    "{}: role: a new operator needs one; write viewer, reader, operator or admin",
+                    change.describe()
+                ));
+            }
         }
         let Some(limits) = registry.limits().await? else {
             for (entry, change) in self.entries.iter().zip(&self.changes) {
@@ -405,12 +404,12 @@ impl Plan<'_> {
     }
 
     /// Makes the changes. `done` gets each one at once, with the client's fixed secret if it has
-    /// one, so that a later failure loses no generated secret.
+    /// one, so that a later failure loses no generated secret. Returns the id of each entry.
     pub async fn apply<R: Registry>(
         mut self,
         registry: &mut R,
         mut done: impl FnMut(&Change, Option<&ClientSecret>) -> Result<(), R::Error> + Send,
-    ) -> Result<(), Failed<R::Error>> {
+    ) -> Result<Vec<Option<String>>, Failed<R::Error>> {
         for (index, settings) in std::mem::take(&mut self.releases) {
             let change = &self.changes[index];
             let released = registry.update(&change.with(settings)).await;
@@ -428,7 +427,8 @@ impl Plan<'_> {
             };
             result.map_err(|error| Failed::Write(change.describe(), error))?;
         }
-        Ok(())
+        self.changes.truncate(self.entries.len());
+        Ok(self.changes.into_iter().map(|change| change.id).collect())
     }
 }
 

@@ -77,9 +77,11 @@ pub struct Entry {
     pub secret: Option<ClientSecret>,
     /// Every setting, with defaults for those that the file leaves out.
     pub settings: Settings,
-    /// `paused` and `disabled`, if the file has them. They have no default: a restart must not undo
+    /// `paused` and `disabled`, if the file has them. They have no default: `apply` must not undo
     /// what an operator did during an incident.
     pub(super) state: Settings,
+    /// The names of the settings that the file has.
+    pub(super) written: Vec<String>,
     /// The index of its workspace among the entries.
     pub(super) parent: Option<usize>,
 }
@@ -120,6 +122,10 @@ impl Entry {
     pub(super) fn faults(&self) -> Vec<String> {
         let mut settings = self.settings.clone();
         settings.remove("tenants");
+        // Only a plan knows whether the operator is new, and so needs a role.
+        if self.kind == Kind::Operator {
+            settings.entry("role").or_insert("viewer".into());
+        }
         in_words(check!(self.kind, &settings, faults(Purpose::Create)))
     }
 

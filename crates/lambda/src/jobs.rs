@@ -157,4 +157,5 @@ fn moved_on(before: &Job, after: &Job) -> bool {
         || before.unremoved != after.unremoved
         || before.exhausted != after.exhausted
         || before.work != after.work
+        || before.last_phase != after.last_phase
 }

@@ -188,7 +188,11 @@ impl Setup {
     /// CloudWatch charges for a metric only in hours in which it has a value, so nothing is written
     /// while there is no problem.
     async fn sample(&self) {
-        // An error can be ignored here, because the core has already logged it.
+        // Errors can be ignored here, because the core has already logged them.
+        if self.bus.is_held().await.unwrap_or(false) {
+            tracing::error!("the bus is held after a restore; `storybus restores show` lists what is left");
+            self.meter.count("Held", 1);
+        }
         let alerts = self
             .bus
             .sample_and_find_alerts(SAMPLING)

@@ -25,13 +25,20 @@ pub const RESEND_MARGIN: Duration = Duration::from_mins(5);
 
 /// An operator's steps after a restore, in order. The commands, the console and the manual show these.
 pub const STEPS_AFTER_RESTORE: [&str; 6] = [
-    "Keep the producers out, and repeat the changes of workspaces, clients and secrets since the backup. Deleted clients and earlier filters are back, and would decide who gets the resent messages. If a story was erased since the backup, pause the consumers.",
-    "Let the producers in, and wait until each has resent its messages. A relay does that by itself. Ask the other producers to do it.",
-    "Erase the stories again that were erased since the backup. Then resume the consumers.",
+    "Repeat the changes of workspaces, clients and secrets since the backup. Deleted clients and earlier filters are back, and would decide who gets the resent messages.",
+    "Erase the stories again that were erased since the backup.",
+    "Resume the bus if it is held, and wait until each producer has resent its messages. A relay does that by itself. Ask the other producers to do it.",
     "Look at each story whose newest snapshot was refused. If that snapshot is right, reset the story, and let its producer save it again.",
     "Take a new backup.",
     "Close the restore.",
 ];
+
+/// What the commands and the console say about a bus that is held.
+pub const HELD_NOTE: &str = "The bus is held: producers and consumers get 503 bus.held, and nothing is pushed, until an admin resumes it.";
+
+/// What they say before an admin resumes it.
+pub const RESUME_NOTE: &str = "Waiting and resent messages then go to the consumers as they are now. So first repeat the deletions of clients \
+    and the erasures since the backup. Do not resume a copy while the original runs, because both would push.";
 
 /// What to do about a story in [`OpenRestore::reordered_stories`].
 pub const REORDERED_ADVICE: &str =
@@ -118,6 +125,9 @@ pub struct OpenRestore {
     #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
     pub backed_up_at: Option<Millis>,
+    /// Whether the bus is held: it serves only operators, and pushes nothing, until an admin resumes it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
     /// The producers whose messages may still be missing.
     pub producers: Vec<UnfinishedResend>,
     /// The stories whose newest snapshot was refused.
@@ -141,6 +151,7 @@ impl OpenRestore {
         Self {
             restored_at,
             backed_up_at,
+            held: false,
             producers: Vec::new(),
             stories: Vec::new(),
             has_more_stories: false,

@@ -124,6 +124,8 @@ rules! {
     BUS_UNAVAILABLE = "bus.unavailable": Policy, [Refusal(503)], Bus, RetryAfter;
     /// 503: the bus was restored from a backup, and the producer must first resend what that has lost.
     BUS_RESTORED = "bus.restored": Policy, [Refusal(503)], Bus, RetryAfter;
+    /// 503: the bus was restored from a backup, and an operator has not resumed it yet.
+    BUS_HELD = "bus.held": Policy, [Refusal(503)], Bus, RetryAfter;
     /// 500: our own fault.
     BUS_INTERNAL_ERROR = "bus.internal_error": Policy, [Refusal(500)], Bus, Moment;
     /// In `failed`: the receipt handle is unknown or has expired.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use storybus_core::domain::time::Millis;
 pub use storybus_sqlite::{
-    BackupError, Checked, Copied, DataContent, DataSummary, Finding, OpenError, summarize,
+    BackupError, Checked, Copied, DataContent, DataSummary, Finding, OpenError, RestoredBus, summarize,
 };
 
 use crate::backup_times::{BACKUP_TIMES, note_backup};
@@ -19,11 +19,19 @@ pub const CREDENTIALS: &str = "credentials.json";
 pub const CLIENTS: &str = "clients";
 /// The progress of the first start. It exists only next to a database.
 pub(crate) const FIRST_START: &str = "first-start.json";
-/// The digest of the definitions that a start has applied last.
+/// What the last start has applied of its definitions.
+pub(crate) const APPLIED_DEFINITIONS: &str = "definitions-applied.json";
+/// In its place, releases up to 0.14 stored a digest of the whole file.
 pub(crate) const DEFINITIONS_DIGEST: &str = "definitions-digest";
 
 /// Everything but the database.
-const NEXT_TO_DATABASE: &[&str] = &[KEYS, CREDENTIALS, FIRST_START, DEFINITIONS_DIGEST];
+const NEXT_TO_DATABASE: &[&str] = &[
+    KEYS,
+    CREDENTIALS,
+    FIRST_START,
+    APPLIED_DEFINITIONS,
+    DEFINITIONS_DIGEST,
+];
 
 /// Whether the bus creates an entry of this name in its data directory.
 pub(crate) fn is_of_bus(name: &str) -> bool {
@@ -71,9 +79,9 @@ pub fn backup(data: &Path, destination: &Path, now: Millis) -> Result<Copied, Ba
 /// # Errors
 ///
 /// The backup is not complete, or it could not be copied.
-pub fn restore(backup: &Path, data: &Path, now: Millis) -> Result<Copied, BackupError> {
+pub fn restore(backup: &Path, data: &Path, now: Millis, bus: RestoredBus) -> Result<Copied, BackupError> {
     let _owner = DirectoryOwner::of_copy(backup, data, is_of_bus);
-    storybus_sqlite::restore(backup, data, NEXT_TO_DATABASE, now)
+    storybus_sqlite::restore(backup, data, NEXT_TO_DATABASE, now, bus)
 }
 
 /// Copies what is readable in a damaged data directory to `destination`, which must be missing or empty.

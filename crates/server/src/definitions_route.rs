@@ -1,7 +1,6 @@
-//! Applies definitions to the bus of this process: at its start, and for `storybus apply` with fixed
-//! ids and secrets, which the operator API does not take.
+//! Applies definitions to the bus of this process: for `storybus apply` with fixed ids and secrets, which the
+//! operator API does not take. A start uses the same registry.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
@@ -10,7 +9,7 @@ use axum::Router;
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
-use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, Method, Uri};
 use serde_json::{Value, json};
 use storybus_api::{Body, MAX_BODY, Outcome};
@@ -18,105 +17,18 @@ use storybus_core::Bus;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{ConnectionPath, Fixed, MAX_PAGE, members_of, settings_of};
 use storybus_core::ops::rights::{self, Principal};
-use storybus_host::private_file;
 use storybus_protocol::admin::{ClientSecret, Limits, Tenant};
 use storybus_protocol::id::ConnectionId;
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 
-use crate::data::{CLIENTS, DEFINITIONS_DIGEST};
 use crate::first_start::said;
+use crate::layers::bearer_token;
 use storybus_definitions::{
-    Action, Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan,
-    request, write_client_file,
+    Created, Definitions, Entry, Existing, FIXED_ROUTE, Failed, Kind, Registry, Settings, plan, request,
 };
 
-/// Applies the definitions to the bus in the directory `data`, and writes the clients' credentials there.
-///
-/// The definitions that the last start applied never stop this one: then it is the bus that has changed,
-/// and an admin of one workspace could stop all of them. A changed file does stop it, because its edit
-/// may be meant to end a client's access.
-pub(crate) async fn at_start(
-    bus: &Bus,
-    store: &Store,
-    definitions: &Definitions,
-    data: &Path,
-    base_url: &str,
-) -> Result<()> {
-    const ADVICE: &str = "The bus serves with the settings that it has. Correct the file with the names and ids that \
-        `storybus export --ids` prints, check it with `storybus apply FILE --dry-run`, and restart";
-
-    let (file, digest) = (data.join(DEFINITIONS_DIGEST), definitions.digest() + "\n");
-    let is_unchanged = private_file::read(&file).is_ok_and(|last| last.as_deref() == Some(digest.as_bytes()));
-    match apply(bus, store, definitions, &data.join(CLIENTS), base_url).await {
-        Ok(()) if is_unchanged => {}
-        Ok(()) => {
-            if let Err(error) = private_file::write(&file, digest.as_bytes()) {
-                tracing::warn!(
-                    %error,
-                    file = %file.display(),
-                    "cannot record that the definitions were applied, so a conflict with them would stop the next start; check the disk, and restart"
-                );
-            }
-        }
-        Err(Failed::Conflicts(error)) if is_unchanged => tracing::error!(
-            %error,
-            "nothing of the definitions was applied: the file is unchanged, but conflicts with the bus now. {ADVICE}"
-        ),
-        Err(failed @ Failed::Write(..)) if is_unchanged => tracing::error!(
-            error = format!("{:#}", describe(failed)),
-            "the unchanged definitions were applied only in part. The bus serves, and its next start tries again"
-        ),
-        Err(failed) => return Err(describe(failed)),
-    }
-    Ok(())
-}
-
-async fn apply(
-    bus: &Bus,
-    store: &Store,
-    definitions: &Definitions,
-    folder: &Path,
-    base_url: &str,
-) -> Result<(), Failed<anyhow::Error>> {
-    if definitions.has_secrets() {
-        tracing::warn!("the definitions have fixed secrets: use them only for tests");
-    }
-    for warning in definitions.warnings() {
-        tracing::warn!(warning, "a definition matches no message");
-    }
-    let mut local = Local {
-        bus,
-        store,
-        caller: None,
-        principal: bus.as_host(),
-    };
-    let mut plan = plan(definitions, &mut local).await?;
-    plan.keep_omitted_snapshot_days();
-    for warning in plan.warnings() {
-        tracing::warn!(warning, "a definition may not be meant");
-    }
-    let applied = plan.apply(&mut local, |change, fixed| {
-        let file = write_client_file(folder, base_url, change, fixed)?;
-        let credentials = file.map(|file| file.display().to_string());
-        let (kind, name, id) = (change.kind.noun(), change.name.as_str(), change.id.as_deref());
-        match change.action {
-            Action::Create => tracing::info!(kind, name, id, credentials, "created from the definitions"),
-            Action::Update => {
-                // Without the values: a push URL may have a key.
-                let names = change.settings.keys().map(String::as_str);
-                let settings =
-                    Vec::from_iter(names.chain(change.replaces_secret.then_some("secret"))).join(", ");
-                tracing::info!(kind, name, id, settings, "updated from the definitions");
-            }
-            Action::Unchanged | Action::Unlisted => {}
-        }
-        Ok(())
-    });
-    applied.await
-}
-
-fn describe(failed: Failed<anyhow::Error>) -> anyhow::Error {
+pub(crate) fn describe(failed: Failed<anyhow::Error>) -> anyhow::Error {
     match failed {
         Failed::Conflicts(faults) => anyhow!(faults),
         Failed::Read(error) => error,
@@ -136,10 +48,7 @@ pub(crate) async fn admin_of_all(
     bus: &Bus,
     headers: &HeaderMap,
 ) -> Result<(Principal, ConnectionId), Refusal> {
-    let token = headers
-        .get(AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let (principal, operator) = bus.as_operator(token).await?;
+    let (principal, operator) = bus.as_operator(bearer_token(headers)).await?;
     principal.authorize(rights::Action::ManageBus, "", "")?;
     Ok((principal, operator.id))
 }
@@ -195,7 +104,7 @@ async fn report(mut local: Local<'_>, definitions: &Definitions, dry_run: bool) 
                 changes.push(change.clone());
                 Ok(())
             });
-            applied.await
+            applied.await.map(drop)
         }
         Err(failed) => Err(failed),
     };
@@ -204,14 +113,24 @@ async fn report(mut local: Local<'_>, definitions: &Definitions, dry_run: bool) 
     json!({"changes": changes, "warnings": warnings, "error": error, "conflict": conflict})
 }
 
-struct Local<'a> {
+pub(crate) struct Local<'a> {
     bus: &'a Bus,
     store: &'a Store,
     caller: Option<ConnectionId>,
     principal: Principal,
 }
 
-impl Local<'_> {
+impl<'a> Local<'a> {
+    /// The registry as the process itself sees it.
+    pub(crate) fn of_host(bus: &'a Bus, store: &'a Store) -> Self {
+        Self {
+            bus,
+            store,
+            caller: None,
+            principal: bus.as_host(),
+        }
+    }
+
     /// Ids with their settings, and where the next page starts.
     async fn page(
         &self,

@@ -19,7 +19,7 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::{Extension, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use http::header::HOST;
+use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, Version};
 use http_body_util::{BodyExt as _, Collected};
 use prometheus_client::metrics::gauge::Gauge;
@@ -93,10 +93,33 @@ async fn all_layers(
 async fn outer_layers(
     State(shared): State<Arc<Shared>>,
     Extension(client): Extension<Arc<Client>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
+    // Before `record`, which adds a forwarding header for the bus's own TLS.
+    if !is_forwarded(&request) {
+        let peer = DirectPeer(client.address().ip().to_canonical());
+        request.extensions_mut().insert(peer);
+    }
     record(&shared, &client, request, |request, _| next.run(request)).await
+}
+
+/// The access token of a request to a route outside the API.
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
+}
+
+/// The address of a client whose request has passed no proxy.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DirectPeer(pub(crate) IpAddr);
+
+/// Whether a request seems to have passed a proxy. A plain `proxy_pass` of nginx adds no header, but speaks HTTP/1.0.
+fn is_forwarded(request: &Request) -> bool {
+    let is_of_proxy = |name: &HeaderName| {
+        name.as_str().starts_with("x-forwarded-")
+            || ["forwarded", "via", "x-real-ip"].contains(&name.as_str())
+    };
+    request.version() == Version::HTTP_10 || request.headers().keys().any(is_of_proxy)
 }
 
 /// Counts, measures and logs the request. `next` also gets the source that failed log-ins count for.

@@ -10,6 +10,7 @@ mod console;
 mod consumers;
 mod counted;
 pub mod data;
+mod definitions_at_start;
 mod definitions_route;
 #[cfg(feature = "faults")]
 mod faults;

@@ -8,15 +8,20 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use http::StatusCode;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, StatusCode};
 use storybus_api::Outcome;
 use storybus_core::Bus;
+use storybus_core::domain::networks::Networks;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_core::ops::rights::Action;
 use storybus_core::ports::AuditLog as _;
+use storybus_protocol::rule;
 use storybus_sqlite::Store;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use crate::layers::{DirectPeer, bearer_token};
 use crate::metrics::Metrics;
 use crate::refusals;
 use crate::store_metrics;
@@ -36,6 +41,8 @@ pub(crate) struct Monitoring {
     pub(crate) certificate: Option<Certificate>,
     pub(crate) store: Store,
     pub(crate) metrics: Arc<Metrics>,
+    /// Besides loopback, these read the metrics without a login.
+    pub(crate) trusted_networks: Networks,
 }
 
 struct Shared {
@@ -58,6 +65,10 @@ pub(crate) fn routes(monitoring: Monitoring) -> Router {
 
 async fn healthz(State(shared): State<Arc<Shared>>) -> Response {
     let (status, text) = match shared.is_healthy().await {
+        // With an error, an orchestrator would restart the bus.
+        true if shared.monitoring.bus.is_held().await == Ok(true) => {
+            (StatusCode::OK, "{\"status\":\"ok\",\"held\":true}")
+        }
         true => (StatusCode::OK, "{\"status\":\"ok\"}"),
         false => (StatusCode::SERVICE_UNAVAILABLE, "{\"status\":\"unavailable\"}"),
     };
@@ -71,11 +82,34 @@ async fn metrics(State(shared): State<Arc<Shared>>, request: Request) -> Respons
         data,
         certificate,
         store,
+        trusted_networks,
     } = &shared.monitoring;
+    let (request, _) = request.into_parts();
+    let is_trusted = |DirectPeer(peer): &DirectPeer| peer.is_loopback() || trusted_networks.contains(*peer);
+    if !request.extensions.get().is_some_and(is_trusted)
+        && let Err(refusal) = require_viewer(bus, &request.headers).await
+    {
+        return storybus_api::refuse(&request.method, request.uri.path(), refusal).map(Into::into);
+    }
     match metrics.render(&store_metrics::read(bus, store, data, certificate.as_ref()).await) {
         Ok(text) => answer("/metrics", StatusCode::OK, METRICS_TYPE, text),
-        Err(_) => refusals::internal().answer(request.method(), request.uri()),
+        Err(_) => refusals::internal().answer(&request.method, &request.uri),
     }
+}
+
+/// The metrics name every workspace and vendor.
+async fn require_viewer(bus: &Bus, headers: &HeaderMap) -> Result<(), Refusal> {
+    let Some(token) = bearer_token(headers) else {
+        let why = "/metrics needs the token of a viewer of all workspaces, except from the bus's own machine: give Prometheus \
+            `oauth2` with such an operator's id and secret, or start the bus with --metrics-allow NETWORK";
+        return Err(Refusal::policy(
+            RefusalKind::Unauthenticated,
+            rule::OPERATOR_UNAUTHENTICATED,
+            why,
+        ));
+    };
+    let (principal, _) = bus.as_operator(Some(token)).await?;
+    principal.authorize(Action::ViewMetrics, "", "")
 }
 
 async fn only_get(request: Request) -> Response {

@@ -56,6 +56,7 @@ pub(crate) async fn read(
     let complete = [has_queues, has_producers, has_kills]
         .iter()
         .all(|has_all| *has_all == Ok(Ok(true)));
+    let is_held = bus.is_held().await == Ok(true);
     let mut registry = Registry::with_prefix("storybus");
     register_queues(&mut registry, &queues);
     register_producers(&mut registry, &producers);
@@ -75,6 +76,11 @@ pub(crate) async fn read(
         "queue_metrics_complete",
         "1 if these metrics show every consumer and producer",
         complete.into(),
+    );
+    gauge(
+        "held",
+        "1 while the bus is held after a restore, and serves only operators",
+        is_held.into(),
     );
     gauge(
         "clock_gap",

@@ -51,7 +51,7 @@ pub use ports::topic::SqliteTopic;
 pub use ports::workspaces::SqliteWorkspaces;
 pub use status::StoreHealth;
 pub use store::{Store, StoreOptions};
-pub use upkeep::backup::{BackupError, Copied, backup, restore};
+pub use upkeep::backup::{BackupError, Copied, RestoredBus, backup, restore};
 pub use upkeep::check::{Checked, Finding, check};
 pub use upkeep::repair::repair;
 pub use upkeep::summary::{DataContent, DataSummary, summarize};

@@ -391,6 +391,9 @@ fn batches_and_push(compared: &mut Compared) {
     let unaware = ask("POST", room.publish()).of(&room.producer);
     let unaware = unaware.header("storybus-known-restore", "0").json(&note(1));
     compared.see("bus.restored", &world.send(unaware));
+    crate::hold::hold(&world, &room.tenant);
+    compared.see("bus.held", &world.publish_as(&room, &room.producer, &note(1)));
+    crate::hold::resume(&world);
     compared.see("batch.too_large", &batch("{}\n".repeat(101)));
     let mut answer = batch(format!(
         "{}\n{}",

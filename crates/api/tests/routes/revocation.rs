@@ -1,4 +1,4 @@
-//! Which access tokens end when an operator disables a client, and replaces its secret.
+//! Which access tokens end when an operator disables a client, or replaces its secret.
 
 use serde_json::json;
 
@@ -19,7 +19,10 @@ fn client(world: &World, room: &Room, kind: &str) -> (Who, String) {
         "consumer" => (room.consumer.clone(), room.of_tenant("consumers")),
         _ => {
             let list = "/v1/admin/operators";
-            (world.client(list, json!({"name": "duty"})), list.to_owned())
+            (
+                world.client(list, json!({"name": "duty", "role": "admin"})),
+                list.to_owned(),
+            )
         }
     };
     let path = format!("{list}/{}", client.id);
@@ -53,7 +56,7 @@ fn take(world: &World, path: &str, step: Step) -> Option<String> {
 
 /// Every order of three steps, with a login after each step.
 #[test]
-fn a_token_ends_only_if_its_client_was_disabled_since_and_its_secret_is_gone() {
+fn a_token_ends_with_its_secret_and_outlasts_a_suspension() {
     let steps = [Disable, Enable, ReplaceSecret];
     for kind in ["producer", "consumer", "operator"] {
         for number in 0..27 {
@@ -63,20 +66,18 @@ fn a_token_ends_only_if_its_client_was_disabled_since_and_its_secret_is_gone() {
             let (first, path) = client(&world, &room, kind);
             let mut secret = first.secret.clone();
             let mut is_disabled = false;
-            // Each with whether its client has been disabled since.
-            let mut tokens = vec![(first.clone(), false)];
+            let mut tokens = vec![first.clone()];
             for step in order {
                 match take(&world, &path, step) {
                     Some(new) => secret = new,
                     None => is_disabled = step == Disable,
                 }
                 if !is_disabled {
-                    tokens.push((world.logged_in(&first.id, &secret), false));
+                    tokens.push(world.logged_in(&first.id, &secret));
                 }
-                for (token, was_disabled) in &mut tokens {
-                    *was_disabled |= is_disabled;
+                for token in &tokens {
                     let answer = work(&world, &room, kind, token);
-                    if *was_disabled && token.secret != secret {
+                    if token.secret != secret {
                         answer.is_refused(401, &format!("{kind}.unauthenticated"));
                     } else if is_disabled {
                         answer.is_refused(403, &format!("{kind}.not_registered"));
@@ -94,7 +95,10 @@ fn the_token_of_an_aws_role_ends_in_the_same_way() {
     const ROLE: &str = "arn:aws:iam::123456789012:role/desk";
     const SESSION: &str = "arn:aws:sts::123456789012:assumed-role/desk/ada";
     let world = World::new();
-    let mut desk = world.client("/v1/admin/operators", json!({"name": "desk", "role_arn": ROLE}));
+    let mut desk = world.client(
+        "/v1/admin/operators",
+        json!({"name": "desk", "role_arn": ROLE, "role": "admin"}),
+    );
     let form = format!("grant_type=client_credentials&client_id={}", desk.id);
     let log_in = ask("POST", "/v1/iam/token").form(form).signed(Some(SESSION));
     desk.token = world.send(log_in).text("/access_token");
@@ -119,4 +123,7 @@ fn a_function_with_an_older_copy_of_the_client_takes_the_token_of_the_new_secret
     let secrets = [Disable, ReplaceSecret, Enable].map(|step| take(&fresh, &path, step));
     let new = fresh.logged_in(&old.id, secrets[1].as_ref().expect("a secret"));
     assert_eq!(work(&stale, &room, "producer", &new).status, 202);
+    // No cache is that old, so this bus was restored from before the secret.
+    stale.clock.advance(std::time::Duration::from_secs(121));
+    work(&stale, &room, "producer", &new).is_refused(401, "producer.unauthenticated");
 }

@@ -206,7 +206,7 @@ fn writes_that_fail_say_whether_they_may_have_been_done() {
     let create = || {
         ask("POST", "/v1/admin/operators")
             .of(&world.operator)
-            .json(&json!({"name": "x"}))
+            .json(&json!({"name": "x", "role": "admin"}))
     };
     let told = |error| {
         let answer = broken(&world, error, create(), |ports, broken| {

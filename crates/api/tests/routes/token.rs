@@ -646,7 +646,7 @@ fn more_attempts_than_can_be_checked() {
         &api,
         ask("POST", "/v1/admin/operators")
             .of(o)
-            .json(&json!({"name": "x"})),
+            .json(&json!({"name": "x", "role": "admin"})),
     );
     answer.is_refused(503, "bus.unavailable");
 }
@@ -765,7 +765,10 @@ fn an_operator_logs_in_with_its_aws_role() {
     const ROLE: &str = "arn:aws:iam::123456789012:role/aws-reserved/sso.amazonaws.com/AWSReservedSSO_Desk_1a";
     const SESSION: &str = "arn:aws:sts::123456789012:assumed-role/AWSReservedSSO_Desk_1a/ada@example.org";
     let world = World::new();
-    let mut operator = world.client("/v1/admin/operators", json!({"name": "desk", "role_arn": ROLE}));
+    let mut operator = world.client(
+        "/v1/admin/operators",
+        json!({"name": "desk", "role_arn": ROLE, "role": "admin"}),
+    );
     let path = format!("/v1/admin/operators/{}", operator.id);
     let request = |id: &str| ask("POST", "/v1/iam/token").form(format!("{GRANT}&client_id={id}"));
     let log_in = |id: &str, by| world.send(request(id).signed(by));
@@ -799,7 +802,7 @@ fn an_operator_logs_in_with_its_aws_role() {
         &format!("/v1/admin/tenants/{}/producers", world.tenant()),
         json!({"name": "p", "system_ids": [], "message_types": [], "role_arn": ROLE}),
     );
-    let without_role = world.client("/v1/admin/operators", json!({"name": "other"}));
+    let without_role = world.client("/v1/admin/operators", json!({"name": "other", "role": "admin"}));
     for other in [&producer.id, &without_role.id, "o0", "?"] {
         is_error(&log_in(other, Some(SESSION)), 401, "invalid_client");
     }
@@ -820,7 +823,7 @@ fn an_operator_logs_in_with_its_aws_role() {
 #[test]
 fn a_token_gets_no_ticket_after_its_secret_is_deleted() {
     let world = World::new();
-    let night = world.client("/v1/admin/operators", json!({"name": "night"}));
+    let night = world.client("/v1/admin/operators", json!({"name": "night", "role": "admin"}));
     let ticket = || world.send(ask("POST", "/v1/admin/tickets").of(&night));
     assert_eq!(ticket().status, 201);
     let secrets = format!("/v1/admin/operators/{}/secrets", night.id);
@@ -830,7 +833,6 @@ fn a_token_gets_no_ticket_after_its_secret_is_deleted() {
     ticket().is_refused(401, "operator.unauthenticated");
     assert_eq!(world.operate("POST", &secrets, Some(json!({}))).status, 201);
     ticket().is_refused(401, "operator.unauthenticated");
-    world.send(ask("GET", "/v1/admin/me").of(&night)).is_ok();
 }
 
 #[test]
@@ -838,7 +840,10 @@ fn a_token_gets_no_ticket_after_its_aws_role_is_removed() {
     const ROLE: &str = "arn:aws:iam::123456789012:role/desk";
     const SESSION: &str = "arn:aws:sts::123456789012:assumed-role/desk/ada";
     let world = World::new();
-    let mut desk = world.client("/v1/admin/operators", json!({"name": "desk", "role_arn": ROLE}));
+    let mut desk = world.client(
+        "/v1/admin/operators",
+        json!({"name": "desk", "role_arn": ROLE, "role": "admin"}),
+    );
     let log_in = ask("POST", "/v1/iam/token").form(format!("{GRANT}&client_id={}", desk.id));
     desk.token = world.send(log_in.signed(Some(SESSION))).text("/access_token");
     let ticket = || world.send(ask("POST", "/v1/admin/tickets").of(&desk));

@@ -63,6 +63,12 @@ impl<K: Eq + Hash + Clone, V: Clone> Cache<K, V> {
         entries.insert(key, (until, value));
     }
 
+    fn expire_by(&self, key: &K, time: Millis) {
+        if let Some((until, _)) = self.entries().get_mut(key) {
+            *until = time.min(*until);
+        }
+    }
+
     /// Returns the cached value. If there is none or it has expired, awaits `ask` and caches its
     /// result.
     pub(crate) async fn or<E>(
@@ -82,10 +88,16 @@ impl<K: Eq + Hash + Clone, V: Clone> Cache<K, V> {
 
 /// [`Workspaces`] with a cache for `get`, whose result may be up to [`FRESH_FOR`] old. Writes
 /// through this wrapper are visible at once.
+///
+/// During the hold after a restore, a function also caches clients and erasures, which the operator
+/// is about to change. So the hold ends for a function only when all that it has cached meanwhile
+/// has expired.
 pub struct CachedWorkspaces {
     inner: Arc<dyn Workspaces>,
     clock: Arc<dyn Clock>,
     by_id: Cache<WorkspaceId, Workspace>,
+    /// The workspaces that were held during a recent request.
+    held: Cache<WorkspaceId, Workspace>,
 }
 
 impl CachedWorkspaces {
@@ -96,6 +108,7 @@ impl CachedWorkspaces {
             inner,
             clock,
             by_id: Cache::new(fresh_for),
+            held: Cache::new(fresh_for),
         }
     }
 }
@@ -110,9 +123,16 @@ impl Workspaces for CachedWorkspaces {
     }
 
     async fn get(&self, id: &WorkspaceId) -> Result<Option<Workspace>, StoreError> {
-        self.by_id
-            .or(id.clone(), self.clock.now(), self.inner.get(id))
-            .await
+        let now = self.clock.now();
+        let Some(workspace) = self.by_id.or(id.clone(), now, self.inner.get(id)).await? else {
+            return Ok(None);
+        };
+        if workspace.is_held() {
+            self.held.put(id.clone(), Some(workspace.clone()), now);
+            // Notice the resumption soon, because the wait begins only then.
+            self.by_id.expire_by(id, now.plus(ABSENT_FOR));
+        }
+        Ok(self.held.get(id, now).flatten().or(Some(workspace)))
     }
 
     async fn list(&self, after: Option<&WorkspaceId>, limit: usize) -> Result<Vec<Workspace>, StoreError> {

@@ -1,11 +1,13 @@
-//! Tests how long a function's cache can hide the creation or deletion of a workspace or client.
+//! Tests how long a function's cache can hide the creation or deletion of a workspace or client,
+//! and when the hold after a restore ends for a function.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use storybus_aws::{CachedConnections, CachedWorkspaces};
-use storybus_core::domain::connection::Role;
-use storybus_core::ports::{Connections as _, Workspaces as _};
+use storybus_aws::{CachedConnections, CachedWorkspaces, FRESH_FOR};
+use storybus_core::domain::connection::{Role, Workspace};
+use storybus_core::domain::restore::RestoreRecord;
+use storybus_core::ports::{Connections as _, Workspaces};
 use storybus_testkit::suite::sample;
 use storybus_testkit::{FakeClock, Memory};
 
@@ -48,4 +50,64 @@ async fn a_busy_function_sees_a_new_client_after_5_seconds_and_a_deletion_after_
     registry.workspaces.delete(&workspace.id, &audit).await.unwrap();
     assert_eq!(known_after(59_999).await, [true; 3]);
     assert_eq!(known_after(1).await, [false; 3]);
+}
+
+/// A workspace that is held, and a function that caches it.
+struct HeldBus {
+    clock: Arc<FakeClock>,
+    stored: Arc<dyn Workspaces>,
+    cached: CachedWorkspaces,
+    workspace: Workspace,
+}
+
+impl HeldBus {
+    async fn new() -> Self {
+        let clock = Arc::new(FakeClock::new());
+        let stored = Arc::new(Memory::new(clock.clone())).stores().workspaces;
+        let mut workspace = sample::workspace("w1", clock.now());
+        workspace.note_restore(RestoreRecord::new(clock.now(), None).held(true));
+        let audit = sample::audit("restore", &[], clock.now());
+        stored.create(&workspace, &audit).await.unwrap();
+        Self {
+            cached: CachedWorkspaces::new(stored.clone(), clock.clone(), FRESH_FOR),
+            clock,
+            stored,
+            workspace,
+        }
+    }
+
+    async fn resume(&mut self) {
+        self.workspace.restore_records[0].is_held = false;
+        self.workspace.version += 1;
+        let audit = sample::audit("restore.resume", &[], self.clock.now());
+        self.stored.update(&self.workspace, &audit).await.unwrap();
+    }
+
+    async fn is_held_after(&self, seconds: u64) -> bool {
+        self.clock.advance(Duration::from_secs(seconds));
+        let workspace = self.cached.get(&self.workspace.id).await.unwrap();
+        workspace.unwrap().is_held()
+    }
+}
+
+#[tokio::test]
+async fn a_busy_function_stays_held_until_the_clients_that_it_cached_meanwhile_have_expired() {
+    let mut bus = HeldBus::new().await;
+    assert!(bus.is_held_after(0).await);
+    // This request may cache a partner that the operator disables a moment later.
+    assert!(bus.is_held_after(50).await);
+    bus.resume().await;
+    for _ in 1..60 {
+        assert!(bus.is_held_after(1).await);
+    }
+    assert!(!bus.is_held_after(5).await);
+}
+
+#[tokio::test]
+async fn an_idle_function_serves_at_once_after_a_resumption() {
+    let mut bus = HeldBus::new().await;
+    assert!(bus.is_held_after(0).await);
+    bus.clock.advance(FRESH_FOR);
+    bus.resume().await;
+    assert!(!bus.is_held_after(0).await);
 }

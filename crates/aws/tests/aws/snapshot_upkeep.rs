@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use aws_sdk_dynamodb::types::AttributeValue;
+use serde_json::json;
 use storybus_aws::Aws;
 use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::time::Millis;
@@ -89,4 +90,47 @@ async fn the_upkeep_fills_and_renews_page_by_page() {
     let longer = 100 * 86_400 - aws.config().archive_retention.as_secs();
     let renewed = Vec::from_iter(stored(&aws).await.iter().map(|item| expiry(item) - longer));
     assert_eq!(renewed, Vec::from_iter(by_the_archiver.iter().map(expiry)));
+}
+
+#[tokio::test]
+async fn a_planned_story_is_kept_for_400_days_unless_the_workspace_has_its_own_time() {
+    let (aws, clock) = (engine::deployment().await, FakeClock::new());
+    let engine = AwsEngine::on(aws.clone(), clock.clone()).await;
+    let world = World::new(Box::new(engine), clock.clone());
+    let id = world.workspace("w1").await;
+    let save = async |n: u64, story: &str, story_type: &str| {
+        let payload = json!({"story_id": story, "sequence_number": n, "story_type": story_type});
+        let letter = Letter::new(n, n).snapshot(story, n);
+        let letter = letter.saying(json!({"payload": payload}).to_string());
+        world.send(&id, &letter).await;
+        world.file().await;
+    };
+    let days_left = async || {
+        let now = u64::try_from(clock.now().0 / 1000).unwrap();
+        let mut days = Vec::from_iter(stored(&aws).await.iter().map(|it| (expiry(it) - now) / 86_400));
+        days.sort_unstable();
+        days
+    };
+    save(1, "planned", "PLANNED").await;
+    save(2, "begun", "PLANNED").await;
+    save(3, "begun", "ACTIVE").await;
+    assert_eq!(days_left().await, [30, 400]);
+
+    let archive = aws.archive(Arc::new(clock.clone()));
+    let mut workspace = world.workspaces().get(&id).await.unwrap().unwrap();
+    workspace.snapshot_days = Some(30);
+    archive.keep_up_snapshots(&workspace, Millis(0)).await.unwrap();
+    assert_eq!(days_left().await, [30, 30]);
+
+    // Release 0.14 has left the same items, and a marker without the time of planned stories.
+    let dynamodb = aws_sdk_dynamodb::Client::new(&engine::shared());
+    let table = &aws.config().archive_table;
+    let items = dynamodb.scan().table_name(table).send().await.unwrap().items;
+    let mut marker = items.unwrap().into_iter().find(|it| it.contains_key("planned_seconds"));
+    marker.as_mut().unwrap().remove("planned_seconds");
+    let put = dynamodb.put_item().table_name(table).set_item(marker);
+    put.send().await.unwrap();
+    workspace.snapshot_days = None;
+    archive.keep_up_snapshots(&workspace, Millis(0)).await.unwrap();
+    assert_eq!(days_left().await, [30, 400]);
 }

@@ -147,15 +147,9 @@ pub struct RestoreStackArgs {
     /// Give up an interrupted restore, and start the traffic again
     #[arg(long, group = "what")]
     pub abort: bool,
-    /// Let the producers publish again, after a restore with --hold-producers
-    #[arg(long, group = "what", conflicts_with_all = ["table", "prepare"])]
-    pub admit_producers: bool,
-    /// Keep the producers out afterwards, so that you can repeat the changes of clients first
-    #[arg(long, conflicts_with_all = ["abort", "admit_producers", "prepare"])]
-    pub hold_producers: bool,
-    /// Pause all consumers before the traffic starts, so that you can repeat changes and erasures first
-    #[arg(long, conflicts_with_all = ["abort", "admit_producers", "prepare"])]
-    pub pause_consumers: bool,
+    /// Do not hold the bus afterwards: it serves the backup's clients at once
+    #[arg(long, conflicts_with = "prepare")]
+    pub resume: bool,
     /// Which table
     #[arg(long, value_enum, default_value = "bus", conflicts_with = "abort")]
     pub table: RestoredTables,
@@ -179,22 +173,19 @@ pub enum RestoredTables {
     Both,
 }
 
-const RESTORE_USAGE: &str = "storybus restore-stack [OPTIONS]
-         <--to <TIME>|--backup <ARN>|--abort|--admit-producers> <STACK>";
+const RESTORE_USAGE: &str = "storybus restore-stack [OPTIONS] <--to <TIME>|--backup <ARN>|--abort> <STACK>";
 
 const RESTORE_HELP: &str =
     "Stops the traffic, restores into a copy and checks it. It backs up the copy and the present table
 before it replaces the table. Then it mends the signing keys, starts the traffic, and lists
 orphaned queues. After an interruption, run the same command again.
 
-Without --hold-producers, relays resend their messages as soon as the traffic runs. The clients and
-filters of the backup then decide who gets them. Without --pause-consumers, the bus at once delivers
-what waits in the queues, even if you had erased it or had disabled its consumer since the backup.
+The restored bus is held: it serves only operators, until you have repeated the changes since the
+backup and run `storybus restores resume`. A restore of the archive alone holds nothing.
 
 Examples:
   storybus restore-stack storybus --to 2026-09-11T10:30:00Z --prepare
-  storybus restore-stack storybus --to 2026-09-11T10:30:00Z --hold-producers --pause-consumers
-  storybus restore-stack storybus --admit-producers
+  storybus restore-stack storybus --to 2026-09-11T10:30:00Z
 
 Exit codes: 0 done; 2 the tables are unchanged. With 1, a step failed, and with 4, a signal ended
 the command: the traffic may then be stopped.";

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use crate::after_restore::{self, ProducerAccess};
+use crate::after_restore;
 use crate::exit::{self, Failure};
 use crate::output::{count, quoted};
 
@@ -60,11 +60,15 @@ pub fn run(args: &RepairArgs) -> Result<u8, Failure> {
             n => count(n as u64, "loss", "losses"),
         };
         let directory = quoted(&args.destination.to_string_lossy()).to_string();
-        let next = match losses.is_empty() {
-            true => format!("Start the bus with: storybus serve --data {directory}"),
-            false => format!(
-                "These losses count as a restore, so relays send their messages of the last 7 days again. Take its steps for what was lost:\n{}",
-                after_restore::steps(None, &ProducerAccess::on_one_machine(&args.destination), "")
+        let start = format!("Start the bus with: storybus serve --data {directory}");
+        let steps = after_restore::steps(None, copied.is_held, "");
+        let next = match (losses.is_empty(), copied.is_held) {
+            (true, false) => start,
+            (true, true) => format!(
+                "{start}\nThe source is a backup or a held bus, so the steps after a restore follow.\n{steps}"
+            ),
+            (false, _) => format!(
+                "{start}\nThese losses count as a restore, so relays send their messages of the last 7 days again. Take its steps for what was lost:\n{steps}"
             ),
         };
         let owner = super::owner_advice(&args.destination);

@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use clap::{Args, Subcommand};
+use storybus_client::List;
 use storybus_client::{Document, Named as _};
 use storybus_core::client_setup::FirstCommand;
 use storybus_core::ops::admin::push_settings::trust_in_words;
+use storybus_core::ops::admin::without_key;
 use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
 use storybus_protocol::skills::Registration;
 
@@ -205,10 +207,27 @@ impl Settings {
     }
 }
 
+/// The list as the bus has written it. It often ends in a script's log, which must not get the keys in push URLs.
+fn without_push_keys(list: &List<Consumer>) -> String {
+    let (whole, mut hidden) = (list.json(), String::new());
+    let member = |url: &str| format!(r#""push_url":{}"#, serde_json::Value::from(url));
+    let mut rest = whole.as_str();
+    for url in list.entries.iter().filter_map(|it| it.push_url.as_deref()) {
+        if let Some((before, after)) = rest.split_once(&member(url)) {
+            hidden.extend([before, &member(&without_key(url))]);
+            rest = after;
+        }
+    }
+    hidden + rest
+}
+
 pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     let (operator, ids_only) = (&api.operator, Names::default());
     match &noun.verb {
+        ConsumersVerb::List { paging } if json => {
+            output::answer(&without_push_keys(&api.list(Consumer::pager(&api)?, paging)?))
+        }
         ConsumersVerb::List { paging } => resources::list(&api, paging, json, &HEAD, row),
         ConsumersVerb::Show { consumer } => {
             let found = api.named::<Consumer>(consumer)?;

@@ -53,7 +53,7 @@ Example:
     /// Delete dead letters without delivering them
     #[command(
         override_usage = "storybus dead-letters delete [OPTIONS] CONSUMER <--outdated|--message|--reason|--all>",
-        after_help = "The messages stay in the archive: `storybus replay` delivers them again, even outdated snapshots. Dead letters that a redrive
+        after_help = "The messages stay in the archive: `storybus replay` delivers them again. Dead letters that a redrive
 is moving stay.
 
 Examples:
@@ -242,7 +242,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     )];
     if has_current || next.is_some() {
         steps.push((
-            format!("storybus redrive {id} --all --skip-outdated --wait{carried}"),
+            format!("storybus redrive {id} --all --wait{carried}"),
             "move them back to the queue, once the consumer is fixed",
         ));
     }
@@ -373,8 +373,8 @@ fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Resu
         match outdated {
             true => suggest_deletion(api, id, &[*message]),
             false => (
-                format!("storybus redrive {id} --message {message} --skip-outdated --wait{carried}"),
-                "move it back to the queue once the consumer is fixed, unless it is outdated",
+                format!("storybus redrive {id} --message {message} --wait{carried}"),
+                "move it back to the queue once the consumer is fixed",
             ),
         },
     ])

@@ -196,7 +196,9 @@ fn run(api: &mut Api, definitions: &Definitions, report: &mut Report<'_>) -> Res
     if args.dry_run {
         return plan.changes().iter().try_for_each(|change| report.add(change));
     }
-    finished(plan.apply(api, |change, _| report.add(change)))?.map_err(failure)
+    finished(plan.apply(api, |change, _| report.add(change)))?
+        .map(drop)
+        .map_err(failure)
 }
 
 /// Only the bus itself can set a fixed id or secret.
@@ -311,6 +313,11 @@ impl Report<'_> {
                 .collect();
             output::text(&format!("{verb} {}{id}\n{details}", change.describe()))?;
         }
+        if let Some(url) = change.settings.get_mut("push_url") {
+            for value in [&mut url.from, &mut url.to] {
+                *value = value.as_str().map(without_key).into();
+            }
+        }
         self.changes.push(change);
         Ok(())
     }
@@ -324,10 +331,10 @@ impl Report<'_> {
         };
         let [created, updated, unchanged] = [Action::Create, Action::Update, Action::Unchanged].map(count);
         let dry_run = self.args.dry_run;
-        // Such a bus takes the file for a changed one, and then a conflict with a later change ends its start.
+        // Such a bus still takes these edits for new ones.
         if !dry_run && created + updated > 0 {
             output::note(
-                "If a bus starts with this file (serve --definitions), restart it now, or a later start may fail.",
+                "If a bus starts with this file (serve --definitions), restart it now. Otherwise a later start applies these edits again, over what an admin has changed since.",
             );
         }
         if self.args.common.json {

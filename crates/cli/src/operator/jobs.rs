@@ -190,6 +190,7 @@ fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
         tenant: _,
         consumer: _,
         moved,
+        newest_snapshots,
         scanned,
         message_ids,
         missing,
@@ -222,6 +223,10 @@ fn show(api: &Api, job: &AnyJob, json: bool) -> Result<(), Failure> {
         ("state", Some(state(job))),
         ("progress", Some(Cell::new(percent(job)))),
         ("moved", Some(Cell::value(moved))),
+        (
+            "newest snapshots",
+            (*newest_snapshots > 0).then(|| Cell::value(newest_snapshots)),
+        ),
         ("scanned", Some(Cell::value(scanned))),
         ("from", from.map(Cell::time)),
         ("to", to.map(Cell::time)),
@@ -280,14 +285,14 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
     if code == exit::DONE && job.moved == 0 {
         output::note(&why_nothing_moved(&job, &api.carried));
         if !json {
-            output::next(&job_suggestions::repairs(api, &job))?;
+            output::next(&job_suggestions::for_skipped_letters(api, &job))?;
         }
         return Ok(exit::NOTHING_MOVED);
     }
     if let missing @ 1.. = entries(&job.missing).len() as u64 {
         let why = match job.kind {
             JobKind::Redrive => {
-                "not a dead letter (any more), or part of another redrive; storybus replay --message delivers an acknowledged one again, even an outdated snapshot"
+                "not a dead letter (any more), or part of another redrive; storybus replay --message delivers an acknowledged one again"
             }
             JobKind::Replay => "not in the archive, or left out by the request or the consumer's filter",
         };
@@ -295,6 +300,14 @@ fn wait(api: &Api, mut job: AnyJob, json: bool) -> Result<u8, Failure> {
             "{} {why}",
             output::count(missing, "message is", "messages are")
         ));
+    }
+    if let skipped @ 1.. = job.scanned.saturating_sub(job.moved) * u64::from(job.skip_outdated) {
+        let snapshots = output::count(
+            skipped,
+            "outdated snapshot stays a dead letter",
+            "outdated snapshots stay dead letters",
+        );
+        output::note(&snapshots);
     }
     if job.moved > 0 && !json && !job.latest {
         job_suggestions::print(api, &job)?;
@@ -308,7 +321,9 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
         JobKind::Replay if job.latest => {
             "the bus keeps no snapshot that matches the request and the consumer's filter".to_owned()
         }
-        JobKind::Redrive if job.scanned > 0 => "all selected dead letters are outdated snapshots".to_owned(),
+        JobKind::Redrive if job.scanned > 0 => {
+            "all selected dead letters are outdated snapshots, which the consumer does not need".to_owned()
+        }
         JobKind::Replay if !entries(&job.message_ids).is_empty() => format!(
             "the request or the consumer's filter leaves these messages out: storybus consumers show {consumer}{carried}"
         ),
@@ -325,8 +340,7 @@ fn why_nothing_moved(job: &Job, carried: &str) -> String {
         }
         JobKind::Redrive => format!(
             "none of these messages is a dead letter of {consumer} (any more), or another redrive has them: storybus dead-letters list {consumer}{carried}\n\
-             To deliver an acknowledged message again: storybus replay {consumer} --message {} --wait{carried}\n\
-             An outdated snapshot can bring a killed story back, so take the steps that the replay then suggests",
+             To deliver an acknowledged message again: storybus replay {consumer} --message {} --wait{carried}",
             match entries(&job.message_ids) {
                 [only] => only.to_string(),
                 _ => "ID".to_owned(),

@@ -69,7 +69,7 @@ impl LetterSurvey {
         survey
     }
 
-    /// Advises replays only if a kill or a spike was deleted, or may have been. They would bring back a
+    /// Advises a replay only if a kill or a spike was deleted, or may have been. It would bring back a
     /// deleted message that the consumer cannot handle.
     pub(super) fn advise(&self, api: &Api, consumer: &str, deleted: u64) {
         if deleted > self.count as u64 {
@@ -105,11 +105,9 @@ pub(super) fn advise(api: &Api, consumer: &str, from: Option<Millis>) {
         ),
     };
     output::note(&format!(
-        "the deleted messages may include kills, and --latest alone leaves out a kill if its story was archived since. \
-         If the consumer is still in use, first fix what made it fail, because other snapshots come again too. \
-         Then run both commands, {explanation}:\n  \
-         storybus replay {consumer} --from {from} --type story.context --wait{carried}\n  \
-         storybus replay {consumer} --latest --wait{carried}",
+        "the deleted messages may include kills. If the consumer is still in use, first fix what made it fail, \
+         because other snapshots come again too. Then run this, {explanation}:\n  \
+         storybus replay {consumer} --from {from} --type story.context --wait{carried}",
         carried = api.carried
     ));
 }

@@ -42,7 +42,7 @@ Example:
 
 The consumer must have received the message, and not settled it. On one machine the story goes on at the next receive. On AWS it
 does when the message's delay or visibility timeout has ended. It also works for a message that a webhook keeps failing. It is refused for
-a consumer that reads SQS itself. A redrive returns the message behind the later ones of its story, so give that --skip-outdated.
+a consumer that reads SQS itself. A redrive returns the message behind the later ones of its story.
 
 Example:
   storybus message dead-letter rundown 0199b3d0-1111-7000-8000-00000000abcd"

@@ -31,7 +31,12 @@ pub enum OperatorsVerb {
     },
     /// Create an operator, and print its secret once
     #[command(
-        after_help = "Example:\n  storybus operators create night-desk --secret-file night-desk.secret"
+        mut_arg("role", |role| role.required(true)),
+        after_help = "The role applies in all workspaces, unless you give --workspace or --only-workspace.
+
+Examples:
+  storybus operators create night-desk --role operator --secret-file night-desk.secret
+  storybus operators create sports-editor --role reader --workspace Sport"
     )]
     Create {
         /// Name, 1 to 200 characters
@@ -77,13 +82,12 @@ pub enum OperatorsVerb {
 #[derive(Debug, Args)]
 pub struct RightsArgs {
     /// What it may do: a viewer sees no message bodies, a reader does, an operator also redrives and replays, an admin also manages clients
-    /// [default for a new one: admin]
     #[arg(long, value_parser = OperatorRole::ALL.map(OperatorRole::name))]
     role: Option<String>,
     /// Limit the role to this workspace, by ID or name; repeatable
     #[arg(long = "only-workspace", value_name = "WORKSPACE")]
     tenants: Vec<String>,
-    /// Let the role apply in all workspaces, as it does for a new one
+    /// Let the role apply in all workspaces
     #[arg(long, conflicts_with = "tenants")]
     all_workspaces: bool,
 }
@@ -107,19 +111,19 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
             rights,
             secret,
         } => {
+            let mut tenants = rights.workspace_ids(&api)?;
+            // A variable is meant for other commands, and must not decide on rights.
+            if tenants.is_none() && noun.common.has_workspace_flag() {
+                tenants = Some(vec![api.workspace_id()?.to_owned()]);
+            }
             let members = OperatorMembers {
                 name: Some(name.clone()),
                 role: rights.role.clone(),
-                tenants: rights.workspace_ids(&api)?,
+                tenants,
                 role_arn: resettable(role_arn.as_deref()),
                 disabled: None,
                 _non_exhaustive: (),
             };
-            if api.narrowed && members.tenants.is_none() {
-                output::note(
-                    "--workspace does not limit an operator, so this one acts in all workspaces: limit it with --only-workspace",
-                );
-            }
             let file = secret.secret_file.as_deref();
             resources::create(
                 &api,

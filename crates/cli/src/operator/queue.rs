@@ -48,7 +48,7 @@ pub(super) enum QueueVerb {
     },
     /// Delete all messages in a consumer's queue, but not its dead letters
     #[command(
-        after_help = "The messages stay in the archive: `storybus replay` delivers them again, even outdated snapshots.\nOn AWS, the purge may also delete what arrives in the next minute: wait a minute, and then replay that.\n\nExample:\n  storybus queue purge rundown --yes"
+        after_help = "The messages stay in the archive: `storybus replay` delivers them again.\nOn AWS, the purge may also delete what arrives in the next minute: wait a minute, and then replay that.\n\nExample:\n  storybus queue purge rundown --yes"
     )]
     Purge {
         /// Consumer ID or name

@@ -123,20 +123,6 @@ impl QueueAccess<'_> {
         }
     }
 
-    pub(super) async fn preview_replay(
-        &self,
-        selection: &ReplayMembers,
-    ) -> Result<Document<ReplayPreview>, Error> {
-        match self {
-            Self::Operator(operator, it) => {
-                operator
-                    .preview_replay(it.tenant.as_str(), it.id(), selection)
-                    .await
-            }
-            Self::Own(own, _) => own.preview_replay(selection).await,
-        }
-    }
-
     pub(super) async fn redrive(&self, selection: &RedriveMembers) -> Result<Document<Job>, Error> {
         match self {
             Self::Operator(operator, it) => operator.redrive(it.tenant.as_str(), it.id(), selection).await,

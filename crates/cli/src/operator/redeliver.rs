@@ -3,7 +3,6 @@
 use clap::{ArgGroup, Args};
 use storybus_client::{Document, Error};
 use storybus_protocol::admin::{INBOX_NOTE, Job, RedriveMembers, RedrivePreview};
-use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Common;
@@ -17,27 +16,21 @@ use crate::output::{self, Cell, Fields};
 /// A `to` in the future means now, by the bus's own clock.
 const NOW: &str = "9999-12-31T23:59:59Z";
 
-/// What a consumer has to be ready for.
-const BEHIND: &str = "The messages arrive after newer messages of their story: a consumer that keeps the latest state has to compare story_epoch, then sequence_number.";
-
 pub(super) const REDRIVE_HELP: &str = "Fix the consumer first: a message that it still cannot process becomes a dead letter again. Dead letters go to the end of the queue,
-oldest first, with a new receive count. They arrive after newer messages of their story, so an outdated snapshot can bring a killed
-story back. Give --skip-outdated, unless the consumer has an inbox or compares story_epoch, then sequence_number.
+oldest first, with a new receive count. --all leaves out snapshots that newer ones have replaced. If a redrive does deliver an
+outdated snapshot, it ends with that story's newest one.
 
 Exit codes: 0 accepted, or with --wait done; 8 done, but no message was moved; 6 the job failed or was cancelled; 7 unknown whether the
 job was created: check storybus jobs list.
 
 Examples:
-  storybus redrive rundown --message 0199b3d0-1111-7000-8000-00000000abcd --skip-outdated --wait
-  storybus redrive rundown --all --skip-outdated --wait";
+  storybus redrive rundown --message 0199b3d0-1111-7000-8000-00000000abcd --wait
+  storybus redrive rundown --all --wait";
 
-pub(super) const REPLAY_HELP: &str = "Messages from the archive go to the end of the queue, oldest first, including those that the consumer already processed. They arrive
-after newer messages of their story, so an outdated snapshot can bring a killed story back. With --wait, the command then suggests
-a replay of --latest for those stories. Run it, unless the consumer has an inbox or compares story_epoch, then sequence_number.
-The consumer's filter applies.
+pub(super) const REPLAY_HELP: &str = "Messages from the archive go to the end of the queue, oldest first, including those that the consumer already processed. The consumer's
+filter applies. A replay ends with the newest snapshot of each story that it has left outdated, also if you cancel it.
 
 With --latest the consumer gets the last snapshot of each story, and ends with the newest one whatever is published meanwhile.
-Jobs run side by side, so give --wait to a replay that this one must follow.
 
 Times are UTC unless they have an offset: 2026-09-11T10:30:00+02:00, \"2026-09-11 10:30\", 2026-09-11 (midnight), 10:30 (today) or
 \"1h30m ago\". The command prints the interpreted times. --from is inclusive, --to is exclusive.
@@ -63,9 +56,12 @@ pub struct RedriveArgs {
     /// All current dead letters
     #[arg(long)]
     all: bool,
-    /// Leave out snapshots that are older than their story's present one; they stay dead letters
+    /// Leave out snapshots that newer ones have replaced, as --all does; they stay dead letters
     #[arg(long)]
     skip_outdated: bool,
+    /// With --all: also deliver those, and then each story's newest snapshot again
+    #[arg(long, conflicts_with = "skip_outdated")]
+    keep_outdated: bool,
     /// Only count the dead letters, and list the outdated snapshots among them
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
@@ -103,12 +99,13 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
             "no messages selected: give --message ID, or --all",
         ));
     }
+    let skips_outdated = args.skip_outdated || (args.all && !args.keep_outdated);
     let selection = RedriveMembers {
         message_ids: (!args.all).then_some(messages),
         until: None,
         cause: None,
         reason: None,
-        skip_outdated: args.skip_outdated.then_some(true),
+        skip_outdated: skips_outdated.then_some(true),
         only_outdated: None,
         _non_exhaustive: (),
     };
@@ -118,20 +115,7 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
         let preview = api.call(queue.preview_redrive(&selection))?;
         return resources::show(&preview, json, preview_fields).map(|()| exit::DONE);
     }
-    let preview = api.optional(queue.preview_redrive(&selection), &[rule::ROUTE_NOT_FOUND])?;
-    if let Some(preview) = preview.filter(|preview| preview.outdated > 0) {
-        let what = if args.skip_outdated {
-            "such snapshots stay dead letters"
-        } else {
-            "--skip-outdated leaves such snapshots out, and --dry-run lists them"
-        };
-        let count = output::count(preview.outdated, "dead letter is", "dead letters are");
-        output::note(&format!(
-            "{count} older than the story's present snapshot: {what}"
-        ));
-    }
-    let notes = Vec::from_iter((!args.skip_outdated).then(|| BEHIND.to_owned()));
-    start(&api, &queue, queue.redrive(&selection), &notes, args.wait, json)
+    start(&api, &queue, queue.redrive(&selection), &[], args.wait, json)
 }
 
 fn preview_fields(preview: &RedrivePreview) -> Fields {
@@ -160,9 +144,7 @@ pub(super) fn replay(args: &ReplayArgs) -> Result<u8, Failure> {
         selection.to.get_or_insert_with(|| NOW.to_owned());
     }
     if !args.latest {
-        notes.push(format!(
-            "{BEHIND} Messages that the consumer already processed are delivered again."
-        ));
+        notes.push("Messages that the consumer already processed are delivered again.".to_owned());
         notes.push(INBOX_NOTE.to_owned());
         notes.extend(args.selection.warnings());
     }
@@ -197,6 +179,6 @@ fn start(
     for note in notes {
         output::note(note);
     }
-    job_suggestions::warn_of_overlap(api, &job, &unfinished);
+    job_suggestions::warn_of_overlap(&unfinished);
     jobs::started(api, job, wait, json)
 }

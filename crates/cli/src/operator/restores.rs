@@ -1,31 +1,48 @@
 //! `storybus restores`: what is left to do after a restore of the bus.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use serde_json::{Value, json};
 use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::Tenant;
-use storybus_protocol::restore::{OpenRestore, REORDERED_ADVICE, UNCHECKED_EVENTS};
+use storybus_protocol::restore::{OpenRestore, REORDERED_ADVICE, RESUME_NOTE, UNCHECKED_EVENTS};
 use storybus_protocol::rule;
 
 use super::api::Api;
-use super::flags::Noun;
+use super::flags::{Common, Noun};
 use super::hints::Hint;
-use crate::after_restore::{self, ProducerAccess};
+use crate::after_restore;
 use crate::exit::Failure;
 use crate::output::json::plain;
 use crate::output::{self, Yes, quoted};
+
+/// The pause before the bus is asked again to resume.
+const PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub enum RestoresVerb {
     /// Show the producers and stories that are left, and the steps
     #[command(after_help = "Without --workspace it shows every workspace.
 
---json prints {\"restores\": [{tenant, tenant_name, restored_at, backed_up_at?, producers: [{client_id, name, state}],
+--json prints {\"restores\": [{tenant, tenant_name, restored_at, backed_up_at?, held?, producers: [{client_id, name, state}],
 stories: [{story_id, rule}], has_more_stories, reordered_stories?: [story_id], has_unchecked_events?}]}.
 
 Example:
   storybus restores show")]
     Show,
+    /// End the hold, so that the bus serves producers and consumers again
+    #[command(
+        after_help = "First repeat the deletions of clients and the erasures since the backup: storybus restores show lists the steps. It resumes all
+workspaces, and needs an admin of all. On AWS it waits until the filters that you have changed apply.
+
+Example:
+  storybus restores resume"
+    )]
+    Resume {
+        #[command(flatten)]
+        yes: Yes,
+    },
     /// Say that nothing is left to do, so that status no longer shows the restore
     #[command(
         after_help = "Without --workspace it closes the restore in every workspace. A relay that comes later still resends its messages.
@@ -50,6 +67,9 @@ struct RestoredWorkspace {
 
 pub(super) fn run(noun: &Noun<RestoresVerb>) -> Result<(), Failure> {
     let api = Api::new(&noun.common)?;
+    if let RestoresVerb::Resume { yes } = &noun.verb {
+        return resume(&api, &noun.common, yes.yes);
+    }
     let workspaces = if api.narrowed {
         vec![api.call(api.operator.workspace(api.workspace_id()?))?]
     } else {
@@ -57,15 +77,52 @@ pub(super) fn run(noun: &Noun<RestoresVerb>) -> Result<(), Failure> {
     };
     let open = OpenRestores::read(&api, &workspaces)?;
     match &noun.verb {
-        RestoresVerb::Show if noun.common.json => output::value(&json!({"restores": open.documents()})),
-        RestoresVerb::Show if open.is_empty() => output::text("no restore is open\n"),
-        RestoresVerb::Show => open.print(&api.carried),
         RestoresVerb::Close { yes } => close(&api, &open, yes.yes, noun.common.json),
+        _ if noun.common.json => output::value(&json!({"restores": open.documents()})),
+        _ if open.is_empty() => output::text("no restore is open\n"),
+        _ => open.print(&api.carried),
+    }
+}
+
+fn resume(api: &Api, common: &Common, yes: bool) -> Result<(), Failure> {
+    let mut held = OpenRestores::read(api, &api.all::<Tenant>()?)?.0;
+    held.retain(|workspace| workspace.restore.held);
+    let workspaces = output::count(held.len() as u64, "workspace", "workspaces");
+    if !held.is_empty() {
+        if common.has_workspace_flag() && held.len() > 1 {
+            output::note(&format!(
+                "--workspace does not limit this command: it resumes all {workspaces}"
+            ));
+        }
+        output::note(RESUME_NOTE);
+        output::confirm("Resume the bus", yes)?;
+    }
+    let mut is_told = false;
+    while api
+        .optional(api.operator.resume_after_restore(), &[rule::BUS_HELD])?
+        .is_none()
+    {
+        if !std::mem::replace(&mut is_told, true) {
+            output::note(
+                "waiting until the changed filters apply: a minute, or 15 minutes for a role that reads SQS itself",
+            );
+        }
+        api.pause(PAUSE);
+    }
+    match held.len() {
+        _ if common.json => output::value(&json!({"resumed": Vec::from_iter(held.iter().map(|it| &it.id))})),
+        0 => output::text("the bus is not held\n"),
+        _ => {
+            output::text(&format!("resumed the bus, with {workspaces}\n"))?;
+            let show = format!("storybus restores show{}", api.carried);
+            output::next(&[(show, "see which producers have resent their messages")])
+        }
     }
 }
 
 fn close(api: &Api, open: &OpenRestores, yes: bool, json: bool) -> Result<(), Failure> {
-    if !open.is_empty() {
+    // The bus refuses to close a held restore, so there is nothing to ask.
+    if !open.is_empty() && !open.is_held() {
         for line in open.0.iter().flat_map(RestoredWorkspace::what_is_left) {
             output::note(&line);
         }
@@ -108,6 +165,10 @@ impl OpenRestores {
         self.0.is_empty()
     }
 
+    fn is_held(&self) -> bool {
+        self.0.iter().any(|it| it.restore.held)
+    }
+
     /// All workspaces have the same restores, unless some have closed one.
     fn oldest(&self) -> Option<&OpenRestore> {
         self.0
@@ -123,9 +184,13 @@ impl OpenRestores {
             Some(backup) => format!("restored at {at} from the backup of {}", backup.to_rfc3339()),
             None => format!("restored, or repaired with losses, at {at}"),
         };
+        let state = match self.is_held() {
+            true => "and is held until an admin resumes it",
+            false => "and the restore is not closed",
+        };
         Some(Hint {
             code: "restore_open",
-            why: format!("{what}, and the restore is not closed"),
+            why: format!("{what}, {state}"),
             command: Some(format!("storybus restores show{carried}")),
             purpose: "list what is left to do",
             advice: None,
@@ -148,13 +213,18 @@ impl OpenRestores {
             return Ok(());
         };
         let mut lines = vec![format!("The bus was {}.", hint.why)];
-        let left = Vec::from_iter(self.0.iter().flat_map(RestoredWorkspace::what_is_left));
-        if left.is_empty() {
+        // While the bus is held, no producer can report.
+        let resumed = self.0.iter().filter(|it| !it.restore.held);
+        let left = Vec::from_iter(resumed.flat_map(RestoredWorkspace::what_is_left));
+        if left.is_empty() && !self.is_held() {
             lines.push("  Every producer has resent its messages, and no snapshot was refused. The other steps are yours.".to_owned());
         }
         lines.extend(left.iter().map(|line| format!("  {line}")));
-        let access = ProducerAccess::unknown();
-        lines.push(after_restore::steps(restore.backed_up_at, &access, carried));
+        lines.push(after_restore::steps(
+            restore.backed_up_at,
+            self.is_held(),
+            carried,
+        ));
         output::text(&(lines.join("\n") + "\n"))
     }
 }

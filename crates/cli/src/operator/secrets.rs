@@ -44,9 +44,9 @@ Example:
         #[command(flatten)]
         secret: SecretFile,
     },
-    /// Delete a secret; access tokens issued for it stay valid for up to an hour
+    /// Delete a secret, and end the access tokens that were issued for it
     #[command(
-        after_help = "If the secret has leaked, first disable the client: storybus consumers update ID --disable.\nThe deletion then ends the secret's tokens, and you can enable the client again.\n\nExample:\n  storybus secrets delete c4fq0w9 s8d1k2x --yes"
+        after_help = "A program that still has this secret stops working at once, on AWS within a minute.\n\nExample:\n  storybus secrets delete c4fq0w9 s8d1k2x --yes"
     )]
     Delete {
         /// ID or name of a producer, consumer or operator

@@ -27,9 +27,8 @@ pub(super) const HELP: &str = "When a consumer is stalled:
   storybus dead-letters show CONSUMER MESSAGE              show a message
   storybus message show MESSAGE                            trace it to all consumers
   storybus message dead-letter CONSUMER MESSAGE            if only this message fails: give it up, so that its story goes on
-  storybus redrive CONSUMER --all --skip-outdated --wait   move them back to the queue, once the consumer is fixed
-  storybus replay CONSUMER --last 1h --wait                deliver messages from the archive again, even outdated snapshots
-  storybus replay CONSUMER --latest --story ID --wait      then end with the newest snapshots, as that replay suggests
+  storybus redrive CONSUMER --all --wait                   move them back to the queue, once the consumer is fixed
+  storybus replay CONSUMER --last 1h --wait                deliver messages from the archive again
 
 Below the consumers it names each producer that is silent, or was refused since its last accepted message, each live story whose
 kill was refused, each story with an interrupted publish and a refused snapshot, a TLS certificate that expires soon, the age of

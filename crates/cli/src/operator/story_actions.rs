@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use storybus_client::{Document, Named as _};
 use storybus_protocol::admin::{
-    Consumer, DISMISSAL_NOTE, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE,
+    Consumer, DISMISSAL_NOTE, ERASURE_NOTE, Erasure, Operator, Producer, RESET_NOTE, UNKNOWN_STORY_NOTE,
 };
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rule;
@@ -79,25 +79,18 @@ pub(super) fn hand_over(api: &Api, story_id: &str, producer: &str, json: bool) -
 
 pub(super) fn erase(api: &Api, story_id: &str, wait: bool, yes: bool, json: bool) -> Result<(), Failure> {
     let workspace = api.workspace_id()?;
-    // A bus of release 0.3 has no preview, and tells no consumer.
-    match api.optional(
-        api.operator.preview_erasure(workspace, story_id),
-        &[rule::ROUTE_NOT_FOUND],
-    )? {
-        Some(preview) => {
-            // Without a question, the headline would only end up in a script's log.
-            output::note(&format!(
-                "\"{}\" has {}{} in the archive.",
-                plain(preview.headline.as_deref().filter(|_| !yes).unwrap_or(story_id)),
-                if preview.complete { "" } else { "at least " },
-                output::count(preview.messages, "message", "messages")
-            ));
-            output::note(ERASURE_NOTE);
-        }
-        None => output::note(
-            "This cannot be undone. This bus is older and does not tell the consumers: kill the story first, and wait until they have received that.",
-        ),
+    let preview = api.call(api.operator.preview_erasure(workspace, story_id))?;
+    match preview.unknown {
+        true => output::note(&format!("warning: {UNKNOWN_STORY_NOTE}")),
+        // Without a question, the headline would only end up in a script's log.
+        false => output::note(&format!(
+            "\"{}\" has {}{} in the archive.",
+            plain(preview.headline.as_deref().filter(|_| !yes).unwrap_or(story_id)),
+            if preview.complete { "" } else { "at least " },
+            output::count(preview.messages, "message", "messages")
+        )),
     }
+    output::note(ERASURE_NOTE);
     output::confirm(&format!("Erase the story {story_id}"), yes)?;
     let check = format!("storybus stories erasures{}", api.carried);
     let mut job = api.call_once(api.operator.erase_story(workspace, story_id), &check)?;

@@ -1,4 +1,4 @@
-//! Reads and closes the open restores of the bus.
+//! Reads, resumes and closes the open restores of the bus.
 
 use http::Method;
 use storybus_protocol::restore::RestoreStatus;
@@ -11,6 +11,14 @@ impl Operator {
     /// Reads whether a workspace has an open restore, and what is left to do.
     pub async fn restore_status(&self, workspace: &str) -> Result<Document<RestoreStatus>, Error> {
         self.get(&in_workspace(workspace, &["restore"])).await
+    }
+
+    /// Ends the hold after a restore, in every workspace. On AWS, the bus answers `503 bus.held` while a
+    /// changed filter may not apply yet.
+    pub async fn resume_after_restore(&self) -> Result<(), Error> {
+        self.send_repeatable(Method::POST, "admin/restore/resume", NO_MEMBERS)
+            .await
+            .map(drop)
     }
 
     /// Says that nothing is left to do. Relays that come later still resend their messages.

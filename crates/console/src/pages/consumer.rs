@@ -93,7 +93,7 @@ pub(crate) async fn purge(v: &Visit) -> Answer {
         .says(format!(
             "This deletes the {messages} in the queue, and any that arrive before you confirm."
         ))
-        .says("Dead letters stay. A replay can deliver the messages again from the archive. Kills are deleted too. So afterwards replay the type story.context for the period of these messages, and when that has ended, the last snapshots. Those alone leave out a kill if its story was archived since.");
+        .says("Dead letters stay. A replay can deliver the messages again from the archive. Kills are deleted too. So afterwards replay the type story.context for the period of these messages.");
     if !v.bus.ports().capabilities.purge_lasts.is_zero() {
         form = form.says(SLOW_PURGE);
     }

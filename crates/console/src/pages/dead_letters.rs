@@ -268,7 +268,7 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
     if preview.outdated > 0 {
         let ids = Vec::from_iter(preview.outdated_message_ids.iter().map(ToString::to_string));
         form = form.says(format!(
-            "{}{} older than the story's present snapshot, and would arrive behind the newer one: {}",
+            "{}{} older than the story's present snapshot: {}",
             if preview.complete { "" } else { "At least " },
             match preview.outdated {
                 1 => "1 snapshot is".to_owned(),
@@ -276,7 +276,7 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
             },
             text::cut(&ids.join(", "), 188)
         ));
-        let meaning = "Leave them out. They stay dead letters";
+        let meaning = "Leave out those that the consumer does not need. They stay dead letters";
         form.fields = vec![Field::checkbox(
             "skip_outdated",
             "Outdated snapshots",

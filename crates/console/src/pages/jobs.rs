@@ -44,7 +44,7 @@ pub(super) async fn overlap_warning(v: &Visit) -> Result<Option<String>, Refusal
     let running = v.principal.consumer_jobs_running(v.tenant(), v.id()).await?;
     Ok(running.last().map(|job| {
         format!(
-            "The job {} for this consumer has not finished. Two jobs keep no order between their messages, so an outdated snapshot can come last. Wait until Jobs shows no unfinished job for it.",
+            "The job {} for this consumer has not finished. Two jobs keep no order between their events. If that matters, wait until Jobs shows no unfinished job for it.",
             job.id
         )
     }))

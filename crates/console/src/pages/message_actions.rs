@@ -1,11 +1,10 @@
 //! The forms with which an operator, or the consumer itself, resends one message or gives it up.
 
-use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::jobs::ReplayMembers;
 use storybus_protocol::admin::INBOX_NOTE;
 
 use super::jobs::overlap_warning;
-use crate::form::{Field, Form};
+use crate::form::Form;
 use crate::link::Link;
 use crate::reply::{Answer, redirect};
 use crate::text;
@@ -26,32 +25,19 @@ fn confirmation(v: &Visit, title: String, button: String) -> Form {
 pub(crate) async fn resend(v: &Visit) -> Answer {
     let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
     let message = v.query.text("m");
-    let newer = v.principal.newer_snapshot(v.tenant(), message).await?;
-    // Unless the operator says otherwise, so that a story which was killed while the form was open stays killed.
-    let follows = newer.filter(|_| v.form.get("alone").is_none());
-    let mut message_ids = vec![message.to_owned()];
-    message_ids.extend(follows.map(|(id, _)| id.to_string()));
     let members = ReplayMembers {
-        message_ids: Some(message_ids),
+        message_ids: Some(vec![message.to_owned()]),
         ..ReplayMembers::default()
     };
     let write = async {
-        if follows.is_some_and(|(_, is_archived)| !is_archived) {
-            let why = "the story's newest snapshot is not in the archive yet, so nothing was resent; try again in a minute";
-            return Err(Refusal::request_invalid("", why));
-        }
         let job = v.principal.replay_start(v.tenant(), v.id(), &members).await?;
         redirect(v.to("job").id(job.id))
     };
     let mut form = confirmation(v, format!("Resend this message to {name}?"), format!("Resend to {name}"))
         .says("It goes to the end of the queue, behind the later messages of its story. The consumer's filter applies.");
-    if newer.is_some() {
-        form = form.dangerous().says(
-            "This snapshot is outdated: a newer one has replaced it, and may have killed the story. A consumer without an \
-             inbox shows the snapshot that it got last, so the bus sends the newest one again after it.",
-        );
-        let meaning = "Do not send the newest one. The consumer may then keep the outdated version";
-        form.fields = vec![Field::checkbox("alone", "Only this snapshot", meaning, false)];
+    if v.principal.is_outdated_snapshot(v.tenant(), message).await? {
+        form =
+            form.says("This snapshot is outdated, so the bus sends the story's newest one again after it.");
     }
     if let Some(warning) = overlap_warning(v).await? {
         form = form.says(warning);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use askama::Template;
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::jobs::{MAX_SELECTED, ReplayMembers, ReplayPreview};
+use storybus_core::ops::jobs::{ReplayMembers, ReplayPreview};
 
 use super::jobs::overlap_warning;
 use crate::form::{Field, Form, Input};
@@ -12,10 +12,6 @@ use crate::link::{Link, Params};
 use crate::reply::{Answer, page, redirect};
 use crate::text;
 use crate::visit::Visit;
-
-/// The bytes of the story ids in one link. API Gateway takes 10 kB of address and headers, and the `Referer`
-/// repeats the address.
-const LINKED_BYTES: usize = 1200;
 
 #[derive(Template)]
 #[template(path = "replay.html")]
@@ -26,26 +22,6 @@ struct Preview<'a> {
     /// Has the range of the preview in UTC, so the job delivers what was shown.
     start: Link,
     overlap_warning: Option<String>,
-}
-
-impl Preview<'_> {
-    /// Replays of the last snapshots that together cover the stories which this replay leaves outdated, each
-    /// with its number of stories. `None` if those are not known, or if the form cannot name one of them.
-    fn repairs(&self) -> Option<Vec<(usize, Link)>> {
-        let ids = self.preview.outdated_story_ids.as_ref()?;
-        if ids
-            .iter()
-            .any(|id| id.trim() != id || id.contains(['\r', '\n']) || id.len() > LINKED_BYTES)
-        {
-            return None;
-        }
-        let longest = ids.iter().map(String::len).max().unwrap_or_default();
-        let parts = ids.chunks((LINKED_BYTES / (longest + 1)).clamp(1, MAX_SELECTED));
-        let latest = self.v.about("replay").with("latest", "yes");
-        Some(Vec::from_iter(parts.map(|ids| {
-            (ids.len(), latest.clone().with("story_ids", ids.join("\n")))
-        })))
-    }
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {

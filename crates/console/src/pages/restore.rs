@@ -1,10 +1,12 @@
-//! An open restore: what is left to do, on the overview, and the form that closes it.
+//! An open restore: what is left to do, on the overview, and the forms that resume the bus and close the restore.
 
 use askama::Template;
 use storybus_core::domain::connection::Workspace;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::rights::Action;
-use storybus_protocol::restore::{OpenRestore, REORDERED_ADVICE, STEPS_AFTER_RESTORE, UNCHECKED_EVENTS};
+use storybus_protocol::restore::{
+    HELD_NOTE, OpenRestore, REORDERED_ADVICE, RESUME_NOTE, STEPS_AFTER_RESTORE, UNCHECKED_EVENTS,
+};
 
 use crate::form::Form;
 use crate::link::Link;
@@ -33,9 +35,11 @@ impl RestoredWorkspace<'_> {
 
     fn has_findings(&self) -> bool {
         let restore = &self.restore;
-        restore.producers.len() + restore.stories.len() + restore.reordered_stories.len() > 0
+        let has_any = restore.producers.len() + restore.stories.len() + restore.reordered_stories.len() > 0
             || restore.has_more_stories
-            || restore.has_unchecked_events
+            || restore.has_unchecked_events;
+        // While the bus is held, no producer can report.
+        has_any && !restore.held
     }
 }
 
@@ -51,15 +55,32 @@ impl<'a> OpenRestores<'a> {
             workspaces.extend(restore.map(|restore| RestoredWorkspace {
                 workspace,
                 restore,
-                may_close: v.principal.may(Action::ManageWorkspace, tenant),
+                may_close: !workspace.is_held() && v.principal.may(Action::ManageWorkspace, tenant),
             }));
         }
         Ok(Self { v, workspaces })
     }
 
+    fn is_held(&self) -> bool {
+        self.workspaces.iter().any(|it| it.restore.held)
+    }
+
+    fn may_resume(&self) -> bool {
+        self.v.principal.may(Action::ManageBus, "")
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.workspaces.is_empty()
     }
+}
+
+pub(crate) async fn resume(v: &Visit) -> Answer {
+    let form = Form::new(v, "Resume the bus?", "Resume the bus", v.to("overview"));
+    let write = async {
+        v.principal.restore_resume().await?;
+        redirect(v.to("overview").with("done", "resumed"))
+    };
+    form.dangerous().says(RESUME_NOTE).handle(v, write).await
 }
 
 pub(crate) async fn close(v: &Visit) -> Answer {

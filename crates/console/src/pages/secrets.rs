@@ -90,7 +90,9 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
             v.zone.full(&secret.created_at)
         ));
     }
-    form = form.says("Programs that still use it get no new access token. Console sessions that began with it end at once.");
+    form = form.says(
+        "Its access tokens and console sessions end at once, so programs that still use it stop working.",
+    );
     if client.secrets.len() == 1 {
         form = form.says("It is the only secret of this client.");
     }

@@ -3,7 +3,9 @@
 
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_protocol::admin::{DISMISSAL_NOTE, ERASURE_NOTE, HandoverMembers, RESET_NOTE};
+use storybus_protocol::admin::{
+    DISMISSAL_NOTE, ERASURE_NOTE, HandoverMembers, RESET_NOTE, UNKNOWN_STORY_NOTE,
+};
 
 use crate::form::{Field, Form, Input};
 use crate::reply::{self, Answer, redirect};
@@ -87,7 +89,11 @@ pub(crate) async fn erase(v: &Visit) -> Answer {
     );
     let mut form = confirmation(v, "Erase")
         .dangerous()
-        .says(extent)
+        .says(if preview.unknown {
+            UNKNOWN_STORY_NOTE
+        } else {
+            &extent
+        })
         .says(ERASURE_NOTE);
     form.fields = vec![Field::checkbox(
         "sure",

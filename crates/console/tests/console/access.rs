@@ -31,7 +31,10 @@ fn an_id_from_elsewhere_opens_and_changes_nothing() {
         &format!("tenants/{}/consumers/{}/redrives", other.id, other.consumer.id),
         json!({}),
     );
-    let cookie = world.sign_in(&world.create("operators", json!({"name": "desk", "tenants": [own.id]})));
+    let cookie = world.sign_in(&world.create(
+        "operators",
+        json!({"name": "desk", "tenants": [own.id], "role": "admin"}),
+    ));
     let before = world.audit();
     for page in all_pages().into_iter().filter(|page| *page != "sign-out") {
         for id in [
@@ -260,7 +263,10 @@ fn every_link_works_and_hostile_values_stay_text() {
         .into_iter()
         .filter(|page| !reached.contains(*page))
         .collect();
-    assert_eq!(unreached, ["zone", "sign-out", "search", "resume"]);
+    assert_eq!(
+        unreached,
+        ["restore-resume", "zone", "sign-out", "search", "resume"]
+    );
     let audit = world.audit();
     let is_change = |entry: &&Value| {
         !["message.download", "dead_letters.download", "session.create"]

@@ -10,7 +10,9 @@ use crate::world::World;
 fn a_rename_keeps_what_others_changed_while_the_form_was_open() {
     let world = World::new();
     let (room, cookie) = (world.room("news"), world.sign_in(&world.admin));
-    let operator = world.create("operators", json!({"name": "leaver"})).id;
+    let operator = world
+        .create("operators", json!({"name": "leaver", "role": "admin"}))
+        .id;
     let (workspace, producer, consumer) = (
         format!("tenants/{}", room.id),
         &room.producer.id,

@@ -87,7 +87,7 @@ fn kill(world: &World, room: &Room) -> Value {
 }
 
 #[test]
-fn a_resent_snapshot_revives_no_killed_story_unless_that_is_chosen() {
+fn a_resent_snapshot_revives_no_killed_story() {
     for is_own in [false, true] {
         let world = World::new();
         let room = world.room("desk");
@@ -103,19 +103,15 @@ fn a_resent_snapshot_revives_no_killed_story_unless_that_is_chosen() {
         assert!(!before_the_kill.text().contains("outdated"));
         let kill = kill(&world, &room);
         world.settle_all(&room, &room.consumer, None);
-        let resend = |form, typed: &[(&str, &str)]| {
-            assert_eq!(world.submit(&cookie, &form, typed).status, 303);
+        let resend = |form| {
+            assert_eq!(world.submit(&cookie, &form, &[]).status, 303);
             world.finish_jobs();
             world.settle_all(&room, &room.consumer, None)
         };
 
         question().says("This snapshot is outdated");
-        assert_eq!(resend(question(), &[]), [old.clone(), kill.clone()]);
-        assert_eq!(resend(before_the_kill, &[]), [old.clone(), kill]);
-        assert_eq!(
-            resend(question(), &[("alone", "yes")]),
-            std::slice::from_ref(&old)
-        );
+        assert_eq!(resend(question()), [old.clone(), kill.clone()]);
+        assert_eq!(resend(before_the_kill), [old.clone(), kill]);
     }
 }
 

@@ -2,17 +2,21 @@
 
 use serde_json::json;
 use storybus_core::domain::restore::RestoreRecord;
-use storybus_protocol::restore::STEPS_AFTER_RESTORE;
+use storybus_protocol::restore::{HELD_NOTE, STEPS_AFTER_RESTORE};
 use storybus_testkit::executor::run;
 
 use crate::world::{Room, World};
 
 pub(crate) fn note_restore(world: &World, room: &Room) {
+    note(world, room, false);
+}
+
+fn note(world: &World, room: &Room, is_held: bool) {
     let ports = world.api.bus().ports();
     let mut workspace = run(ports.workspaces.get(&room.id.parse().unwrap()))
         .unwrap()
         .unwrap();
-    let restore = RestoreRecord::new(ports.clock.now(), Some(workspace.created_at));
+    let restore = RestoreRecord::new(ports.clock.now(), Some(workspace.created_at)).held(is_held);
     workspace.note_restore(restore);
     workspace.version += 1;
     run(ports.workspaces.update(&workspace, &restore.audit_entry("test"))).unwrap();
@@ -91,4 +95,21 @@ fn the_overview_names_a_story_whose_events_may_have_swapped() {
     world
         .get(&admin, &room.page("restore-close"))
         .says("out of order");
+}
+
+#[test]
+fn a_held_bus_shows_a_vendor_nothing_until_an_admin_resumes_it() {
+    let world = World::new();
+    let room = world.room("desk");
+    let (admin, vendor) = (world.sign_in(&world.admin), world.sign_in(&room.consumer));
+    note(&world, &room, true);
+    let letters = || world.get(&vendor, &room.page("dead-letters"));
+    assert_eq!(letters().says("is held").status, 503);
+    let overview = world.get(&admin, "overview");
+    assert!(!overview.says(HELD_NOTE).html.contains("restore-close"));
+
+    world.submit(&admin, &world.get(&admin, &overview.link("Resume the bus")), &[]);
+    assert_eq!(world.audit()[0]["action"], "restore.resume");
+    assert_eq!(letters().status, 200);
+    assert!(!world.get(&admin, "overview").text().contains(HELD_NOTE));
 }

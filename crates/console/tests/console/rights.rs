@@ -17,7 +17,7 @@ const PAGES: [&str; 4] = [
      push-secrets push-secret-new push-secret-delete story-erase restore-close",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
-                          operator-secret-new operator-secret-delete sign-out-everyone";
+                          operator-secret-new operator-secret-delete sign-out-everyone restore-resume";
 /// A consumer's pages, and those that it has only with its own id.
 const OF_CONSUMERS: &str = "overview zone sign-out jobs job job-cancel message message-download search";
 const OF_ITSELF: &str = "consumer dead-letters dead-letters-download redrive replay push-attempts push-retry push-dead-letter push-test \

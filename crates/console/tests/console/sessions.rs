@@ -71,7 +71,7 @@ fn a_session_ends_with_its_time_its_secret_its_operator_or_a_sign_out() {
         "sign-out",
     ] {
         let world = World::new();
-        let night = world.create("operators", json!({"name": "night"}));
+        let night = world.create("operators", json!({"name": "night", "role": "admin"}));
         let path = format!("operators/{}", night.id);
         let signed_in = world.try_to_sign_in(&night.id, &night.secret);
         assert!(
@@ -208,7 +208,7 @@ fn a_ticket_works_once_for_five_minutes_and_survives_a_link_preview() {
 #[test]
 fn the_session_of_a_ticket_ends_only_with_the_secret_of_its_token() {
     let world = World::new();
-    let old = world.create("operators", json!({"name": "night"}));
+    let old = world.create("operators", json!({"name": "night", "role": "admin"}));
     let secrets = format!("operators/{}/secrets", old.id);
     let first = world.manage("GET", &secrets, json!({}))["secrets"][0]["secret_id"].take();
     let second = world.manage("POST", &secrets, json!({}));

@@ -115,7 +115,7 @@ fn a_dead_kill_or_spike_is_marked_and_its_deletion_warns() {
 }
 
 #[test]
-fn a_replay_s_preview_leads_to_the_last_snapshots_of_only_the_outdated_stories() {
+fn a_replay_ends_with_the_newest_snapshots_that_its_preview_announces() {
     let world = World::new();
     let room = world.room("desk");
     let cookie = world.sign_in(&world.admin);
@@ -139,23 +139,14 @@ fn a_replay_s_preview_leads_to_the_last_snapshots_of_only_the_outdated_stories()
             &format!("{}&preview=yes&from={from}&to={to}", room.page("replay")),
         )
     };
-    assert!(
-        !preview(time())
-            .says("3 messages")
-            .text()
-            .contains("last snapshots")
-    );
+    assert!(!preview(time()).says("3 messages").text().contains("outdated"));
 
-    let repair = preview(between).link("1 story");
-    world.submit(
-        &cookie,
-        &world.get(&cookie, &format!("{repair}&preview=yes")),
-        &[],
-    );
+    let form = preview(between);
+    let started = world.submit(&cookie, form.says("outdated snapshots of 1 story"), &[]);
     world.finish_jobs();
+    world
+        .get(&cookie, started.header("location"))
+        .says("Then delivered");
     let replayed = world.settle_all(&room, &room.consumer, None);
-    assert_eq!(
-        Vec::from_iter(replayed.iter().map(|it| &it["message_id"])),
-        [&newer["message_id"]]
-    );
+    assert_eq!((replayed.len(), replayed.last()), (3, Some(&newer)));
 }

@@ -80,6 +80,10 @@ impl RefusedPublish {
     #[must_use]
     pub fn lasting_rule(&self) -> Option<&str> {
         let first = self.rules.first().filter(|_| !self.is_outdated)?;
+        // Consumers are meant to lack a late event of an erased story.
+        if first == rule::STORY_ERASED && self.message_type.as_deref() != Some("story.context") {
+            return None;
+        }
         let passes = |about: &About| about.retry != Retry::No || about.fault == Fault::Nobody;
         (!rule::about(first).is_some_and(passes)).then_some(first)
     }

@@ -19,6 +19,11 @@ use super::time::Millis;
 /// an outage.
 pub const MAX_SECRETS: usize = 2;
 
+/// The `story_type` whose last snapshot is kept longest.
+pub const PLANNED: &str = "PLANNED";
+const PLANNED_RETENTION: Duration = Duration::from_hours(400 * 24);
+const USUAL_ARCHIVE: Duration = Duration::from_hours(30 * 24);
+
 /// A workspace: it isolates its connections, messages, stories and queues from every other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workspace {
@@ -28,7 +33,7 @@ pub struct Workspace {
     pub name: String,
     /// Whether types without a schema are refused.
     pub strict_message_types: bool,
-    /// How many days a story's last snapshot is kept. `None`: as long as the archive keeps a message.
+    /// How many days a story's last snapshot is kept. `None`: see [`snapshot_retention`](Self::snapshot_retention).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_days: Option<u32>,
     /// Whether only a story's owner may publish its snapshots.
@@ -58,11 +63,17 @@ impl Workspace {
         earlier.max()?.0.try_into().ok()
     }
 
-    /// How long a story's last snapshot is kept after its publication, given the archive's time.
+    /// How long a story's last snapshot is kept after its publication, given the archive's time and its `story_type`.
+    ///
+    /// A story can be planned many months ahead. An operator who has set a time, or has shortened the archive, wants
+    /// texts to be gone by then.
     #[must_use]
-    pub fn snapshot_retention(&self, archive: Duration) -> Duration {
-        self.snapshot_days
-            .map_or(archive, |days| Duration::from_secs(u64::from(days) * 86_400))
+    pub fn snapshot_retention(&self, archive: Duration, story_type: Option<&str>) -> Duration {
+        match self.snapshot_days {
+            Some(days) => Duration::from_secs(u64::from(days) * 86_400),
+            None if story_type == Some(PLANNED) && archive >= USUAL_ARCHIVE => archive.max(PLANNED_RETENTION),
+            None => archive,
+        }
     }
 }
 
@@ -77,8 +88,7 @@ pub struct Connection {
     pub name: String,
     /// Whether its access is blocked.
     pub disabled: bool,
-    /// How often it was disabled. A session of the console ends when this changes, and so does an access
-    /// token whose secret is gone.
+    /// How often it was disabled. A session of the console ends when this changes.
     #[serde(default)]
     pub times_disabled: u32,
     /// When it was made.

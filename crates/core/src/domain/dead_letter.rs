@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use storybus_protocol::id::{JobId, MessageId};
 
 use super::archived::Position;
-use super::message::Attributes;
+use super::message::{About, Attributes};
 use super::time::Millis;
 
 /// How the reason begins with which the libraries' loops reject a message after its last receive.
@@ -86,6 +86,12 @@ impl DeadLetter {
             "SPIKED" => Some(Takedown::Spike),
             _ => None,
         }
+    }
+
+    /// The digest of its story, if it is a snapshot.
+    pub(crate) fn story(&self) -> Option<[u8; 16]> {
+        let attributes = Some(&self.attributes).filter(|attributes| attributes.is_snapshot())?;
+        About::of_message(&self.body, attributes).story
     }
 
     /// The same without its message.

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use storybus_json::{Document, Kind};
 
-use super::activity::is_urgent;
+use super::activity::{ARCHIVED, is_urgent};
 use super::message::MAX_DEPTH;
 
 /// The whole envelope, to show it to people. A number beyond `f64` becomes its text. `null` if the body is damaged.
@@ -39,6 +39,12 @@ pub fn read_story_type(body: &[u8]) -> Option<String> {
 #[must_use]
 pub fn is_takedown(body: &[u8]) -> bool {
     is_urgent(read_story_type(body).as_deref())
+}
+
+/// Whether a snapshot archives its story.
+#[must_use]
+pub fn is_archiving(body: &[u8]) -> bool {
+    read_story_type(body).as_deref() == Some(ARCHIVED)
 }
 
 fn convert(value: storybus_json::Value<'_>) -> Value {

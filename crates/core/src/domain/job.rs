@@ -60,6 +60,9 @@ pub struct Job {
     pub exhausted: bool,
     /// The chosen messages that were not found yet.
     pub unmet: Vec<MessageId>,
+    /// What it must still deliver, so that no story stays outdated.
+    #[serde(default, skip_serializing_if = "LastPhase::is_unused")]
+    pub last_phase: LastPhase,
     /// Grows with every write; an update names the one it read.
     pub version: u64,
 }
@@ -72,6 +75,8 @@ pub struct Turn {
     pub job: JobId,
     /// Its version when it was read.
     pub version: u64,
+    /// The number of the step, if that delivers for [the last phase](LastPhase).
+    pub last_phase_step: Option<u64>,
 }
 
 /// What a job does.
@@ -144,7 +149,8 @@ pub struct Latest {
     pub after: Option<Position>,
     /// How far the first walk is, in thousandths.
     pub permille: u16,
-    /// Deliveries that may have arrived behind a newer snapshot.
+    /// Where releases up to 0.14 stored [`LastPhase::doubtful`]. The next step moves them there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doubtful: Vec<Doubtful>,
 }
 
@@ -161,19 +167,67 @@ pub enum Walk {
     Over,
 }
 
-/// A snapshot that was delivered when its story had accepted a newer one.
+/// The last phase of a replay or a redrive, which delivers the newest snapshots.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastPhase {
+    /// The stories that may be outdated, the oldest entry first.
+    pub doubtful: Vec<Doubtful>,
+    /// Set if they were too many, until the job has read its period again.
+    pub second_reading: Option<SecondReading>,
+    /// Set when only this phase is left.
+    pub ending: Option<Ending>,
+    /// How many snapshots this phase has delivered.
+    pub delivered: u64,
+}
+
+impl LastPhase {
+    fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// How far a replay has read its period again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecondReading {
+    /// The oldest message that it has read.
+    pub before: Option<Position>,
+}
+
+/// How a job ends after its last phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ending {
+    /// Its final state.
+    pub state: JobState,
+    /// A time after the job's other deliveries.
+    pub at: Millis,
+}
+
+/// A story of which a job has delivered a snapshot, when the story had accepted a newer one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doubtful {
     /// The story's digest.
     pub story: [u8; 16],
-    /// The snapshot.
-    pub delivered: MessageId,
+    /// The snapshot that was delivered last, if that is known.
+    pub delivered: Option<MessageId>,
     /// A time after its delivery.
     pub at: Millis,
-    /// Whether the job had delivered the story before.
-    pub is_repeated: bool,
     /// Whether the next step delivers the story again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_due: bool,
+}
+
+impl Doubtful {
+    /// A story on which the last phase has yet to decide.
+    #[must_use]
+    pub fn new(story: [u8; 16], delivered: Option<MessageId>, at: Millis) -> Self {
+        Self {
+            story,
+            delivered,
+            at,
+            is_due: false,
+        }
+    }
 }
 
 /// The erasure of a story, with its progress.
@@ -300,6 +354,7 @@ impl Job {
         Turn {
             job: self.id.clone(),
             version: self.version,
+            last_phase_step: None,
         }
     }
 

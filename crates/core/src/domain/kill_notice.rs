@@ -125,7 +125,8 @@ pub fn is_kill_notice_id(message_id: MessageId) -> bool {
 }
 
 /// Whether a story with this last snapshot has had none from a producer since its erasure.
-pub(crate) fn is_head_of_erased(head: MessageId) -> bool {
+#[must_use]
+pub fn is_head_of_erased(head: MessageId) -> bool {
     *head.as_bytes() == TOMBSTONE_HEAD || is_kill_notice_id(head)
 }
 

@@ -211,6 +211,14 @@ pub struct Publication {
     pub claim: Claim,
 }
 
+impl Publication {
+    /// The story that it names, unless it is a snapshot.
+    #[must_use]
+    pub fn event_story(&self) -> Option<[u8; 16]> {
+        self.about.story.filter(|_| !self.attributes.is_snapshot())
+    }
+}
+
 /// The right to publish a message: held by one attempt, for a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {

@@ -16,6 +16,9 @@ pub struct RestoreRecord {
     /// Whether an operator has said that nothing is left to do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_closed: bool,
+    /// Whether the bus serves only operators, until one resumes it. Only a workspace's last record counts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_held: bool,
 }
 
 impl RestoreRecord {
@@ -26,7 +29,14 @@ impl RestoreRecord {
             restored_at,
             backed_up_at,
             is_closed: false,
+            is_held: false,
         }
+    }
+
+    /// The same restore, after which the bus is held or not.
+    #[must_use]
+    pub fn held(self, is_held: bool) -> Self {
+        Self { is_held, ..self }
     }
 
     /// The number by which producers know this restore.

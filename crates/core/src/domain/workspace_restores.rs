@@ -15,6 +15,12 @@ impl Workspace {
         self.restore_records.push(restore);
     }
 
+    /// Whether its producers and consumers must wait until an operator resumes the bus.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.restore_records.last().is_some_and(|restore| restore.is_held)
+    }
+
     /// The id of its newest restore, or 0.
     pub(crate) fn newest_restore(&self) -> u64 {
         self.restore_records.last().map_or(0, RestoreRecord::id)

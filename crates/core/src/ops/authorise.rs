@@ -1,7 +1,7 @@
 //! Finds the client that a request comes from, and checks that it may call the operation.
 //!
 //! The access token says who the client is. The registry says with every request whether it may
-//! still act.
+//! still act, and whether the bus [is held](super::hold).
 
 use std::sync::Arc;
 
@@ -107,6 +107,7 @@ impl Bus {
         let workspace = workspace
             .map_err(|e| refused_by_store("workspaces.get", &e))
             .and_then(|workspace| workspace.ok_or_else(unknown))
+            .and_then(|workspace| workspace.require_not_held().map(|()| workspace))
             .map_err(|refusal| refusal.of_client(&connection.id))?;
         Ok(Caller::new(workspace, connection))
     }
@@ -201,10 +202,10 @@ impl Bus {
             .await
             .map_err(|e| refused_by_store("connections.get", &e))?;
         match connection {
-            Some(c) if claims.is_revoked(&c) => Err(Refusal::policy(
+            Some(c) if claims.is_revoked(&c, self.ports.clock.now()) => Err(Refusal::policy(
                 RefusalKind::Unauthenticated,
                 rules.unauthenticated,
-                "the access token is revoked, because its client was disabled and has lost the secret or AWS role that it logged in with: get a new token with the present one",
+                "the access token is revoked, because its client has lost the secret or AWS role that it logged in with: get a new token with the present one",
             )),
             Some(c) if !c.disabled && c.kind() == rules.kind && c.workspace == claims.tenant => Ok(c),
             _ => Err(rules.forbidden(
@@ -218,7 +219,9 @@ impl Bus {
         // comes first, and does not wait for the workspace.
         let workspace = self.own_workspace(claims, tenant, rules).map(Ok);
         let (connection, workspace) = futures::try_join!(self.live(claims, rules), workspace)?;
-        Ok(Caller::new(workspace?, connection))
+        let workspace = workspace?;
+        workspace.require_not_held()?;
+        Ok(Caller::new(workspace, connection))
     }
 
     async fn own_workspace(

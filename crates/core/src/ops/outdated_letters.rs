@@ -1,7 +1,6 @@
 //! Dead letters that are older than their story's present snapshot.
 //!
-//! A redrive can skip each letter that may be outdated, because a skipped letter stays. A deletion needs
-//! more: the bus must have published the newer snapshot, and to this consumer. Only another kill or spike
+//! A letter that a redrive skips stays. A deletion is final, so it needs more: the bus must have published the newer snapshot, and to this consumer. Only another kill or spike
 //! replaces a kill or a spike, because archiving takes no story down.
 
 use std::collections::{BTreeSet, HashMap};
@@ -18,7 +17,6 @@ use crate::domain::dead_letter::DeadLetter;
 use crate::domain::delivery::QueueKey;
 use crate::domain::envelope::is_takedown;
 use crate::domain::kill_notice::{is_head_of_erased, is_kill_notice};
-use crate::domain::message::About;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
 use crate::ports::StoreError;
@@ -42,12 +40,6 @@ impl From<Archived> for LastSnapshot {
     }
 }
 
-/// The digest of a snapshot's story.
-fn story_of(letter: &DeadLetter) -> Option<[u8; 16]> {
-    let attributes = Some(&letter.attributes).filter(|attributes| attributes.is_snapshot())?;
-    About::of_message(&letter.body, attributes).story
-}
-
 impl Bus {
     /// For each dead letter, whether it is a snapshot and its story has accepted another one since.
     ///
@@ -69,7 +61,7 @@ impl Bus {
         workspace: &WorkspaceId,
         letters: &[DeadLetter],
     ) -> Result<Vec<bool>, StoreError> {
-        let stories: Vec<_> = letters.iter().map(story_of).collect();
+        let stories: Vec<_> = letters.iter().map(DeadLetter::story).collect();
         let snapshots =
             (stories.iter().zip(letters)).filter_map(|(story, it)| Some(((*story)?, it.message_id)));
         let snapshots = Vec::from_iter(snapshots);
@@ -93,7 +85,7 @@ impl Bus {
         let Some(consumer) = self.ports.connections.get(&queue.consumer).await? else {
             return Ok(Vec::new());
         };
-        let mut snapshots = Vec::from_iter(letters.into_iter().filter_map(|it| Some((story_of(&it)?, it))));
+        let mut snapshots = Vec::from_iter(letters.into_iter().filter_map(|it| Some((it.story()?, it))));
         let stories =
             |all: &[([u8; 16], DeadLetter)]| BTreeSet::from_iter(all.iter().map(|(story, _)| *story));
         let heads = self.story_heads(&queue.workspace, stories(&snapshots)).await?;
@@ -115,7 +107,7 @@ impl Bus {
     }
 
     /// Whether the consumer's filter took a message when it was published, and still does.
-    fn was_routed_to(&self, consumer: &Connection, message: &Head) -> bool {
+    pub(super) fn was_routed_to(&self, consumer: &Connection, message: &Head) -> bool {
         let Role::Consumer(role) = &consumer.role else {
             return false;
         };

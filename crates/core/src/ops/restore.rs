@@ -120,6 +120,7 @@ impl Bus {
         let mut status = RestoreStatus::default();
         if let Some(restore) = workspace.open_restore() {
             let mut open = OpenRestore::new(restore.restored_at, restore.backed_up_at);
+            open.held = workspace.is_held();
             open.producers = self.unfinished_resends(tenant, &restore).await?;
             let refused = self.refused_stories(&workspace.id, RefusedStoryScope::All).await;
             let refused = refused.map_err(|error| refused_by_store("restore_status", &error))?;

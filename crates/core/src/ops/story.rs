@@ -13,6 +13,7 @@ use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head};
 use crate::domain::connection::{Role, Workspace};
+use crate::domain::envelope::read_story_type;
 use crate::domain::job::Work;
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::record::{Story, StoryKey, story_digest};
@@ -48,7 +49,7 @@ pub(crate) fn erased() -> Refusal {
     Refusal::policy(
         RefusalKind::Conflict,
         rule::STORY_ERASED,
-        "an admin has erased this story; the bus takes no snapshot of it until an admin resets it",
+        "an admin has erased this story; the bus takes no message with its story_id until an admin resets it",
     )
 }
 
@@ -90,13 +91,28 @@ impl Bus {
         found
             .map_err(|e| refused_by_store("snapshot", &e))?
             .filter(|snapshot| !is_kill_notice(&snapshot.head.attributes))
-            .filter(|snapshot| self.keeps_snapshot(workspace, &snapshot.head))
+            .filter(|snapshot| self.keeps_snapshot(workspace, snapshot))
             .ok_or_else(snapshot_not_found)
     }
 
     /// Whether a stored snapshot is served.
-    pub(crate) fn keeps_snapshot(&self, workspace: &Workspace, head: &Head) -> bool {
-        let retention = workspace.snapshot_retention(self.ports.archive.retention());
+    pub(crate) fn keeps_snapshot(&self, workspace: &Workspace, snapshot: &Archived) -> bool {
+        self.keeps_snapshot_of_type(workspace, &snapshot.head, None)
+            || self.keeps_snapshot_of_type(
+                workspace,
+                &snapshot.head,
+                read_story_type(&snapshot.body).as_deref(),
+            )
+    }
+
+    /// Whether a snapshot of this age would be served if it had this `story_type`.
+    pub(crate) fn keeps_snapshot_of_type(
+        &self,
+        workspace: &Workspace,
+        head: &Head,
+        story_type: Option<&str>,
+    ) -> bool {
+        let retention = workspace.snapshot_retention(self.ports.archive.retention(), story_type);
         self.ports.capabilities.serves_all_stored
             || self.ports.clock.now() < head.published_at.plus(retention)
     }

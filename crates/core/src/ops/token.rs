@@ -364,6 +364,7 @@ impl Bus {
             tenant: connection.workspace.clone(),
             credential,
             times_disabled: Some(connection.times_disabled),
+            client_version: Some((connection.created_at, connection.version)),
         };
         let access_token = self.jwt_sign(ACCESS_TOKEN, &claims).await?;
         Ok(TokenAnswer {

@@ -11,6 +11,9 @@ use crate::domain::connection::{Connection, Credential};
 use crate::domain::time::Millis;
 use crate::ports::keys::SigningKey;
 
+/// Twice as long as a function on AWS caches a client.
+const CACHE_SECONDS: i64 = 120;
+
 /// The claims of an access token (RFC 9068 §2.2).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
@@ -38,20 +41,28 @@ pub struct Claims {
     /// What the client logged in with. Tokens of earlier releases may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credential: Option<Credential>,
-    /// How often the client had been disabled by then. Tokens up to release 0.10 lack it.
+    /// How often the client had been disabled by then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub times_disabled: Option<u32>,
+    /// When the client was created, and the version of its entry by then. Tokens up to release 0.14 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_version: Option<(Millis, u64)>,
 }
 
 impl Claims {
-    /// Whether the client has been disabled since the token was issued, and has lost what it logged in with.
-    /// Either alone ends no token: programs rotate their own secrets, and outlast a short suspension.
-    pub(super) fn is_revoked(&self, client: &Connection) -> bool {
-        // On AWS, `client` may come from a cache that is older than the token, and lack its secret.
-        let was_disabled = self
-            .times_disabled
-            .is_some_and(|then| client.times_disabled > then);
-        was_disabled
+    /// Whether the client has lost what it logged in with.
+    pub(super) fn is_revoked(&self, client: &Connection, now: Millis) -> bool {
+        // On AWS, `client` may come from a cache that is older than the token, and lack its secret. After a
+        // restore it is older too, but for good.
+        let is_current = match self.client_version {
+            Some(then) => {
+                (client.created_at, client.version) > then || now.0 / 1000 > self.iat + CACHE_SECONDS
+            }
+            None => self
+                .times_disabled
+                .is_some_and(|then| client.times_disabled > then),
+        };
+        is_current
             && self
                 .credential
                 .as_ref()

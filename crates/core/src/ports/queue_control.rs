@@ -74,6 +74,9 @@ pub trait QueueControl: Send + Sync {
     /// or a crash. (On AWS for 5 minutes.) If the call fails, some messages may have arrived:
     /// always the first ones.
     ///
+    /// The deliveries of [a step of the last phase](Turn::last_phase_step) are in no order, and may repeat those of
+    /// other steps. The queue takes each of their messages once for that step.
+    ///
     /// **Only the current runner delivers.** The transaction of the first messages checks the job's
     /// version. An engine may use several transactions, and skips what another runner has delivered
     /// in between. (Not on AWS, where a job has one runner.)

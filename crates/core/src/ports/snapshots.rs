@@ -74,7 +74,8 @@ impl SnapshotPart {
 /// some time after that. So callers check its age.
 ///
 /// [`QueueControl::redeliver`](super::QueueControl::redeliver) takes the positions of this port. An
-/// engine that does not lag skips a snapshot there that is not its story's last any more.
+/// engine that does not lag skips a snapshot there that is not its story's last any more, except in a job's
+/// last phase.
 ///
 /// [`Workspace::snapshot_retention`]: crate::domain::connection::Workspace::snapshot_retention
 #[async_trait]

@@ -59,6 +59,7 @@ pub trait PublishTransaction: Send + Sync {
     fn guess(&self, story: &StoryKey) -> Option<Story>;
 
     /// Does all three or nothing, under the conditions of [`Ledger::record`](super::Ledger::record).
+    /// For [an event of a story](Publication::event_story) that is erased, it answers `StoryMoved`.
     /// Once the publication's claim is over, it answers `Unavailable`.
     async fn record_and_publish(
         &self,

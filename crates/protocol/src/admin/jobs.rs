@@ -38,6 +38,9 @@ pub struct Job {
     pub state: JobState,
     /// How many messages it has delivered.
     pub moved: u64,
+    /// How many snapshots it has delivered besides those, so that no story stays outdated. Absent if none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub newest_snapshots: u64,
     /// How many messages it has looked at.
     pub scanned: u64,
     /// How far it is, from 0 to 1.
@@ -96,6 +99,10 @@ pub struct Job {
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<JobError>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// The job that erases a story. It has no queue, so it is not a [`Job`].
@@ -170,7 +177,14 @@ pub struct ErasurePreview {
     pub messages: u64,
     /// Whether all were counted.
     pub complete: bool,
+    /// Whether the bus knows no such story. Only while a restore is open can it be erased all the same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
 }
+
+/// The warning of the console and the command line before the erasure of an [unknown](ErasurePreview::unknown) story.
+pub const UNKNOWN_STORY_NOTE: &str = "The bus knows no such story, so check its id for typing errors. If the restore has lost the story, \
+    the erasure refuses its resent messages, and sends its kill to every consumer of snapshots.";
 
 /// What a job does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -232,7 +246,8 @@ members! {
         #[schema(length(min = 1, max = 1000))]
         reason: String,
         /// Of a redrive: leaves out snapshots whose story has accepted another one since. They stay
-        /// dead letters.
+        /// dead letters. It still delivers the newest snapshot that the consumer's filter passes, and a kill
+        /// or a spike whose story was only archived since.
         skip_outdated: bool,
         /// Of a deletion or a preview: only snapshots whose story has published a newer one to this
         /// consumer. It spares a letter if the consumer's filter leaves out the newer snapshot. It also
@@ -292,7 +307,7 @@ pub struct ReplayPreview {
     pub first: Vec<StoryMessage>,
     /// The last messages that are not among the first.
     pub last: Vec<StoryMessage>,
-    /// The stories for which the replay would end with an outdated snapshot. Absent if the bus cannot
+    /// The stories whose last replayed snapshot is outdated, so that their newest one would follow. Absent if the bus cannot
     /// name them all: the count is not complete, or it has snapshots of more than 1,000 stories.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outdated_story_ids: Option<Vec<String>>,

@@ -42,8 +42,8 @@ members! {
         /// 1 to 200 characters. A new operator needs it.
         #[schema(with = "DisplayName", extend("x-create" = "required"))]
         name: String,
-        /// `viewer`, `reader`, `operator` or `admin`. A new operator without it is an admin.
-        #[schema(with = "OperatorRole")]
+        /// `viewer`, `reader`, `operator` or `admin`. A new operator needs it.
+        #[schema(with = "OperatorRole", extend("x-create" = "required"))]
         role: String,
         /// The ids of the workspaces in which the role applies, at most 100. Empty: all.
         #[schema(with = "UniqueList<WorkspaceId>", length(max = 100))]

@@ -16,6 +16,7 @@ const RULES: &[(&str, &str)] = pages!(
     "asset.type_changed",
     "batch.not_attempted",
     "batch.too_large",
+    "bus.held",
     "bus.internal_error",
     "bus.publish_failed",
     "bus.restored",

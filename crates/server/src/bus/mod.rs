@@ -34,7 +34,9 @@ use crate::monitoring::Monitoring;
 use crate::owner::DirectoryOwner;
 use crate::planned_faults::PlannedFaults;
 use crate::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, SystemClock};
-use crate::{console, definitions_route, jobs, monitoring, planned_faults, push, sqs, sso};
+use crate::{
+    console, definitions_at_start, definitions_route, jobs, monitoring, planned_faults, push, sqs, sso,
+};
 pub use crate::{layers, limits, metrics, ports};
 use storybus_definitions::Definitions;
 use storybus_host::credentials::{Clients, Credentials, Handover};
@@ -71,6 +73,8 @@ pub struct Options {
     pub proxies: Vec<Networks>,
     /// Where push endpoints may be, besides the public internet.
     pub push_networks: Networks,
+    /// Who may read `/metrics` without a login, besides this machine.
+    pub metrics_networks: Networks,
     /// Whether messages are pushed to the consumers' endpoints.
     pub pushes: bool,
     /// The base URL under which clients reach the bus, if it is not that of `address`.
@@ -276,6 +280,7 @@ async fn prepare_after(
         .with_observer(Arc::new(observer))
         .with_test_endpoints(http.clone());
 
+    let is_new = (bus.as_host().operator_list(None, 1).await).is_ok_and(|page| page.entries.is_empty());
     let mut first = FirstStart::open(&bus, options.data.join(FIRST_START)).map_err(StartError::Clients)?;
     let clients = first
         .with_ids_of(options.definitions.as_ref())
@@ -283,7 +288,7 @@ async fn prepare_after(
         .await
         .map_err(StartError::Clients)?;
     if let Some(definitions) = &options.definitions {
-        definitions_route::at_start(&bus, &store, definitions, &options.data, &base_url)
+        definitions_at_start::apply((&bus, &store), definitions, (&options.data, is_new), &base_url)
             .await
             .map_err(StartError::Definitions)?;
     }
@@ -384,6 +389,7 @@ fn router(
         bus,
         store: store.clone(),
         metrics,
+        trusted_networks: options.metrics_networks.clone(),
     };
     layers::around(routes, monitoring::routes(monitoring), layers)
 }

@@ -23,6 +23,7 @@ use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::{
     ConnectionPath, ConsumerMembers, Fixed, OperatorMembers, ProducerMembers, TenantMembers,
 };
+use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::rule;
 
 use storybus_definitions::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, Definitions, FIRST_OPERATOR, Kind};
@@ -238,6 +239,7 @@ impl FirstStart {
         }
         let members = OperatorMembers {
             name: Some(NEW_OPERATOR.to_owned()),
+            role: Some(OperatorRole::Admin.to_string()),
             ..OperatorMembers::default()
         };
         let issued = self.bus.as_host().operator_create(&members).await.map_err(said)?;

@@ -72,6 +72,7 @@ pub(super) async fn by_name(bus: &Bus, input: ByName) -> Result<Caller, Error> {
     if caller.connection.disabled {
         return Err(Error::new("AccessDenied", "the consumer is disabled").with_status(StatusCode::FORBIDDEN));
     }
+    caller.workspace.require_not_held()?;
     Ok(caller)
 }
 

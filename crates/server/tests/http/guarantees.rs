@@ -54,6 +54,7 @@ async fn serve() -> Served {
         in_flight: Duration::from_secs(30),
         connections: 64,
         push_networks: Default::default(),
+        metrics_networks: Default::default(),
         pushes: true,
         proxies: Vec::new(),
         public_url: None,

@@ -234,6 +234,17 @@ impl StoryState {
         }
     }
 
+    /// The state after the erasure of a story whose snapshots are lost. It still gets a kill.
+    #[must_use]
+    pub fn erased_after_loss(correlation_id: String) -> Self {
+        Self {
+            correlation_id,
+            sequence_number: Some("0".to_owned()),
+            repair: Some(Repair::Erased),
+            ..Self::default()
+        }
+    }
+
     /// The same erased story, whose kill has this number and went to these consumers.
     #[must_use]
     pub fn with_kill(mut self, sequence_number: &str, recipients: Vec<ConnectionId>) -> Self {

@@ -19,6 +19,7 @@ use crate::error::{Damage, Failure};
 use crate::inner::Inner;
 use crate::messages;
 use crate::ports::archive;
+use crate::ports::ledger::story::StoryRow;
 use crate::reader::View;
 use crate::rows::{self, Rows as _};
 use crate::write::tx::Tx;
@@ -185,6 +186,16 @@ pub(crate) fn is_last(tx: &Tx<'_>, id: i64, message: i64) -> Result<bool, Failur
     Ok(tx.find(sql, [id, message], |_| Ok(()))?.is_some())
 }
 
+/// The `story_type` of a row's snapshot. The ledger has it without a look into the compressed message.
+fn story_type(tx: &Tx<'_>, id: i64) -> Result<Option<String>, Failure> {
+    let sql = "SELECT workspace, story FROM snapshot WHERE id = ?1";
+    let Some(key) = tx.find(sql, [id], |row| Ok((row.get(0)?, row.get(1)?)))? else {
+        return Ok(None);
+    };
+    let story = StoryRow::find(tx, key)?.and_then(|row| row.decode().ok());
+    Ok(story.and_then(|story| story.state.story_type().map(str::to_owned)))
+}
+
 /// Removes expired snapshots and unused copies. It goes round both tables, and hurries where it finds
 /// some: each workspace has its own retention.
 #[derive(Debug, Clone, Copy, Default)]
@@ -226,8 +237,13 @@ impl Expiry {
         let mut removed = 0;
         for (id, published_at, workspace) in &found {
             let workspace = tx.registry().workspace(workspace);
-            let kept = workspace.map_or(Duration::ZERO, |it| it.snapshot_retention(archive));
-            if published_at.plus(kept) <= tx.now() {
+            let has_expired = |story_type: Option<&str>| {
+                let kept = workspace
+                    .as_ref()
+                    .map(|it| it.snapshot_retention(archive, story_type));
+                published_at.plus(kept.unwrap_or_default()) <= tx.now()
+            };
+            if has_expired(None) && has_expired(story_type(tx, *id)?.as_deref()) {
                 removed += tx.execute("DELETE FROM snapshot WHERE id = ?1", [id])?;
             }
         }

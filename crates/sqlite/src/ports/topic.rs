@@ -112,6 +112,11 @@ impl PublishTransaction for SqliteTopic {
             if state.now() >= publication.claim.until {
                 return Ok(Err("the publication came too late"));
             }
+            if let Some(story) = publication.event_story()
+                && steps::is_erased(state, (workspace, story))?
+            {
+                return Ok(Ok(Recorded::StoryMoved));
+            }
             let publish = |state: &mut State| Some(deliver(state, workspace, publication, &routes));
             steps::record(state, workspace, new, encoded, publish).map(Ok)
         };

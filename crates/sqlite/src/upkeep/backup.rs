@@ -123,6 +123,17 @@ pub struct Copied {
     pub damaged: Vec<String>,
     /// After a restore: the time up to which the copy has every message, if that is known.
     pub backed_up_at: Option<Millis>,
+    /// After a restore or a repair: whether the bus serves only operators, until one resumes it.
+    pub is_held: bool,
+}
+
+/// How a restored bus starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoredBus {
+    /// It serves only operators, until one resumes it.
+    Held,
+    /// It serves everyone at once, even if the backup is of a held bus.
+    Resumed,
 }
 
 impl Copied {
@@ -181,8 +192,14 @@ pub fn backup(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> 
 ///
 /// Then `data` holds no database. A process that is killed may leave one under another name, with
 /// which no bus starts.
-pub fn restore(backup: &Path, data: &Path, beside: &[&str], now: Millis) -> Result<Copied, BackupError> {
-    let database = backup.join(DATABASE);
+pub fn restore(
+    backup: &Path,
+    data: &Path,
+    beside: &[&str],
+    now: Millis,
+    bus: RestoredBus,
+) -> Result<Copied, BackupError> {
+    let (database, is_held) = (backup.join(DATABASE), bus == RestoredBus::Held);
     if is_in_use(backup) {
         return Err(BackupError::NotABackup(backup.to_owned()));
     }
@@ -199,7 +216,7 @@ pub fn restore(backup: &Path, data: &Path, beside: &[&str], now: Millis) -> Resu
             copy_into(&database, target, part)?;
         }
         drop(source);
-        backed_up_at = note_restore(part, now).map_err(|error| BackupError::Unwritable {
+        backed_up_at = note_restore(part, now, is_held).map_err(|error| BackupError::Unwritable {
             path: data.to_owned(),
             error,
         })?;
@@ -207,6 +224,7 @@ pub fn restore(backup: &Path, data: &Path, beside: &[&str], now: Millis) -> Resu
     })?;
     Ok(Copied {
         backed_up_at,
+        is_held,
         ..copied
     })
 }

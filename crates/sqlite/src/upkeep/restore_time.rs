@@ -52,7 +52,7 @@ pub(super) fn last_stored_time(database: &Connection) -> Option<Millis> {
 }
 
 /// Marks the copy of a backup as restored. Returns the time up to which it has every message.
-pub(super) fn note_restore(file: &Path, now: Millis) -> Result<Option<Millis>, OpenError> {
+pub(super) fn note_restore(file: &Path, now: Millis, is_held: bool) -> Result<Option<Millis>, OpenError> {
     let copy = database_file::open_database(file)?;
     // The file gets its name and its sync when it is whole.
     copy.pragma_update(None, "synchronous", "OFF")?;
@@ -62,7 +62,7 @@ pub(super) fn note_restore(file: &Path, now: Millis) -> Result<Option<Millis>, O
         .find(TAKE_BACKED_UP_AT, [], |row| rows::millis(row, 0))?
         .or(latest);
     let restore = RestoreRecord::new(now.max(latest.unwrap_or(now)), backed_up_at);
-    note_loss(&copy, restore, "restore")?;
+    note_loss(&copy, restore.held(is_held), "restore")?;
     Ok(backed_up_at)
 }
 
@@ -77,10 +77,10 @@ pub(crate) fn note_copied_backup(database: &Connection, now: Millis) -> Result<(
     if !was_used_since(database, backed_up_at) {
         tracing::warn!(
             backed_up_at = backed_up_at.to_rfc3339(),
-            "this data directory is a backup, so this start counts as a restore; `storybus status` shows what is left to do"
+            "this data directory is a backup, so this start counts as a restore, and the bus is held; `storybus restores show` lists the steps"
         );
         let restore = RestoreRecord::new(now.max(latest), Some(backed_up_at));
-        note_loss(database, restore, "a start on a backup")?;
+        note_loss(database, restore.held(true), "a start on a backup")?;
     }
     Ok(transaction.commit()?)
 }
@@ -98,4 +98,11 @@ pub(super) fn note_loss(database: &Connection, restore: RestoreRecord, by: &str)
     let sql = "INSERT INTO audit (at, actor, action, subject, details) VALUES (?1, ?2, ?3, '[]', ?4)";
     let row = (entry.at.0, entry.actor, entry.action, entry.details.to_string());
     database.execute(sql, row).map(drop)
+}
+
+/// Whether a start on this database finds the bus held, or holds it because the database is a backup.
+pub(super) fn starts_held(database: &Connection) -> Result<bool, Failure> {
+    let is_backup = backup_mark(database)?.is_some_and(|at| !was_used_since(database, at));
+    let sql = "SELECT 1 FROM workspace WHERE entry ->> '$.restore_records[#-1].is_held'";
+    Ok(is_backup || database.find(sql, [], |_| Ok(()))?.is_some())
 }

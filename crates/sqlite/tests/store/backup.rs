@@ -124,7 +124,14 @@ fn a_backup_of_a_bus_at_work_is_a_bus() {
     for (name, before, acknowledged) in taken {
         assert_eq!(check(&place.path(&name)).unwrap().findings, []);
         let data = place.path(&format!("restored-{name}"));
-        restore(&place.path(&name), &data, BESIDE, crate::COPIED_AT).unwrap();
+        restore(
+            &place.path(&name),
+            &data,
+            BESIDE,
+            crate::COPIED_AT,
+            storybus_sqlite::RestoredBus::Held,
+        )
+        .unwrap();
         assert_eq!(check(&data).unwrap().findings, []);
         run(goes_on(&data, &FakeClock::new(), &queue, &acknowledged, before));
     }
@@ -181,11 +188,23 @@ fn only_a_whole_backup_is_restored_and_only_into_an_empty_place() {
         }
     });
     place.backup("b");
-    let raw = restore(&place.path("data"), &place.path("r"), BESIDE, crate::COPIED_AT);
+    let raw = restore(
+        &place.path("data"),
+        &place.path("r"),
+        BESIDE,
+        crate::COPIED_AT,
+        storybus_sqlite::RestoredBus::Held,
+    );
     assert!(matches!(raw, Err(BackupError::NotABackup(_))), "{raw:?}");
     fs::create_dir(place.path("full")).unwrap();
     fs::write(place.path("full/file"), "x").unwrap();
-    let full = restore(&place.path("b"), &place.path("full"), BESIDE, crate::COPIED_AT);
+    let full = restore(
+        &place.path("b"),
+        &place.path("full"),
+        BESIDE,
+        crate::COPIED_AT,
+        storybus_sqlite::RestoredBus::Held,
+    );
     assert!(matches!(full, Err(BackupError::NotEmpty(_))), "{full:?}");
     // a page is overwritten in the middle
     let file = place.path("b/bus.db");
@@ -194,12 +213,25 @@ fn only_a_whole_backup_is_restored_and_only_into_an_empty_place() {
     let middle = whole.len() / 2 / 4096 * 4096;
     broken[middle..middle + 4096].fill(0xa5);
     fs::write(&file, broken).unwrap();
-    let damaged = restore(&place.path("b"), &place.path("r"), BESIDE, crate::COPIED_AT);
+    let damaged = restore(
+        &place.path("b"),
+        &place.path("r"),
+        BESIDE,
+        crate::COPIED_AT,
+        storybus_sqlite::RestoredBus::Held,
+    );
     assert!(damaged.is_err(), "{damaged:?}");
     assert!(!place.path("r").exists());
     fs::write(&file, whole).unwrap();
     fs::create_dir_all(place.path("r/lost+found")).unwrap();
-    restore(&place.path("b"), &place.path("r"), BESIDE, crate::COPIED_AT).unwrap();
+    restore(
+        &place.path("b"),
+        &place.path("r"),
+        BESIDE,
+        crate::COPIED_AT,
+        storybus_sqlite::RestoredBus::Held,
+    )
+    .unwrap();
     // what a restore that was killed leaves
     fs::create_dir(place.path("part")).unwrap();
     fs::copy(&file, place.path("part/bus.db.part")).unwrap();
@@ -223,6 +255,7 @@ fn only_the_copy_of_an_unused_backup_keeps_that_ones_time() {
             &place.path(&format!("{name}-data")),
             BESIDE,
             later,
+            storybus_sqlite::RestoredBus::Held,
         );
         restored.unwrap().backed_up_at
     };
@@ -269,7 +302,14 @@ fn a_snapshot_of_the_disk_has_the_time_of_its_last_change() {
         ("of-running", later),
     ] {
         let data = place.path(&format!("{source}-data"));
-        let restored = restore(&place.path(source), &data, BESIDE, later).unwrap();
+        let restored = restore(
+            &place.path(source),
+            &data,
+            BESIDE,
+            later,
+            storybus_sqlite::RestoredBus::Held,
+        )
+        .unwrap();
         assert_eq!(restored.backed_up_at, Some(time), "{source}");
         assert_eq!(check(&data).unwrap().queued, 20, "{source}");
     }
@@ -329,7 +369,14 @@ fn a_check_finds_what_does_not_fit() {
     .enumerate()
     {
         let copy = place.path(&format!("broken-{n}"));
-        restore(&place.path("sound"), &copy, BESIDE, crate::COPIED_AT).unwrap();
+        restore(
+            &place.path("sound"),
+            &copy,
+            BESIDE,
+            crate::COPIED_AT,
+            storybus_sqlite::RestoredBus::Held,
+        )
+        .unwrap();
         let database = storybus_sqlite::open_database(&copy.join("bus.db")).unwrap();
         assert!(database.execute_batch(sql).is_ok(), "{sql}");
         drop(database);

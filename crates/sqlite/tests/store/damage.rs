@@ -149,7 +149,15 @@ fn a_backup_names_the_damage_and_keeps_it_marked() {
                 .damaged
         ));
         assert!(is_named(
-            restore(&copy, &restored, &[], crate::COPIED_AT).unwrap().damaged
+            restore(
+                &copy,
+                &restored,
+                &[],
+                crate::COPIED_AT,
+                storybus_sqlite::RestoredBus::Held
+            )
+            .unwrap()
+            .damaged
         ));
         assert!(is_named(
             check(&restored).unwrap().findings.into_iter().map(|it| it.what)

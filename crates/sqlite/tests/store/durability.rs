@@ -249,7 +249,8 @@ fn a_database_starts_only_with_its_own_logs() {
                     directory.path(),
                     &directory.path().join("r"),
                     &[],
-                    crate::COPIED_AT
+                    crate::COPIED_AT,
+                    storybus_sqlite::RestoredBus::Held
                 )
                 .is_err()
             );

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use storybus_testkit::FakeClock;
+use storybus_testkit::executor::run;
 use storybus_testkit::faulty::Call;
 use storybus_testkit::simulation::jobs::{self, Ask, Budget, Scenario};
 use storybus_testkit::simulation::{
-    Explored, Limits, Message, Prologue, by_length, sequence_over, wander_over,
+    Explored, Limits, Message, Prologue, by_length, last_phase, sequence_over, wander_over,
 };
 use storybus_testkit::suite::{Engine, Factory};
 
@@ -91,6 +92,24 @@ fn many_attempts_at_random() {
     println!("sqlite, many at random: {all}");
     all.assert_kept();
     assert!(all.schedules >= by_length(32, 240, 240), "{all}");
+}
+
+/// Replays and redrives end with the newest snapshots, also of more stories than a job can list.
+#[test]
+fn jobs_leave_no_story_outdated() {
+    for (stories, seeds) in [(3, by_length(40, 1000, 20_000)), (500, by_length(2, 20, 200))] {
+        let schedule = |seed| {
+            run(async {
+                let clock = FakeClock::automatic();
+                let engine = SqliteFactory.engine(clock.clone()).await;
+                last_phase::check(engine.stores(), clock, stories, seed).await
+            })
+        };
+        assert!(
+            (0..seeds).map(schedule).sum::<u64>() > 0,
+            "no job has left a story outdated"
+        );
+    }
 }
 
 /// A redrive of all, one of chosen messages, a replay.

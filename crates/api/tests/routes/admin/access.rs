@@ -66,7 +66,7 @@ fn operators_alone() {
 #[test]
 fn a_disabled_or_deleted_operator_is_refused_at_once() {
     let world = World::new();
-    let second = world.client("/v1/admin/operators", json!({"name": "second"}));
+    let second = world.client("/v1/admin/operators", json!({"name": "second", "role": "admin"}));
     let list = || world.send(ask("GET", "/v1/admin/tenants").of(&second));
     list().is_ok();
     let path = format!("/v1/admin/operators/{}", second.id);

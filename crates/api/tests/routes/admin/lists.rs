@@ -24,7 +24,7 @@ fn read_page_by_page() {
         world.producer(&tenants[0], &format!("s{n}"));
         world.consumer(&tenants[0]);
     }
-    (0..4).for_each(|_| drop(world.client("/v1/admin/operators", json!({"name": "x"}))));
+    (0..4).for_each(|_| drop(world.client("/v1/admin/operators", json!({"name": "x", "role": "admin"}))));
     for (path, list, id) in [
         ("/v1/admin/tenants".to_owned(), "tenants", "tenant"),
         (format!("{t}/producers"), "producers", "client_id"),

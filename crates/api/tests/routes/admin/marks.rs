@@ -425,7 +425,7 @@ fn a_snapshot_in_flight_brings_no_corrected_refusal_back() {
 }
 
 #[test]
-fn the_deletion_of_a_producer_ends_its_refusals_and_no_others() {
+fn the_deletion_of_a_producer_ends_its_refusals_but_not_its_kills() {
     for delay in [0, 400] {
         let mut it = Newsroom::new(delay);
         assert!(it.send(1, 2, json!({})) && it.send(2, 2, json!({})) && it.send(3, 2, json!({})));
@@ -434,8 +434,11 @@ fn the_deletion_of_a_producer_ends_its_refusals_and_no_others() {
         assert_eq!(it.mark(), "KILLED", "{delay}");
         let path = it.room.of_tenant(&format!("producers/{}", it.room.producer.id));
         assert!(it.world.operate("DELETE", &path, None).status < 300);
+        assert_eq!(it.listed("kill_refused"), ["story-2", "story-1"], "{delay}");
+        assert_eq!(it.listed("refused"), ["story-2", "story-1"], "{delay}");
+        let dismiss = it.room.of_tenant("stories/story-1/dismiss-refusals");
+        it.world.operate("POST", &dismiss, None).is_ok();
         assert_eq!(it.listed("kill_refused"), ["story-2"], "{delay}");
-        assert_eq!(it.listed("refused"), ["story-2"], "{delay}");
     }
 }
 

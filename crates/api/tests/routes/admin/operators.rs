@@ -8,7 +8,11 @@ use crate::world::World;
 #[test]
 fn made_shown_changed_deleted() {
     let world = World::new();
-    let made = world.operate("POST", "/v1/admin/operators", Some(json!({"name": "second"})));
+    let made = world.operate(
+        "POST",
+        "/v1/admin/operators",
+        Some(json!({"name": "second", "role": "admin"})),
+    );
     assert_eq!(made.status, 201);
     assert_json_snapshot!(made.redacted(), @r#"
     {
@@ -60,7 +64,7 @@ fn the_last_one_that_can_log_in_stays() {
         world.operate("DELETE", &secret, None).is_invalid_at(&["-"]);
     };
     stays();
-    let second = world.client("/v1/admin/operators", json!({"name": "second"}));
+    let second = world.client("/v1/admin/operators", json!({"name": "second", "role": "admin"}));
     let path = format!("/v1/admin/operators/{}", second.id);
     world
         .operate("PATCH", &path, Some(json!({"disabled": true})))
@@ -89,10 +93,10 @@ fn every_fault_is_listed() {
     let world = World::new();
     world
         .operate("POST", "/v1/admin/operators", Some(json!({})))
-        .is_invalid_at(&["/name"]);
+        .is_invalid_at(&["/name", "/role"]);
     let body = json!({"name": "\u{7f}", "disabled": false, "system_ids": []});
     let answer = world.operate("POST", "/v1/admin/operators", Some(body));
-    answer.is_invalid_at(&["/system_ids", "/name", "/disabled"]);
+    answer.is_invalid_at(&["/system_ids", "/name", "/disabled", "/role"]);
     let path = format!("/v1/admin/operators/{}", world.operator.id);
     world
         .operate("PATCH", &path, Some(json!({"disabled": null})))
@@ -108,7 +112,7 @@ fn a_role_is_limited_only_to_workspaces_that_exist() {
         world.operate(
             "POST",
             "/v1/admin/operators",
-            Some(json!({"name": "desk", "tenants": tenants})),
+            Some(json!({"name": "desk", "tenants": tenants, "role": "admin"})),
         )
     };
     create(json!([id, "wires"])).is_invalid_at(&["/tenants/1"]);

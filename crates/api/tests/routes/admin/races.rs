@@ -231,7 +231,7 @@ fn of_operators_that_shut_each_other_out_one_stays() {
         ("DELETE", "secret", Value::Null, "-"),
     ] {
         let world = World::new();
-        let second = world.client("/v1/admin/operators", json!({"name": "second"}));
+        let second = world.client("/v1/admin/operators", json!({"name": "second", "role": "admin"}));
         let mine = format!("/v1/admin/operators/{}", world.operator.id);
         let api = world.with(|ports| {
             ports.connections = Arc::new(Duel {
@@ -290,7 +290,7 @@ fn a_third_secret_is_refused_also_when_two_are_made_at_once() {
 fn an_id_that_is_taken_is_not_used() {
     let world = World::new();
     let path = "/v1/admin/operators";
-    let body = json!({"name": "x"});
+    let body = json!({"name": "x", "role": "viewer"});
     assert_eq!(
         send(&world, &against(&world, 3, |_| ()), "POST", path, &body).status,
         201

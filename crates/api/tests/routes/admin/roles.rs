@@ -96,7 +96,7 @@ fn lists_leave_out_other_workspaces() {
     let (own, other) = (world.room(), world.room_of("desk-2"));
     let who = world.client(
         "/v1/admin/operators",
-        json!({"name": "desk", "tenants": [own.tenant]}),
+        json!({"name": "desk", "tenants": [own.tenant], "role": "admin"}),
     );
     for path in ["tenants", "audit", "me"] {
         let answer = world
@@ -142,7 +142,10 @@ fn the_last_admin_of_all_workspaces_stays_one() {
         "/v1/admin/operators",
         json!({"name": "night", "role": "operator"}),
     );
-    world.client("/v1/admin/operators", json!({"name": "desk", "tenants": tenants}));
+    world.client(
+        "/v1/admin/operators",
+        json!({"name": "desk", "tenants": tenants, "role": "admin"}),
+    );
     let path = format!("/v1/admin/operators/{}", world.operator.id);
     for change in [
         json!({"role": "reader"}),
@@ -155,7 +158,10 @@ fn the_last_admin_of_all_workspaces_stays_one() {
             .operate("PATCH", &path, Some(change))
             .is_refused(400, "request.invalid");
     }
-    world.client("/v1/admin/operators", json!({"name": "second admin"}));
+    world.client(
+        "/v1/admin/operators",
+        json!({"name": "second admin", "role": "admin"}),
+    );
     world
         .operate("PATCH", &path, Some(json!({"role": "reader"})))
         .is_ok();
@@ -171,7 +177,7 @@ fn null_does_not_widen_a_role_to_all_workspaces() {
     let made = world.operate(
         "POST",
         "/v1/admin/operators",
-        Some(json!({"name": "eve", "tenants": tenants})),
+        Some(json!({"name": "eve", "tenants": tenants, "role": "admin"})),
     );
     let path = format!("/v1/admin/operators/{}", made.text("/client_id"));
     let changed = world.operate("PATCH", &path, Some(json!({"tenants": null})));

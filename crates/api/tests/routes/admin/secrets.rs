@@ -9,7 +9,7 @@ use crate::world::{World, ask};
 fn one_is_rotated_without_an_outage() {
     let world = World::new();
     let room = world.room();
-    let o = world.client("/v1/admin/operators", json!({"name": "second"}));
+    let o = world.client("/v1/admin/operators", json!({"name": "second", "role": "admin"}));
     let t = format!("/v1/admin/tenants/{}", room.tenant);
     for (path, kind, who) in [
         (

@@ -116,3 +116,21 @@ fn an_untidy_message_waits_for_its_story_and_keeps_its_bytes() {
         assert_eq!(last.header("webhook-timestamp"), Some(&*sent_at.to_string()));
     }
 }
+
+#[test]
+fn a_held_bus_pushes_nothing_until_it_is_resumed() {
+    for host in HOSTS {
+        let mut pushed = Pushed::new(|_, _| status(204));
+        pushed.publish([1, 2, 3]);
+        crate::hold::hold(&pushed.world, &pushed.room.tenant);
+        pushed.start(host).run(900);
+        assert!(pushed.seen().is_empty(), "{host:?}");
+        assert_eq!(crate::hold::resume(&pushed.world).status, 204);
+        pushed.start(host).run(300);
+        assert_eq!(
+            (pushed.accepted(), pushed.dead_letters()),
+            (vec![1, 2, 3], 0),
+            "{host:?}"
+        );
+    }
+}

@@ -14,6 +14,7 @@ use storybus_protocol::id::{CorrelationId, WorkspaceId};
 
 use super::copies::{Copier, Stored};
 use super::place::{Place, behind, end_of, hour, shard, sixteen, time};
+use super::snapshot_item::Retention;
 use super::{
     BODY, CHECKSUMS, CORRELATION, EPOCH, HEAD, MESSAGE, STORY, TRACE, body_checksum, head_checksum,
     item_place, pack, sixteen_of, snapshot_item,
@@ -43,7 +44,7 @@ pub struct Archiver {
     listed: Mutex<HashSet<String>>,
     /// Caches each workspace's retention of snapshots. All workspaces are in one DynamoDB
     /// partition, which a read for every snapshot would overload.
-    snapshot_retention: Cache<WorkspaceId, Duration>,
+    snapshot_retention: Cache<WorkspaceId, Retention>,
     copier: Copier,
 }
 
@@ -282,15 +283,11 @@ impl Archiver {
                 workspace: ready.workspace.clone(),
                 digest,
             };
-            let read = async {
-                snapshot_item::retention(&self.aws, &story.workspace)
-                    .await
-                    .map(Some)
-            };
+            let read = async { Retention::read(&self.aws, &story.workspace).await.map(Some) };
             let cached = self
                 .snapshot_retention
                 .or(story.workspace.clone(), crate::pace::now_millis(), read);
-            let retention = cached.await?.unwrap_or(self.aws.config.archive_retention);
+            let retention = cached.await?.unwrap_or(Retention::of(&self.aws, None));
             snapshot_item::store(&self.aws, &story, ready.item.clone(), retention).await
         };
         let (archived, copied) = futures::join!(self.put(&ready.item), snapshot);

@@ -8,13 +8,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use storybus_core::domain::archived::{Archived, Position};
+use storybus_core::domain::connection::{PLANNED, Workspace};
+use storybus_core::domain::envelope::read_story_type;
 use storybus_core::domain::record::StoryKey;
+use storybus_core::domain::time::Millis;
 use storybus_core::ports::{StoreError, Stories as _};
 use storybus_json::Document;
 use storybus_protocol::id::WorkspaceId;
 
 use super::place::{Place, sixteen};
-use super::{CORRELATION, EPOCH, MESSAGE, STORY, item_body, item_head, item_place};
+use super::{BODY, CORRELATION, EPOCH, MESSAGE, STORY, item_body, item_head, pack};
 use crate::clients::Aws;
 use crate::dynamodb::item::{Attributes as _, Item, expiry, n, s, unreadable};
 use crate::dynamodb::keys;
@@ -79,14 +82,40 @@ fn rename(item: &mut Item, from: &str, to: &str) {
     item.extend(value.map(|value| (to.to_owned(), value)));
 }
 
-/// Reads how long a workspace keeps its snapshots. The default is the archive's retention.
-pub(super) async fn retention(aws: &Aws, workspace: &WorkspaceId) -> Result<Duration, StoreError> {
-    let item = aws.item(keys::workspace(workspace)).await?;
-    let (workspace, archive) = (
-        item.as_ref().map(workspaces::read).transpose()?,
-        aws.config.archive_retention,
-    );
-    Ok(workspace.map_or(archive, |workspace| workspace.snapshot_retention(archive)))
+/// How long a workspace keeps its last snapshots.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Retention {
+    pub(super) usual: Duration,
+    pub(super) of_planned: Duration,
+}
+
+impl Retention {
+    /// The default, and the retention of a deleted workspace, is that of the archive.
+    pub(super) fn of(aws: &Aws, workspace: Option<&Workspace>) -> Self {
+        let archive = aws.config.archive_retention;
+        let of_type = |story_type| workspace.map_or(archive, |it| it.snapshot_retention(archive, story_type));
+        Self {
+            usual: of_type(None),
+            of_planned: of_type(Some(PLANNED)),
+        }
+    }
+
+    pub(super) async fn read(aws: &Aws, workspace: &WorkspaceId) -> Result<Self, StoreError> {
+        let item = aws.item(keys::workspace(workspace)).await?;
+        let workspace = item.as_ref().map(workspaces::read).transpose()?;
+        Ok(Self::of(aws, workspace.as_ref()))
+    }
+
+    /// When DynamoDB may delete a snapshot item. A damaged one gets the usual time.
+    pub(super) fn end_of(self, item: &Item) -> Result<Millis, StoreError> {
+        let is_planned = || {
+            let body = pack::unpack(item.bytes(BODY).unwrap_or_default());
+            body.is_ok_and(|body| read_story_type(&body).as_deref() == Some(PLANNED))
+        };
+        let is_longer = self.of_planned != self.usual && is_planned();
+        let retention = if is_longer { self.of_planned } else { self.usual };
+        Ok(place(item)?.at.plus(retention))
+    }
 }
 
 /// Stores a copy of an archive item as its story's last snapshot, unless a newer one is stored.
@@ -97,16 +126,15 @@ pub(super) async fn store(
     aws: &Aws,
     story: &StoryKey,
     mut item: Item,
-    retention: Duration,
+    retention: Retention,
 ) -> Result<(), StoreError> {
-    let place = item_place(&item)?;
     let number = item_head(&item).ok().and_then(|head| head.about.sequence_number);
     let number = number.and_then(|number| number.parse::<u128>().ok());
     item.retain(|name, _| name != MESSAGE && name != STORY);
     rename(&mut item, "sk", PLACE);
     rename(&mut item, CORRELATION, OWN_CORRELATION);
     item.extend(key(story));
-    item.insert("expires_at".to_owned(), expiry(place.at.plus(retention)));
+    item.insert("expires_at".to_owned(), expiry(retention.end_of(&item)?));
     item.extend(number.map(|number| (NUMBER.to_owned(), n(number))));
     let put = || Action::put(item.clone());
     let mut write = match (number, item.get(EPOCH)) {

@@ -14,7 +14,7 @@ use storybus_core::ports::stories::NamedStory;
 use storybus_core::ports::{StoreError, Stories as _};
 use storybus_protocol::id::WorkspaceId;
 
-use super::snapshot_item::{self, SHARDS, slot_of};
+use super::snapshot_item::{self, Retention, SHARDS, slot_of};
 use super::{DynamoArchive, item_head, place_of};
 use crate::dynamodb::item::{Attributes as _, Item, expiry, key, n, s};
 use crate::dynamodb::keys;
@@ -72,7 +72,7 @@ impl DynamoArchive {
         if progress.contains_key("done") {
             return Ok(true);
         }
-        let retention = snapshot_item::retention(&self.aws, workspace).await?;
+        let retention = Retention::read(&self.aws, workspace).await?;
         let mut after = progress.text("after").map(|text| Position(text.to_owned()));
         loop {
             let stories = self.aws.stories().list(workspace, after.as_ref(), PAGE).await?;
@@ -132,16 +132,20 @@ impl DynamoArchive {
     /// deletes each item by the TTL that is stored in it.
     async fn apply_retention(&self, workspace: &Workspace, deadline: Millis) -> Result<(), StoreError> {
         let table = &self.aws.config.archive_table;
-        let retention = workspace.snapshot_retention(self.aws.config.archive_retention);
+        let retention = Retention::of(&self.aws, Some(workspace));
+        let (usual, of_planned) = (retention.usual.as_secs(), retention.of_planned.as_secs());
         let mut progress = self.progress(&workspace.id, "retention").await?;
-        if progress.number("seconds") != Some(retention.as_secs()) {
+        // Up to release 0.14, planned stories had the usual retention.
+        let applied = progress.number("seconds");
+        if (applied, progress.number("planned_seconds").or(applied)) != (Some(usual), Some(of_planned)) {
             progress.clear();
         }
         if progress.contains_key("done") {
             return Ok(());
         }
         let mut marker = keys::snapshot_upkeep(&workspace.id, "retention");
-        marker.insert("seconds".to_owned(), n(retention.as_secs()));
+        marker.insert("seconds".to_owned(), n(usual));
+        marker.insert("planned_seconds".to_owned(), n(of_planned));
         // Wait before starting: archivers keep using the old retention until their caches have
         // expired and their running batches have ended.
         let now = self.clock.now();
@@ -156,7 +160,7 @@ impl DynamoArchive {
         let (mut shard, mut behind) = after.map_or((0, None), |(shard, sort)| (shard, Some(sort)));
         let renew = async |item: &Item| {
             let place = snapshot_item::place(item)?;
-            let expires_at = expiry(place.at.plus(retention));
+            let expires_at = expiry(retention.end_of(item)?);
             if item.get("expires_at") == Some(&expires_at) {
                 return Ok(());
             }

@@ -67,7 +67,7 @@ impl QueueControl for SqsQueueControl {
         mark: &str,
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
-        self.send_all(queue, &turn.job, mark, messages).await
+        self.send_all(queue, turn, mark, messages).await
     }
 
     async fn dead_letter(

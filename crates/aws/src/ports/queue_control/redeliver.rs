@@ -6,16 +6,16 @@
 //!
 //! The deduplication id is a hash followed by the message id. The hash covers the job and the
 //! message's position in the archive or among the dead letters, so a retry within 5 minutes
-//! delivers nothing twice.
+//! delivers nothing twice. In a job's last phase it covers the step instead of the position.
 
 use std::collections::HashSet;
 
 use aws_sdk_sqs::types::{MessageAttributeValue as Value, SendMessageBatchRequestEntry as Entry};
 use sha2::{Digest, Sha256};
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::job::Turn;
 use storybus_core::ports::StoreError;
 use storybus_core::ports::queue_control::{Redelivered, Redelivery};
-use storybus_protocol::id::JobId;
 
 use super::SqsQueueControl;
 use crate::arrived::REDELIVERY;
@@ -35,13 +35,13 @@ impl SqsQueueControl {
     pub(super) async fn send_all(
         &self,
         queue: &QueueKey,
-        job: &JobId,
+        turn: &Turn,
         mark: &str,
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         let entries: Vec<Entry> = messages
             .iter()
-            .map(|message| entry(queue, job, mark, message))
+            .map(|message| entry(queue, turn, mark, message))
             .collect::<Result<_, _>>()?;
         let mut waiting: Vec<usize> = (0..entries.len()).collect();
         while !waiting.is_empty() {
@@ -118,13 +118,17 @@ fn next(waiting: &[usize], messages: &[Redelivery]) -> Vec<usize> {
     batch
 }
 
-fn entry(queue: &QueueKey, job: &JobId, mark: &str, message: &Redelivery) -> Result<Entry, StoreError> {
+fn entry(queue: &QueueKey, turn: &Turn, mark: &str, message: &Redelivery) -> Result<Entry, StoreError> {
     let text = |value: &str| {
         let value = Value::builder().data_type("String").string_value(value);
         value.build().map_err(unreadable)
     };
     let body = std::str::from_utf8(&message.body).map_err(unreadable)?;
-    let digest: [u8; 32] = Sha256::digest(format!("{job}\n{}", message.position.0)).into();
+    let source = match turn.last_phase_step {
+        Some(step) => format!("{}/{step}", turn.job),
+        None => format!("{}\n{}", turn.job, message.position.0),
+    };
+    let digest: [u8; 32] = Sha256::digest(source).into();
     let mut entry = Entry::builder()
         .id("-")
         .message_body(body)

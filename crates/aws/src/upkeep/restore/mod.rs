@@ -10,8 +10,8 @@
 //! [`Source`], and the checked copy gets an item `#restored` that holds its name (see `mark.rs`).
 
 mod check;
+mod hold;
 mod mark;
-mod pause;
 mod tables;
 
 use std::fmt;
@@ -200,18 +200,23 @@ impl Aws {
     /// (the number by which consumers tell that a story has started again). The next sweeps then
     /// apply the restored settings to the consumers' queues.
     ///
+    /// Returns whether it has recorded a restore. The bus is then held if `holds` is true, and
+    /// otherwise not, whatever the backup says.
+    ///
     /// # Errors
     ///
     /// The table or the secret cannot be reached.
-    pub async fn mend_after_restore(&self, now: Millis) -> Result<(), StoreError> {
+    pub async fn mend_after_restore(&self, now: Millis, holds: bool) -> Result<bool, StoreError> {
         let aws = self.in_background();
         aws.reopen().await?;
         aws.secret_keys().mend(now).await?;
-        if aws.replacing_copy(Table::Bus).await?.is_some() {
-            aws.note_restore(RestoreRecord::new(now, aws.restored_to().await?))
-                .await?;
+        let is_replaced = aws.replacing_copy(Table::Bus).await?.is_some();
+        if is_replaced {
+            let restore = RestoreRecord::new(now, aws.restored_to().await?);
+            aws.note_restore(restore.held(holds)).await?;
         }
-        aws.reapply_settings().await
+        aws.reapply_settings().await?;
+        Ok(is_replaced)
     }
 
     /// Records the restore in every workspace and in the audit log. Relays learn from this record

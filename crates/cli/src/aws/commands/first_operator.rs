@@ -6,6 +6,7 @@ use anyhow::{Context, anyhow};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Issued, OperatorMembers};
 use storybus_core::{Bus, Settings};
+use storybus_protocol::rights::OperatorRole;
 
 use super::say;
 use super::stack::Stack;
@@ -69,6 +70,7 @@ pub(super) async fn of(stack: &Stack, args: &DeployCheckArgs) -> Result<Client, 
         None if args.new_operator => {
             let members = OperatorMembers {
                 name: Some(NEW.to_owned()),
+                role: Some(OperatorRole::Admin.to_string()),
                 ..OperatorMembers::default()
             };
             bus.as_host().operator_create(&members).await.map_err(refused)?

@@ -1,62 +1,68 @@
-//! Tells the operator which clients a restore still holds back, and how to let them go on.
+//! Tells the operator about the hold after a restore, and about the readers that it does not stop.
+
+use std::time::Duration;
 
 use anyhow::Context;
+use storybus_aws::FRESH_FOR;
+use storybus_core::ports::Clock as _;
 
 use super::say;
 use super::stack::Stack;
 use crate::exit::Failure;
 use crate::output::json::plain;
-use crate::output::quoted;
 
-pub(super) fn producers_advice(stack: &Stack) -> String {
-    format!(
-        "the producers are held: {} has a reserved concurrency of 0, as after a restore with --hold-producers\n  \
-         to do: when you have repeated the changes of clients, run: storybus restore-stack {} --admit-producers",
-        stack.function("publish"),
-        stack.arguments
-    )
+pub(super) const ADVICE: &str = "the bus is held after a restore, and serves only operators\n  \
+    to do: take the steps that storybus restores show lists. One of them is: storybus restores resume";
+
+/// The functions of an earlier release would ignore the hold, and serve their clients at once.
+pub(super) fn refuse_if_stack_cannot_hold(stack: &Stack) -> Result<(), Failure> {
+    if stack.can_hold() {
+        return Ok(());
+    }
+    Err(Failure::unusable(
+        "the stack runs an earlier release, which cannot hold the bus after a restore, so nothing was changed\n  \
+         to do: restore it with the program and the manual of its own release, or give --resume to do without the hold",
+    ))
 }
 
-/// The function `publish` answers all paths without a route, and so redirects the console's usual address.
-pub(super) fn print_console_address(stack: &Stack) -> Result<(), Failure> {
-    match stack.description.outputs.get("ConsoleUrl") {
-        Some(console) => say(&format!(
-            "While the producers are held, open the console at {console}overview"
-        )),
-        None => Ok(()),
+/// Waits until no function has a workspace in its cache that was read before the restore was noted.
+pub(super) async fn outlast_caches(stack: &Stack) {
+    let seconds = stack.parameter("GrantsSeconds").and_then(|it| it.parse().ok());
+    let time = seconds.map_or(FRESH_FOR, Duration::from_secs);
+    if !time.is_zero() {
+        drop(say("waiting until the functions' caches have expired"));
+        stack.account.caller().clock.sleep(time).await;
     }
 }
 
-/// Prints a command for each consumer that the restore has paused. Returns whether there is one.
-pub(super) async fn print_paused_consumers(stack: &Stack) -> Result<bool, Failure> {
-    let paused = stack.aws.consumers_paused_by_restore().await;
-    let paused = paused.context("cannot list the paused consumers, which storybus status shows too")?;
-    if paused.is_empty() {
-        return Ok(false);
-    }
-    // The names stand apart, because zsh would take a comment after a pasted command for arguments.
-    say("The restore has paused these consumers:")?;
-    for consumer in &paused {
-        say(&format!("   {}  {}", consumer.id, quoted(&plain(&consumer.name))))?;
-    }
-    say(
-        "Resume them when you have repeated the changes of clients and the erasures.\n\
-         Leave out those that you had paused or deleted since the backup:",
-    )?;
-    for consumer in &paused {
-        if let Some(workspace) = &consumer.workspace {
-            say(&format!(
-                "   storybus consumers update {} --workspace {workspace} --unpause",
-                consumer.id
-            ))?;
-        }
-    }
-    for consumer in paused.iter().filter(|consumer| consumer.has_direct_reader()) {
+/// Asks the table and not the flags, because an interrupted run may have had other flags.
+pub(super) async fn is_held(stack: &Stack) -> anyhow::Result<bool> {
+    let is_held = stack.aws.is_held().await;
+    is_held.context("cannot find out whether the bus is held, which storybus status shows too")
+}
+
+pub(super) async fn warn_of_direct_readers(stack: &Stack) -> Result<(), Failure> {
+    let readers = stack.aws.direct_readers().await;
+    for consumer in readers.context("cannot list the roles that read a queue directly")? {
         say(&format!(
-            "warning: a role reads the queue of {} ({}) directly, and a pause does not hold it: stop that reader, or disable the consumer",
+            "warning: a role reads the queue of {} ({}) directly, so the hold does not stop it. \
+             If it must not get the waiting messages, disable that consumer now",
             plain(&consumer.name),
             consumer.id
         ))?;
     }
-    Ok(true)
+    Ok(())
+}
+
+/// For a run that has not finished a restore itself.
+pub(super) async fn print_if_held(stack: &Stack) -> Result<(), Failure> {
+    match is_held(stack).await {
+        Ok(false) => Ok(()),
+        Ok(true) => {
+            say(ADVICE)?;
+            warn_of_direct_readers(stack).await
+        }
+        // The command has done all that it was asked for.
+        Err(error) => say(&format!("warning: {error:#}")),
+    }
 }

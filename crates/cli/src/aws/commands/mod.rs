@@ -43,12 +43,8 @@ pub fn deploy_check(args: &DeployCheckArgs) -> Result<u8, Failure> {
         }
         let operator = first_operator::of(&stack, args).await?;
         // After the operator, whom a restore may have lost, and who must repeat the changes of clients.
-        if traffic::are_producers_held(&stack).await {
-            return Err(anyhow!(
-                "cannot send a message, because {}",
-                held::producers_advice(&stack)
-            )
-            .into());
+        if held::is_held(&stack).await.unwrap_or(false) {
+            return Err(anyhow!("cannot send a message, because {}", held::ADVICE).into());
         }
         preflight::check_deployed(&stack).await?;
         if traffic::is_closed(&stack) {

@@ -7,22 +7,18 @@ use storybus_core::domain::time::{Millis, ceil_millis};
 
 use super::stack::{self, Stack};
 use super::{held, say, signalled, traffic};
-use crate::after_restore::{self, ProducerAccess};
+use crate::after_restore;
 use crate::aws::{RestoreStackArgs, RestoredTables};
 use crate::exit::{self, Failure};
 use crate::output::times::{self, Time};
 use crate::output::{self, confirm};
 
 const TO_DO: &str = "to do: run the same command again, or give up with --abort";
-const RESEND_WARNING: &str = "warning: without --hold-producers, relays resend their messages before you can repeat the changes of clients. \
-    A consumer that was deleted since the backup then gets them";
-const DELIVERY_WARNING: &str = "warning: without --pause-consumers, the bus delivers the waiting messages before you can repeat a pause, \
-    a disabling or an erasure";
 const DEAD_LETTERS_WARNING: &str = "warning: the restore drops the dead letters that came after the backup, and their messages are in no queue. \
     First save each consumer's list: storybus dead-letters list CONSUMER --all";
 const DEAD_LETTERS_ADVICE: &str = "The dead letters that came after the backup are gone. After step 3, replay those of your saved lists: \
-    storybus replay CONSUMER --message ID,ID --wait\n\
-    Without a list, replay the time in which the consumer failed. When that has ended, give it the present state: storybus replay CONSUMER --latest --wait";
+    storybus replay CONSUMER --message ID,ID\n\
+    Without a list, replay the time in which the consumer failed.";
 
 pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     let source = source(args)?;
@@ -34,19 +30,18 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
             "the stack is {status}; wait until that has ended"
         )));
     }
-    if args.admit_producers {
-        traffic::admit_producers(&stack).await?;
-        return say("the producers are admitted; storybus restores show lists those that have yet to resend");
-    }
     let Some(source) = source else {
-        abort(&stack).await?;
-        return print_what_is_held(&stack, args).await;
+        abort(&stack, args).await?;
+        return held::print_if_held(&stack).await;
     };
     let tables: &[Table] = match args.table {
         RestoredTables::Bus => &[Table::Bus],
         RestoredTables::Archive => &[Table::Archive],
         RestoredTables::Both => &[Table::Bus, Table::Archive],
     };
+    if tables.contains(&Table::Bus) && !args.resume && !args.prepare {
+        held::refuse_if_stack_cannot_hold(&stack)?;
+    }
     // A closed output must not end a restore half-way.
     let report = |line: &str| drop(say(line));
     let all: Vec<_> = tables
@@ -84,12 +79,6 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
             stack.account.region,
             names.join(" and ")
         );
-        if tables.contains(&Table::Bus) && !args.hold_producers {
-            output::note(RESEND_WARNING);
-        }
-        if tables.contains(&Table::Bus) && !args.pause_consumers {
-            output::note(DELIVERY_WARNING);
-        }
         traffic::warn_of_unlisted_stages(&stack).await?;
         confirm(&question, args.yes)?;
     } else if !traffic::is_stopped(&stack).await? {
@@ -100,11 +89,11 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
              give --backup the ARN of {}",
             backups.join(" or ")
         ))?;
-        return print_what_is_held(&stack, args).await;
+        return held::print_if_held(&stack).await;
     }
     let signal = signalled()?;
     let restore = async {
-        replace_and_resume(&stack, &open, args).await?;
+        replace_and_start(&stack, &open, args).await?;
         clean_up(&stack, &all).await
     };
     tokio::select! {
@@ -116,53 +105,29 @@ pub(super) async fn run(args: &RestoreStackArgs) -> Result<(), Failure> {
     }
     say("restored; the backups stay until you delete them")?;
     if !tables.contains(&Table::Bus) {
-        return Ok(());
+        return held::print_if_held(&stack).await;
     }
     let backed_up_at = stack.aws.restored_to().await.unwrap_or_default();
-    let access = match args.hold_producers {
-        true => ProducerAccess::held_on_aws(&stack.arguments),
-        false => ProducerAccess::unknown(),
-    };
-    say(&after_restore::next_steps(backed_up_at, &access))?;
+    say(&after_restore::next_steps(backed_up_at, !args.resume))?;
     say(DEAD_LETTERS_ADVICE)?;
-    print_what_is_held(&stack, args).await
-}
-
-/// Asks the stack and not the flags, because an interrupted run may have had other flags.
-async fn print_what_is_held(stack: &Stack, args: &RestoreStackArgs) -> Result<(), Failure> {
-    if traffic::are_producers_held(stack).await {
-        say(&held::producers_advice(stack))?;
-        held::print_console_address(stack)?;
-    }
-    match held::print_paused_consumers(stack).await {
-        Ok(false) if args.pause_consumers => say("no consumer is paused by this restore"),
-        // The command has done all that it was asked for.
-        Err(failure) if !args.pause_consumers => say(&format!("warning: {:#}", failure.error)),
-        listed => listed.map(drop),
+    match args.resume {
+        true => Ok(()),
+        false => held::warn_of_direct_readers(&stack).await,
     }
 }
 
-async fn replace_and_resume(
+async fn replace_and_start(
     stack: &Stack,
     open: &[&Restore<'_>],
     args: &RestoreStackArgs,
 ) -> Result<(), Failure> {
     let refused = replace(stack, open).await.map_err(|error| unfinished(&error))?;
-    if args.hold_producers && refused.is_none() {
-        let held = traffic::hold_producers(stack).await;
-        held.map_err(|error| unfinished(&error))?;
-    }
-    if args.pause_consumers && refused.is_none() {
-        let paused = stack.aws.pause_restored_consumers(times::now()).await;
-        let paused = paused.context("cannot pause the consumers");
-        paused.map_err(|error| unfinished(&error))?;
-        drop(say("the consumers are paused"));
-    }
-    let resumed = resume(stack).await.map_err(|failure| unfinished(&failure.error));
-    match (refused, resumed) {
+    let started = start(stack, args).await;
+    let started = started.map_err(|failure| unfinished(&failure.error));
+    match (refused, started) {
         (Some(why), Ok(())) => Err(Failure::unusable(why)),
         (Some(why), Err(failure)) => Err(anyhow!("{why}\n{failure}").into()),
-        (None, resumed) => resumed,
+        (None, started) => started,
     }
 }
 
@@ -181,18 +146,8 @@ async fn clean_up(stack: &Stack, all: &[Restore<'_>]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `None` for `--abort` and `--admit-producers`.
+/// `None` for `--abort`.
 fn source(args: &RestoreStackArgs) -> Result<Option<Source>, Failure> {
-    if args.hold_producers && args.table == RestoredTables::Archive {
-        return Err(Failure::unusable(
-            "a restore of the archive changes no client, and no relay resends after it: leave --hold-producers out",
-        ));
-    }
-    if args.pause_consumers && args.table == RestoredTables::Archive {
-        return Err(Failure::unusable(
-            "a restore of the archive changes no consumer and no queue: leave --pause-consumers out",
-        ));
-    }
     if let Some(arn) = &args.backup {
         if args.table == RestoredTables::Both {
             return Err(Failure::unusable(
@@ -237,15 +192,18 @@ async fn replace(stack: &Stack, open: &[&Restore<'_>]) -> anyhow::Result<Option<
 }
 
 /// The only way back to a running bus. Whatever an earlier run has done to either table, both get their settings.
-async fn resume(stack: &Stack) -> Result<(), Failure> {
+async fn start(stack: &Stack, args: &RestoreStackArgs) -> Result<(), Failure> {
     if !has_tables(stack).await? {
         return Err(anyhow!("a table of the stack is missing: restore it too").into());
     }
     let is_on = |name| stack.parameter(name) != Some("false");
     let configured = (stack.aws).configure_tables(is_on("PointInTimeRecovery"), is_on("DeletionProtection"));
     configured.await.context("cannot configure the tables")?;
-    let mended = stack.aws.mend_after_restore(times::now()).await;
-    mended.context("cannot mend the signing keys and the workspaces")?;
+    let holds = !args.resume && stack.can_hold();
+    let mended = stack.aws.mend_after_restore(times::now(), holds).await;
+    if mended.context("cannot mend the signing keys and the workspaces")? {
+        held::outlast_caches(stack).await;
+    }
     traffic::start(stack).await
 }
 
@@ -262,7 +220,7 @@ async fn has_tables(stack: &Stack) -> anyhow::Result<bool> {
     stack.aws.has_tables().await.context("cannot look at the tables")
 }
 
-async fn abort(stack: &Stack) -> Result<(), Failure> {
+async fn abort(stack: &Stack, args: &RestoreStackArgs) -> Result<(), Failure> {
     if !has_tables(stack).await? {
         return Err(Failure::unusable(
             "a table is missing or not ready, so the restore cannot be given up\n  to do: run the restore again with the same time",
@@ -272,7 +230,7 @@ async fn abort(stack: &Stack) -> Result<(), Failure> {
         if traffic::open_forgotten_stages(stack).await? {
             return say("no restore is in progress; nothing else was changed");
         }
-        return say(match traffic::are_producers_held(stack).await {
+        return say(match held::is_held(stack).await.unwrap_or(false) {
             true => "the restore has ended, so it cannot be given up; nothing was changed",
             false => "no restore is in progress; nothing was changed",
         });
@@ -288,7 +246,7 @@ async fn abort(stack: &Stack) -> Result<(), Failure> {
             ))?;
         }
     }
-    resume(stack).await
+    start(stack, args).await
 }
 
 /// The name of the backup that has the table from before this copy. The stack's name may contain `-restored` too.

@@ -43,6 +43,13 @@ impl Stack {
         }
     }
 
+    /// Whether its functions know the hold after a restore: from release 0.15 on, or if it has this program's version.
+    pub(super) fn can_hold(&self) -> bool {
+        let deployed = self.description.outputs.get("ReleaseVersion");
+        let first = minor_release(env!("CARGO_PKG_VERSION")).min(vec![0, 15]);
+        deployed.is_some_and(|deployed| minor_release(deployed) >= first)
+    }
+
     /// The name of one of its functions.
     pub(super) fn function(&self, name: &str) -> String {
         format!("{}-{name}", self.aws.config().prefix)

@@ -130,42 +130,6 @@ pub(super) async fn start(stack: &Stack) -> Result<(), Failure> {
     say("the traffic runs again")
 }
 
-/// With a reserved concurrency of 0, Lambda throttles each publish, which clients retry. Tokens, the
-/// operators' routes and the consumers' routes have other functions.
-/// <https://docs.aws.amazon.com/lambda/latest/dg/configuration-concurrency.html>
-pub(super) async fn hold_producers(stack: &Stack) -> anyhow::Result<()> {
-    let held = reserve_for_publish(stack, Some(0)).await;
-    held.context("cannot hold the producers")
-}
-
-/// Without the permission to look, the answer is no: only advice depends on it.
-pub(super) async fn are_producers_held(stack: &Stack) -> bool {
-    let path = format!("/2019-09-30/functions/{}/concurrency", stack.function("publish"));
-    let caller = stack.account.caller();
-    let reserved = caller.rest(LAMBDA, Method::GET, &path, Value::Null).await;
-    reserved.is_ok_and(|reserved| reserved["ReservedConcurrentExecutions"] == 0)
-}
-
-pub(super) async fn admit_producers(stack: &Stack) -> anyhow::Result<()> {
-    let reserved = stack.parameter("PublishConcurrency").unwrap_or("0");
-    let reserved: u32 = reserved
-        .parse()
-        .context("PublishConcurrency is not a whole number")?;
-    // The parameter's 0 reserves none.
-    let admitted = reserve_for_publish(stack, Some(reserved).filter(|count| *count > 0)).await;
-    admitted.context("cannot admit the producers")
-}
-
-async fn reserve_for_publish(stack: &Stack, instances: Option<u32>) -> anyhow::Result<()> {
-    let path = format!("/2017-10-31/functions/{}/concurrency", stack.function("publish"));
-    let (method, body) = match instances {
-        Some(count) => (Method::PUT, json!({"ReservedConcurrentExecutions": count})),
-        None => (Method::DELETE, Value::Null),
-    };
-    let caller = stack.account.caller();
-    caller.rest(LAMBDA, method, &path, body).await.map(drop)
-}
-
 fn limits_of(stack: &Stack) -> anyhow::Result<Limits> {
     let number = |name| {
         stack

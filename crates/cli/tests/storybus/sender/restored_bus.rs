@@ -20,7 +20,7 @@ pub(super) fn run(home: &Home, words: &[&str]) -> String {
 pub(super) fn restore(home: &Home, bus: Bus, backup: &str) -> (Bus, String) {
     bus.kill();
     std::fs::remove_dir_all(home.path("data")).unwrap();
-    let said = run(home, &["restore", backup, "data"]);
+    let said = run(home, &["restore", backup, "data", "--resume"]);
     (home.serve(), said)
 }
 

@@ -14,7 +14,7 @@ impl Members for OperatorMembers {
     fn defaults() -> Self {
         Self {
             name: None,
-            // The default is an admin of all workspaces, which a missing line must not grant.
+            // A missing line leaves an operator's rights as they are.
             role: None,
             tenants: None,
             role_arn: Some(None),
@@ -38,6 +38,12 @@ impl Members for OperatorMembers {
             faults.push(limits::fault(
                 "/role",
                 "must be viewer, reader, operator or admin",
+            ));
+        }
+        if is_new && self.role.is_none() {
+            faults.push(limits::fault(
+                "/role",
+                "is required for a new operator: viewer, reader, operator or admin",
             ));
         }
         let tenants = self.tenants.as_deref().unwrap_or_default();
@@ -142,6 +148,7 @@ impl Bus {
         }
         let members = OperatorMembers {
             name: Some(name.to_owned()),
+            role: Some(OperatorRole::Admin.to_string()),
             ..OperatorMembers::default()
         };
         self.operator_create_fixed(&Actor::bus(), &members, fixed)

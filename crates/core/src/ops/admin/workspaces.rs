@@ -101,6 +101,11 @@ impl Bus {
         fixed: Fixed<'_>,
     ) -> Result<Workspace, Refusal> {
         self.check_members(members, Purpose::Create)?;
+        // It may replace a workspace that the restore has lost, so its producers must wait and resend too.
+        let held = self.held_workspaces().await?.pop();
+        let (restores, restore_records) = held
+            .map(|it| (it.restores, it.restore_records))
+            .unwrap_or_default();
         for _ in 0..MAX_ATTEMPTS {
             let mut workspace = Workspace {
                 id: self.id_or_fresh(fixed, 'w')?,
@@ -108,8 +113,8 @@ impl Bus {
                 strict_message_types: false,
                 snapshot_days: None,
                 enforce_story_owner: false,
-                restores: Vec::new(),
-                restore_records: Vec::new(),
+                restores: restores.clone(),
+                restore_records: restore_records.clone(),
                 created_at: self.ports.clock.now(),
                 version: 1,
             };
@@ -231,13 +236,17 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`.
+    /// `404 tenant.not_found`; `409 request.invalid` while the bus is held.
     pub(crate) async fn restore_close(&self, actor: &Actor, tenant: &str) -> Result<(), Refusal> {
         for _ in 0..MAX_ATTEMPTS {
             let mut workspace = self.tenant_get(tenant).await?;
             let Some(open) = workspace.open_restore() else {
                 return Ok(());
             };
+            if workspace.is_held() {
+                let why = "the bus is still held, so no producer has resent its messages; resume it first, with `storybus restores resume`";
+                return Err(Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, why));
+            }
             for restore in &mut workspace.restore_records {
                 restore.is_closed = true;
             }

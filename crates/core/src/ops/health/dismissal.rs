@@ -1,7 +1,7 @@
 //! How an operator ends the refusals of a producer that will not send its snapshot again.
 //!
-//! A dismissal ends all earlier refusals of a story, and the deletion of a producer ends all of that
-//! producer. A reset of a story ends the earlier refusals of strangers. A reset is also how a kill gets
+//! A dismissal ends all earlier refusals of a story, and the deletion of a producer ends that producer's.
+//! Its refused kills stay, because those stories are still live. A reset of a story ends the earlier refusals of strangers. A reset is also how a kill gets
 //! past a wrong `sequence_number`, so it leaves the refusal of a producer that writes the story.
 
 use std::collections::BTreeSet;
@@ -96,10 +96,15 @@ impl Bus {
         if let Some(ended) = self.ended_refusals(story).await? {
             refusals.retain(|refused| !ended.ends(refused));
         }
-        for producer in refusals.producers() {
-            if self.ports.connections.get_shared(&producer).await?.is_none() {
-                refusals.retain(|refused| refused.producer_id != producer);
-            }
+        if let Some(newest) = &refusals.newest
+            && self
+                .ports
+                .connections
+                .get_shared(&newest.producer_id)
+                .await?
+                .is_none()
+        {
+            refusals.newest = None;
         }
         Ok(refusals)
     }

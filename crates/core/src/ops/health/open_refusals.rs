@@ -56,11 +56,6 @@ impl StoryRefusals {
         self.endings.retain(is_kept);
     }
 
-    pub(super) fn producers(&self) -> BTreeSet<ConnectionId> {
-        let all = self.newest.iter().chain(&self.endings);
-        all.map(|refused| refused.producer_id.clone()).collect()
-    }
-
     /// The refusal that operators see: a kill comes before any other.
     pub(super) fn mark(self) -> Option<RefusedSnapshot> {
         let ending = self

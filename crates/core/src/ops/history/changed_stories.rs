@@ -6,6 +6,7 @@ use storybus_som::story::Title;
 use super::StoryDetail;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head, Position};
+use crate::domain::connection::PLANNED;
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Page;
@@ -123,14 +124,16 @@ impl Bus {
             let is_end = found.len() < count;
             for snapshot in found {
                 // All that follow are older still.
-                if !self.keeps_snapshot(&workspace, &snapshot.head) {
+                if !self.keeps_snapshot_of_type(&workspace, &snapshot.head, Some(PLANNED)) {
                     break 'read false;
                 }
                 if entries.len() >= limit {
                     break 'read true;
                 }
                 last = Some(snapshot.head.position.clone());
-                entries.extend(ChangedStory::of(snapshot, detail, filter, &words));
+                if self.keeps_snapshot(&workspace, &snapshot) {
+                    entries.extend(ChangedStory::of(snapshot, detail, filter, &words));
+                }
             }
             if is_end || !scan.continues_after(count) {
                 break !is_end;

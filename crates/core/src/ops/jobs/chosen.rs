@@ -7,10 +7,12 @@ use storybus_protocol::admin::ReplayMembers;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::rule;
 
-use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
+use super::last_phase::story_of;
+use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed};
 use crate::bus::Bus;
-use crate::domain::archived::{Head, Selection, TimeRange};
+use crate::domain::archived::{Archived, Head, Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
+use crate::domain::envelope::is_archiving;
 use crate::domain::job::{ChosenMessages, Job, JobState};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
@@ -93,17 +95,17 @@ impl Bus {
         Ok((span, ChosenMessages { message_ids, times }))
     }
 
-    /// One step: it delivers the chosen messages of the next millisecond that has some. Reading them as a
-    /// range gives the archive's own order, which the queue relies on.
-    pub(super) async fn replay_chosen(
+    /// The chosen messages of the next millisecond that has some, and the progress that their delivery makes.
+    /// Reading them as a range gives the archive's own order, which the queue relies on.
+    pub(super) async fn next_chosen(
         &self,
         job: &Job,
         chosen: &ChosenMessages,
         selection: &Selection,
-    ) -> Result<Option<Progress>, StepFailed> {
+    ) -> Result<(Progress, Vec<Archived>), StepFailed> {
         let mut times = chosen.times.iter().filter(|at| Some(**at) >= job.position_at);
         let Some(&from) = times.next() else {
-            return Ok(Some(Progress::end(JobState::Done)));
+            return Ok((Progress::end(JobState::Done), Vec::new()));
         };
         let is_last = times.next().is_none();
         let to = Millis(from.0 + 1);
@@ -125,7 +127,7 @@ impl Bus {
         let mut unmet: BTreeSet<_> = job.unmet.iter().collect();
         part.messages
             .retain(|message| unmet.remove(&message.head.message_id));
-        let progress = Progress {
+        let mut progress = Progress {
             scanned: part.scanned,
             moved: count(part.messages.len()),
             position: part.last,
@@ -138,11 +140,11 @@ impl Bus {
             end: (part.end && is_last).then_some(JobState::Done),
             ..Progress::default()
         };
-        let messages = part
-            .messages
-            .into_iter()
-            .map(from_archive)
-            .collect::<Result<_, _>>()?;
-        self.redeliver(job, messages, progress).await
+        for Archived { head, body } in &part.messages {
+            if let Some(story) = story_of(head) {
+                (progress.touched).delivered_singly(job, story, head.message_id, is_archiving(body));
+            }
+        }
+        Ok((progress, part.messages))
     }
 }

@@ -1,7 +1,7 @@
 //! ERASURE of a story.
 //!
 //! The first step closes the story: the ledger keeps a tombstone in its place, and refuses its
-//! snapshots. Then the consumers get [the kill](super::erasure_kill), before any message leaves their
+//! messages. Then the consumers get [the kill](super::erasure_kill), before any message leaves their
 //! queues. The push attempts go next, so that the engine also overwrites their bytes.
 //!
 //! Last, the engine erases the messages. An engine that [lags](crate::ports::Snapshots::lags)
@@ -9,26 +9,28 @@
 
 use std::time::Duration;
 
-use storybus_protocol::id::MessageId;
+use storybus_protocol::id::{CorrelationId, MessageId};
+use storybus_som::story::StoryState;
 
 use super::progress::{Progress, StepFailed, failed};
 use crate::bus::Bus;
 use crate::domain::job::{Erasure, ErasureStage, Job, JobState, Work};
-use crate::domain::kill_notice::TOMBSTONE_HEAD;
-use crate::domain::record::{Story, StoryKey, story_digest};
+use crate::domain::kill_notice::{PRODUCER, TOMBSTONE_HEAD, kill_notice_id};
+use crate::domain::record::{ContentHash, Record, RecordKey, RecordState, Story, StoryKey, story_digest};
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::Actor;
 use crate::ops::story::story_key;
 use crate::ports::StoreError;
 use crate::ports::eraser::ErasureScope;
-use crate::ports::ledger::Written;
+use crate::ports::ledger::{NewRecord, Recorded, Removal, StoryMove, Written};
 use crate::ports::queue_control::Redelivered;
 
 /// How long the first step reads the story's messages.
 const SURVEY_TIME: Duration = Duration::from_secs(5);
 
 impl Bus {
-    /// Begins the erasure of a story. A story can be erased again, to catch messages that came later.
+    /// Begins the erasure of a story. A story can be erased again, to catch messages that came later. While a restore
+    /// is open, the bus need not know the story.
     ///
     /// # Errors
     ///
@@ -39,8 +41,11 @@ impl Bus {
         tenant: &str,
         story_id: &str,
     ) -> Result<Job, Refusal> {
-        let key = story_key(&self.tenant_get(tenant).await?, story_id);
-        let survey = self.survey_known_story(&key, Duration::ZERO).await?;
+        let workspace = self.tenant_get(tenant).await?;
+        let key = story_key(&workspace, story_id);
+        let survey = self
+            .survey_erasable_story(&workspace, &key, Duration::ZERO)
+            .await?;
         let work = Work::Erasure(Erasure {
             story_id: story_id.to_owned(),
             correlation_ids: survey.correlations.into_iter().collect(),
@@ -123,7 +128,7 @@ impl Bus {
 
     /// Closes the story, and decides who gets which notice. The job saves that before it delivers.
     async fn begin_erasure(&self, key: &StoryKey, erasure: &mut Erasure) -> Result<(), StoreError> {
-        if self.close_story(key).await? == Written::Lost {
+        if self.close_story(key, erasure).await? == Written::Lost {
             return Ok(());
         }
         let (now, mut survey) = (self.ports.clock.now(), self.survey_story(key, SURVEY_TIME).await?);
@@ -169,12 +174,15 @@ impl Bus {
     }
 
     /// Replaces a story by its tombstone. `Lost` if snapshots keep coming in between.
-    async fn close_story(&self, key: &StoryKey) -> Result<Written, StoreError> {
+    async fn close_story(&self, key: &StoryKey, erasure: &Erasure) -> Result<Written, StoreError> {
         for _ in 0..super::MAX_ATTEMPTS {
             let found = self.ports.stories.get(key).await?.map(|named| named.story);
-            let Some(read) = found.filter(|story| !story.state.is_erased()) else {
-                return Ok(Written::Done);
+            let Some(read) = found else {
+                return self.close_unknown_story(key, erasure).await;
             };
+            if read.state.is_erased() {
+                return Ok(Written::Done);
+            }
             let tombstone = Story {
                 state: read.state.erased(),
                 head: MessageId::from_bytes(TOMBSTONE_HEAD),
@@ -191,6 +199,60 @@ impl Bus {
             }
         }
         Ok(Written::Lost)
+    }
+
+    /// Adds the tombstone of a story that has had no snapshot, or that a restore has lost. Only RECORD adds a story,
+    /// so this records a message that does not exist, and removes that record again.
+    async fn close_unknown_story(&self, key: &StoryKey, erasure: &Erasure) -> Result<Written, StoreError> {
+        let workspace = self.ports.workspaces.get(&key.workspace).await?;
+        let (Some(workspace), Ok(producer)) = (workspace, PRODUCER.parse()) else {
+            return Ok(Written::Done);
+        };
+        let mut state = StoryState::default().erased();
+        // Consumers may have snapshots that the restore has lost. The kill outranks those by its epoch.
+        if workspace.open_restore().is_some() {
+            let unknown = || CorrelationId::from_bytes(self.random_uuid());
+            let correlation = erasure.correlation_ids.first().copied().unwrap_or_else(unknown);
+            state = StoryState::erased_after_loss(correlation.to_string());
+        }
+        let (now, attempt, window) = (self.ports.clock.now(), self.fresh_token(), self.settings.window);
+        let new = NewRecord {
+            key: RecordKey {
+                workspace: workspace.id,
+                message_id: kill_notice_id(self.random_uuid()),
+            },
+            record: Record {
+                content_hash: ContentHash([0; 32]),
+                state: RecordState::Recorded,
+                recorded_at: now,
+                first_recorded_at: None,
+                attempt,
+                story: Some(key.digest),
+                producer,
+                published_at: None,
+                expires_at: now.plus(window),
+            },
+            story: Some(StoryMove {
+                key: key.clone(),
+                story_id: erasure.story_id.clone(),
+                read: None,
+                state,
+                version: attempt,
+            }),
+            now,
+            window,
+        };
+        if self.ports.ledger.record(&new).await? != Recorded::Done {
+            return Ok(Written::Lost);
+        }
+        let removal = Removal {
+            key: new.key,
+            attempt,
+            story: None,
+            now,
+            window,
+        };
+        self.ports.ledger.remove(&removal).await.map(|_| Written::Done)
     }
 }
 

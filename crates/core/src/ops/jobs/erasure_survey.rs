@@ -8,7 +8,7 @@ use storybus_protocol::id::CorrelationId;
 
 use crate::Bus;
 use crate::domain::archived::Order;
-use crate::domain::connection::Connection;
+use crate::domain::connection::{Connection, Workspace};
 use crate::domain::filter::Filter;
 use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::message::Attributes;
@@ -49,6 +49,12 @@ pub(super) struct StorySurvey {
 }
 
 impl StorySurvey {
+    /// After a restore on AWS, the archive may have only the kill of an erased story, while the queues
+    /// still hold its messages.
+    fn is_known(&self) -> bool {
+        self.story.is_some() || self.messages > 0 || self.last_route.is_some()
+    }
+
     pub(super) fn add_number(&mut self, number: &str) {
         // Canonical numbers that are equal as floats differ in their digits.
         let rank = |text: &str| {
@@ -82,7 +88,11 @@ impl StorySurvey {
     /// The same for the story's other messages.
     pub(super) fn events_may_have_reached(&self, client: &Connection) -> bool {
         // Events with a later correlation id were not read.
-        let has_all_events = match self.story {
+        let has_all_events = match self
+            .story
+            .as_ref()
+            .and_then(|it| it.story.state.sequence_number())
+        {
             Some(_) => self.has_all_routes && self.correlations.len() <= 1,
             None => self.is_complete,
         };
@@ -100,9 +110,11 @@ impl Bus {
         tenant: &str,
         story_id: &str,
     ) -> Result<ErasurePreview, Refusal> {
-        let key = story_key(&self.tenant_get(tenant).await?, story_id);
-        let survey = self.survey_known_story(&key, PREVIEW_TIME).await?;
+        let workspace = self.tenant_get(tenant).await?;
+        let key = story_key(&workspace, story_id);
+        let survey = self.survey_erasable_story(&workspace, &key, PREVIEW_TIME).await?;
         let mut preview = ErasurePreview::default();
+        preview.unknown = !survey.is_known();
         preview.messages = survey.messages;
         // Events with a later correlation id and no story id are not counted.
         preview.complete = survey.is_complete && survey.correlations.len() <= 1;
@@ -116,8 +128,9 @@ impl Bus {
         Ok(preview)
     }
 
-    pub(super) async fn survey_known_story(
+    pub(super) async fn survey_erasable_story(
         &self,
+        workspace: &Workspace,
         key: &StoryKey,
         time: Duration,
     ) -> Result<StorySurvey, Refusal> {
@@ -125,9 +138,7 @@ impl Bus {
             .survey_story(key, time)
             .await
             .map_err(|e| refused_by_store("survey_story", &e))?;
-        // After a restore on AWS, the archive may have only the kill of an erased story, while the queues
-        // still hold its messages.
-        (survey.story.is_some() || survey.messages > 0 || survey.last_route.is_some())
+        (survey.is_known() || workspace.open_restore().is_some())
             .then_some(survey)
             .ok_or_else(story_not_found)
     }

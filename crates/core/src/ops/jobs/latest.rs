@@ -4,41 +4,26 @@
 //! is a snapshot that the job has read, and that arrives behind a newer one from the topic.
 //!
 //! An engine that stores snapshots with their publication skips such a snapshot at its delivery. On one
-//! that [lags](crate::ports::Snapshots::lags), the job repairs it:
-//!
-//! 1. It starts when the store has everything that was published before the job.
-//! 2. After each delivery it reads the ledger. If the story's head is the delivered snapshot, any newer
-//!    one is recorded later, and so arrives later. Otherwise the delivery is *doubtful*.
-//! 3. A doubtful story is delivered again if the store shows a newer snapshot that may have arrived
-//!    first. The job saves that decision before it delivers, so a crash cannot hide the delivery.
-//! 4. If the consumer's filter was still settling, a second walk delivers what changed meanwhile.
+//! that [lags](crate::ports::Snapshots::lags), the job starts when the store has everything that was published
+//! before the job, and [its last phase](super::last_phase) repairs what it has delivered too late. If the consumer's
+//! filter was still settling, a second walk delivers what changed meanwhile.
 
-use std::time::Duration;
-
-use futures::future::try_join_all;
 use storybus_json::Document;
 use storybus_protocol::id::ConnectionId;
 use storybus_som::story::has_ended;
 
+use super::last_phase::{AT_ONCE, SKEW, story_of};
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection};
-use crate::domain::connection::Workspace;
+use crate::domain::connection::{Connection, Workspace};
+use crate::domain::envelope::is_archiving;
 use crate::domain::filter::Filter;
 use crate::domain::job::{Doubtful, Job, JobState, Latest, Walk, Work};
-use crate::domain::kill_notice::is_kill_notice;
-use crate::domain::record::StoryKey;
 use crate::domain::time::Millis;
 use crate::ports::StoreError;
 use crate::ports::queue_control::MAX_REDELIVERIES;
 use crate::ports::snapshots::SnapshotQuery;
-
-/// How far the clocks of two hosts may differ (docs/guarantees.md).
-const SKEW: Duration = Duration::from_secs(5);
-/// The walk pauses at so many doubtful deliveries, which are saved with the job.
-const MAX_DOUBTFUL: usize = 100;
-/// How many doubtful stories one step reads: 16 of the largest messages fit a step.
-const AT_ONCE: usize = 16;
 
 /// Which snapshots a replay delivers.
 pub(super) struct WantedSnapshots<'a> {
@@ -105,7 +90,7 @@ impl<'a> WantedSnapshots<'a> {
             _ => !(self.latest.skip_ended && is_ended()),
         };
         is_wanted
-            && bus.keeps_snapshot(self.workspace, head)
+            && bus.keeps_snapshot(self.workspace, snapshot)
             && self.selection.matches(&head.attributes, &head.about)
     }
 }
@@ -115,70 +100,73 @@ impl Bus {
     pub(super) async fn replay_latest(
         &self,
         job: &Job,
-        filter: &Filter,
+        (consumer, filter): (&Connection, &Filter),
         latest: &Latest,
     ) -> Result<Option<Progress>, StepFailed> {
         let (mut next, mut progress) = (latest.clone(), Progress::default());
+        let lags = self.ports.capabilities.snapshots_lag;
         let may_walk = match (latest.walk, latest.settled_by) {
             (Walk::Over, _) => false,
-            _ if latest.doubtful.len() >= MAX_DOUBTFUL => false,
+            _ if job.cancel_requested => lags,
             _ if latest.after.is_some() => true,
             (Walk::Missed, Some(settled_by)) => self.has_snapshots_until(job, settled_by).await?,
             _ => self.has_snapshots_until(job, job.created_at).await?,
         };
-        let is_repair = latest.doubtful.iter().any(|doubtful| doubtful.is_due);
-        let snapshots = if is_repair {
-            let mut due = self.take_due(job, &mut next).await?;
-            // The job has just delivered each of these stories, so a kill must follow whatever the filter.
-            due.retain(|it| filter.matches(&it.head.attributes) || is_kill_notice(&it.head.attributes));
-            due
-        } else if may_walk {
-            self.walk_on(job, filter, &mut next, &mut progress).await?
-        } else {
-            self.review(job, &mut next).await?;
-            Vec::new()
+        let mut snapshots = match may_walk {
+            true => self.walk_on(job, filter, &mut next, &mut progress).await?,
+            false => Vec::new(),
         };
-
-        let delivered: Vec<_> = snapshots
-            .iter()
-            .filter_map(|snapshot| Some((snapshot.head.about.story?, snapshot.head.message_id)))
-            .collect();
-        progress.moved = count(snapshots.len());
+        if job.cancel_requested {
+            // A step that was not saved may have delivered these, or their predecessors behind them.
+            let heads = Vec::from_iter(snapshots.drain(..).map(|snapshot| snapshot.head));
+            next = latest.clone();
+            progress = Progress::end(JobState::Cancelled);
+            progress.touched = self.perhaps_delivered(job, &heads).await?;
+            let changed = heads
+                .iter()
+                .filter(|it| it.published_at.plus(SKEW) >= job.created_at);
+            changed
+                .filter_map(story_of)
+                .for_each(|story| progress.touched.unknown(story));
+        } else {
+            progress.end = (next.walk == Walk::Over).then_some(JobState::Done);
+        }
+        for snapshot in snapshots.iter().filter(|_| lags) {
+            progress.touched.delivered_message(&snapshot.head);
+        }
+        let hidden = self.with_hidden_kill(job, consumer, &snapshots).await?;
+        let stored = next.doubtful.drain(..).map(|doubtful| doubtful.story);
+        hidden
+            .into_iter()
+            .chain(stored)
+            .for_each(|story| progress.touched.unknown(story));
+        (progress.moved, progress.work) = (count(snapshots.len()), Some(Work::Latest(next)));
         let messages = snapshots
             .into_iter()
             .map(from_archive)
             .collect::<Result<_, _>>()?;
-        let mut progress = match self.redeliver(job, messages, progress).await? {
-            Some(progress) if progress.end.is_none() => progress,
-            ended => return Ok(ended),
-        };
-
-        if self.ports.capabilities.snapshots_lag {
-            let (at, stories) = (self.ports.clock.now(), delivered.iter().map(|(story, _)| *story));
-            let heads = self.story_heads(&job.workspace, stories.collect()).await;
-            let heads = heads.map_err(failed("stories.get"))?;
-            let overtaken = delivered
-                .into_iter()
-                .filter(|(story, id)| heads.get(story) != Some(id));
-            for (story, delivered) in overtaken {
-                next.doubtful.retain(|other| other.story != story);
-                next.doubtful.push(Doubtful {
-                    story,
-                    delivered,
-                    at,
-                    is_repeated: is_repair,
-                    is_due: false,
-                });
-            }
-        }
-        progress.end = (next.walk == Walk::Over && next.doubtful.is_empty()).then_some(JobState::Done);
-        progress.work = Some(Work::Latest(next));
-        Ok(Some(progress))
+        self.redeliver(job, messages, progress).await
     }
 
-    pub(super) async fn has_snapshots_until(&self, job: &Job, time: Millis) -> Result<bool, StepFailed> {
-        let is_complete = self.ports.snapshots.is_complete(&job.workspace, time).await;
-        is_complete.map_err(failed("snapshots.is_complete"))
+    /// The archived stories among these that were killed or spiked first. A consumer that has missed that still shows them.
+    async fn with_hidden_kill(
+        &self,
+        job: &Job,
+        consumer: &Connection,
+        snapshots: &[Archived],
+    ) -> Result<Vec<[u8; 16]>, StepFailed> {
+        let archived = snapshots.iter().filter(|it| is_archiving(&it.body));
+        let archived =
+            archived.filter_map(|it| Some(Doubtful::new(story_of(&it.head)?, None, job.created_at)));
+        let mut hidden = Vec::new();
+        for stories in Vec::from_iter(archived).chunks(AT_ONCE) {
+            let needed = self
+                .needed_snapshots(job, consumer, stories, &mut Progress::default())
+                .await?;
+            let with_kill = stories.iter().zip(needed).filter(|(_, needed)| needed.len() > 1);
+            hidden.extend(with_kill.map(|(doubtful, _)| doubtful.story));
+        }
+        Ok(hidden)
     }
 
     /// Reads the next part of the walk, and returns what is to be delivered of it.
@@ -213,59 +201,5 @@ impl Bus {
         }
         latest.after = last;
         Ok(snapshots)
-    }
-
-    async fn snapshots_of(
-        &self,
-        job: &Job,
-        stories: &[Doubtful],
-    ) -> Result<Vec<Option<Archived>>, StepFailed> {
-        let key = |doubtful: &Doubtful| StoryKey {
-            workspace: job.workspace.clone(),
-            digest: doubtful.story,
-        };
-        let keys: Vec<_> = stories.iter().map(key).collect();
-        let found = try_join_all(keys.iter().map(|key| self.ports.snapshots.get(key))).await;
-        found.map_err(failed("snapshots.get"))
-    }
-
-    /// Takes some due stories off the list, and returns their snapshots.
-    async fn take_due(&self, job: &Job, latest: &mut Latest) -> Result<Vec<Archived>, StepFailed> {
-        let due = latest.doubtful.extract_if(.., |doubtful| doubtful.is_due);
-        let due: Vec<_> = due.take(AT_ONCE).collect();
-        Ok(self
-            .snapshots_of(job, &due)
-            .await?
-            .into_iter()
-            .flatten()
-            .collect())
-    }
-
-    /// Decides for the oldest doubtful deliveries: in order after all, due, or still unknown.
-    async fn review(&self, job: &Job, latest: &mut Latest) -> Result<(), StepFailed> {
-        let mut oldest: Vec<_> = latest
-            .doubtful
-            .drain(..AT_ONCE.min(latest.doubtful.len()))
-            .collect();
-        let Some(until) = oldest.iter().map(|doubtful| doubtful.at.plus(SKEW)).max() else {
-            return Ok(());
-        };
-        let is_complete = self.has_snapshots_until(job, until).await?;
-        let mut snapshots = self.snapshots_of(job, &oldest).await?.into_iter();
-        oldest.retain_mut(|doubtful| {
-            let present = snapshots.next().flatten().map(|snapshot| snapshot.head);
-            match present.filter(|head| head.message_id != doubtful.delivered) {
-                // The topic has put it behind the job's delivery.
-                Some(head) if head.published_at > doubtful.at.plus(SKEW) => false,
-                // A story that changes all the time is not chased: it gets time to take the branch above.
-                Some(_) => {
-                    doubtful.is_due = is_complete || !doubtful.is_repeated;
-                    true
-                }
-                None => !is_complete,
-            }
-        });
-        latest.doubtful.splice(..0, oldest);
-        Ok(())
     }
 }

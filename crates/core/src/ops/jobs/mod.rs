@@ -1,19 +1,22 @@
 //! JOBS: replays, redrives and erasures. Operators and consumers make them; runners take their steps.
 //!
 //! `replay` and `redrive` check the request and make the job, and `self_service` has the limits for a
-//! consumer that asks itself. `step` does the work, with `chosen`, `latest` and `erasure` for those kinds.
-//! `preview` and `listing` show what a replay selects.
+//! consumer that asks itself. `step` does the work, with `redrive_step`, `chosen`, `latest` and `erasure` for
+//! those kinds, and `last_phase` ends it with the newest snapshots. `preview` and `listing` show what a replay selects.
 
 mod chosen;
 mod erasure;
 mod erasure_kill;
 mod erasure_survey;
+mod last_phase;
 mod latest;
 mod listing;
 mod preview;
 mod progress;
 mod redrive;
+mod redrive_step;
 mod replay;
+mod second_reading;
 mod self_service;
 mod step;
 
@@ -24,7 +27,7 @@ use super::admin::{Actor, Page, PageBuilder};
 use super::refused_by_store;
 use super::scan::Scan;
 use crate::bus::Bus;
-use crate::domain::job::{Job, JobState, Work};
+use crate::domain::job::{Job, JobState, LastPhase, Work};
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::time::Millis;
 use crate::ports::BusEvent;
@@ -139,7 +142,7 @@ impl Bus {
         Ok(jobs)
     }
 
-    /// Cancels a job. The messages of a step that is under way still count.
+    /// Cancels a job. The messages of a step that is under way still count, and its last phase still runs.
     ///
     /// # Errors
     ///
@@ -222,6 +225,7 @@ impl Bus {
             unremoved: Vec::new(),
             exhausted: false,
             unmet,
+            last_phase: LastPhase::default(),
             version: 1,
         };
         for _ in 0..MAX_ATTEMPTS {
@@ -277,7 +281,7 @@ fn weight(job: &Job) -> usize {
         }
         Work::Latest(latest) => {
             let stories: usize = latest.story_ids.iter().map(|id| id.len() + 3).sum();
-            stories + ID * (latest.correlation_ids.len() + 4 * latest.doubtful.len())
+            stories + ID * latest.correlation_ids.len()
         }
         Work::Erasure(erasure) => {
             let by_hand = erasure.tell_by_hand.as_ref().map_or(0, Vec::len);
@@ -285,5 +289,5 @@ fn weight(job: &Job) -> usize {
             erasure.story_id.len() + ID * (erasure.correlation_ids.len() + consumers)
         }
     };
-    600 + lists
+    600 + lists + 4 * ID * job.last_phase.doubtful.len()
 }

@@ -3,11 +3,12 @@
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
+use super::last_phase::Touched;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Position};
 use crate::domain::dead_letter::DeadLetter;
 use crate::domain::delivery::QueueKey;
-use crate::domain::job::{Job, JobError, JobState, Work};
+use crate::domain::job::{Job, JobError, JobState, LastPhase, Work};
 use crate::domain::message::Attributes;
 use crate::domain::time::Millis;
 use crate::ports::queue_control::{Redelivered, Redelivery};
@@ -58,6 +59,9 @@ pub(super) struct Progress {
     pub(super) error: Option<JobError>,
     /// The work with the progress that is kept in it.
     pub(super) work: Option<Work>,
+    /// The stories whose snapshots it has delivered. They are checked before the progress is saved.
+    pub(super) touched: Touched,
+    pub(super) last_phase: Option<LastPhase>,
 }
 
 impl Progress {
@@ -94,6 +98,9 @@ impl Progress {
         if let Some(work) = &self.work {
             job.work.clone_from(work);
         }
+        if let Some(phase) = &self.last_phase {
+            job.last_phase.clone_from(phase);
+        }
         job.unremoved.clone_from(&self.unremoved);
         job.exhausted |= self.exhausted;
         job.unmet.retain(|id| !self.met.contains(id));
@@ -123,7 +130,9 @@ impl Bus {
         messages: &[Redelivery],
     ) -> Result<Redelivered, StoreError> {
         let control = &self.ports.queue_control;
-        let outcome = control.redeliver(queue, &job.turn(), mark, messages).await?;
+        let mut turn = job.turn();
+        turn.last_phase_step = job.last_phase.has_turn().then_some(job.steps);
+        let outcome = control.redeliver(queue, &turn, mark, messages).await?;
         if outcome == Redelivered::Done {
             self.notify(BusEvent::Redelivered(messages.len()));
         }

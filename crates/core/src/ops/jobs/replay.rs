@@ -219,7 +219,8 @@ impl Bus {
         }
         let range = TimeRange {
             from,
-            to: to.min(now),
+            // A message may have been accepted in this very millisecond.
+            to: to.min(Millis(now.0 + 1)),
         };
         Ok((consumer, self.replay_work(tenant, members, range, None).await?))
     }

@@ -16,23 +16,20 @@
 //! **A cancellation may be written during a step.** Then saving the progress fails on the version.
 //! The runner reads the job again, sees that no other step was saved, and saves on top. The next
 //! step sees the cancellation. If the step was the last, the job is done.
+//!
+//! **No story stays outdated.** However a job ends, [its last phase](super::last_phase) comes first.
 
-use storybus_protocol::id::{JobId, MessageId};
+use storybus_protocol::id::JobId;
 
 use super::MAX_ATTEMPTS;
-use super::progress::{
-    Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive, from_dead_letter, mark,
-};
+use super::progress::{Progress, STEP_BYTES, StepFailed, Stepped, count, failed, from_archive};
+use super::redrive_step::Redrive;
 use crate::bus::Bus;
-use crate::domain::archived::{Selection, TimeRange};
+use crate::domain::archived::{Archived, Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
-use crate::domain::dead_letter::DeadLetterFilter;
-use crate::domain::dead_letter::{Cause, reason_digest};
 use crate::domain::delivery::QueueKey;
 use crate::domain::job::{Job, JobState, Work};
-use crate::ops::scan::CHUNK;
 use crate::ports::archive::PartLimits;
-use crate::ports::dead_letters::{DeadLetterLimits, Wanted};
 use crate::ports::ledger::Written;
 use crate::ports::queue_control::MAX_REDELIVERIES;
 
@@ -79,9 +76,6 @@ impl Bus {
 
     /// Delivers the next messages. `None`: the turn is over.
     async fn advance(&self, job: &Job) -> Result<Option<Progress>, StepFailed> {
-        if job.cancel_requested && matches!(job.work, Work::Replay { .. } | Work::Latest(_)) {
-            return Ok(Some(Progress::end(JobState::Cancelled)));
-        }
         if let Work::Erasure(erasure) = &job.work {
             return self.erase(job, erasure.clone()).await;
         }
@@ -89,168 +83,72 @@ impl Bus {
             return Ok(Some(Progress::no_queue(job)));
         };
         let consumer = self.ports.connections.get(&queue.consumer).await;
-        let Some(Connection {
-            role: Role::Consumer(consumer),
-            ..
-        }) = consumer.map_err(failed("connections.get"))?
+        let consumer = consumer.map_err(failed("connections.get"))?;
+        let Some(
+            consumer @ Connection {
+                role: Role::Consumer(role),
+                ..
+            },
+        ) = &consumer
         else {
             return Ok(Some(Progress::no_queue(job)));
         };
-        match &job.work {
+        let step = match &job.work {
+            _ if job.last_phase.has_turn() => self.last_phase_step(job, consumer).await,
             Work::Redrive {
                 message_ids,
                 filter,
                 reason_digest,
                 skip_outdated,
             } => {
-                let (mut filter, mut is_exhausted) = (filter.clone(), job.exhausted);
-                if let Some(digest) = reason_digest.as_ref().filter(|_| !is_exhausted) {
-                    filter.cause = self.cause_with_digest(job, &queue, digest).await?;
-                    is_exhausted = filter.cause.is_none();
-                }
-                let ending = job.cancel_requested || is_exhausted;
-                self.redrive(
-                    job,
-                    &queue,
-                    message_ids.as_deref(),
-                    &filter,
-                    *skip_outdated,
-                    ending,
-                )
-                .await
+                let redrive = Redrive {
+                    chosen: message_ids.as_deref(),
+                    filter,
+                    reason_digest: reason_digest.as_deref(),
+                    skip_outdated: *skip_outdated,
+                };
+                self.redrive(job, (&queue, consumer), redrive).await
             }
-            Work::Latest(latest) => self.replay_latest(job, &consumer.filter, latest).await,
+            Work::Latest(latest) => self.replay_latest(job, (consumer, &role.filter), latest).await,
             Work::Erasure(_) => Ok(None),
-            Work::Replay {
-                chosen: Some(chosen), ..
-            } => {
-                let selection = job.work.selection(consumer.filter);
-                self.replay_chosen(job, chosen, &selection).await
+            Work::Replay { from, to, chosen, .. } => {
+                let selection = job.work.selection(role.filter.clone());
+                let (progress, messages) = match chosen {
+                    Some(chosen) => self.next_chosen(job, chosen, &selection).await?,
+                    None => {
+                        self.next_of_period(job, TimeRange { from: *from, to: *to }, &selection)
+                            .await?
+                    }
+                };
+                self.replay(job, progress, messages).await
             }
-            Work::Replay { from, to, .. } => {
-                let selection = job.work.selection(consumer.filter);
-                let range = TimeRange { from: *from, to: *to };
-                self.replay(job, range, &selection).await
-            }
-        }
-    }
-
-    /// The reason with this digest, from the next dead letter that has it.
-    async fn cause_with_digest(
-        &self,
-        job: &Job,
-        queue: &QueueKey,
-        digest: &str,
-    ) -> Result<Option<Cause>, StepFailed> {
-        let mut after = job.position.clone();
-        loop {
-            let listed = self.ports.dead_letters.heads(queue, after.as_ref(), CHUNK).await;
-            let (heads, more) = listed.map_err(failed("dead_letters.heads"))?;
-            after = heads.last().filter(|_| more).map(|head| head.position.clone());
-            let mut causes = heads.into_iter().map(|head| head.cause);
-            let found = causes.find(|cause| {
-                cause
-                    .reason()
-                    .is_some_and(|reason| reason_digest(reason) == digest)
-            });
-            if found.is_some() || after.is_none() {
-                return Ok(found);
-            }
-        }
-    }
-
-    async fn redrive(
-        &self,
-        job: &Job,
-        queue: &QueueKey,
-        chosen: Option<&[MessageId]>,
-        filter: &DeadLetterFilter,
-        skip_outdated: bool,
-        ending: bool,
-    ) -> Result<Option<Progress>, StepFailed> {
-        let until = filter
-            .until
-            .map_or(job.created_at, |until| until.min(job.created_at));
-        let wanted = match (chosen, filter.cause.clone()) {
-            _ if ending => Wanted::Held,
-            (Some(chosen), _) => Wanted::Messages(chosen.to_vec()),
-            (None, _) if filter.includes_handler_failures => Wanted::Exhausted { until },
-            (None, Some(cause)) => Wanted::Caused { until, cause },
-            (None, None) => Wanted::All { until },
         };
-        let limits = DeadLetterLimits {
-            letters: MAX_REDELIVERIES,
-            bytes: STEP_BYTES,
-        };
-        let taken = self
-            .ports
-            .dead_letters
-            .take(queue, &job.turn(), wanted.clone(), job.position.as_ref(), limits)
-            .await
-            .map_err(failed("dead_letters.take"))?;
-        let Some(mut taken) = taken else {
+        let Some(mut progress) = step? else {
             return Ok(None);
         };
-        let Some(last) = taken.last() else {
-            return Ok(Some(match job.cancel_requested {
-                _ if !ending => Progress {
-                    exhausted: true,
-                    has_gap: (self.ports.dead_letters.has_damaged(queue, wanted).await)
-                        .map_err(failed("dead_letters.has_damaged"))?,
-                    ..Progress::default()
-                },
-                true => Progress::end(JobState::Cancelled),
-                false => Progress::end(JobState::Done),
-            }));
-        };
-        let position = Some(last.position.clone());
-        // A letter that this job has delivered before stays a dead letter. Otherwise a consumer
-        // that rejects it again and again would keep the job running for ever.
-        let mark = mark(job);
-        taken.retain(|letter| letter.redelivery.as_ref() != Some(&mark));
-        let (scanned, met) = (
-            count(taken.len()),
-            taken.iter().map(|letter| letter.message_id).collect(),
-        );
-        if skip_outdated {
-            // They stay taken until the job ends and releases them.
-            let outdated = self.outdated(&job.workspace, &taken).await;
-            let mut outdated = outdated.map_err(failed("stories.get"))?.into_iter();
-            taken.retain(|_| outdated.next() != Some(true));
-        }
-        let progress = Progress {
-            scanned,
-            moved: count(taken.len()),
-            position,
-            unremoved: taken.iter().map(|letter| letter.position.clone()).collect(),
-            met,
-            ..Progress::default()
-        };
-        let messages = taken
-            .into_iter()
-            .map(from_dead_letter)
-            .collect::<Result<_, _>>()?;
-        self.redeliver(job, messages, progress).await
+        self.note_doubtful(job, &mut progress).await?;
+        Ok(Some(progress))
     }
 
-    async fn replay(
+    /// The next messages of a period, and the progress that their delivery makes.
+    async fn next_of_period(
         &self,
         job: &Job,
         range: TimeRange,
         selection: &Selection,
-    ) -> Result<Option<Progress>, StepFailed> {
+    ) -> Result<(Progress, Vec<Archived>), StepFailed> {
         let limits = PartLimits {
             messages: MAX_REDELIVERIES,
             scanned: STEP_SCANNED,
             bytes: STEP_BYTES,
         };
-        let part = self
-            .ports
-            .archive
-            .read(&job.workspace, range, job.position.as_ref(), selection, limits)
-            .await
-            .map_err(failed("archive.read"))?;
-        let progress = Progress {
+        let (archive, after) = (&self.ports.archive, job.position.as_ref());
+        let part = match job.cancel_requested {
+            true => archive.read_stored(&job.workspace, range, after, selection, limits),
+            false => archive.read(&job.workspace, range, after, selection, limits),
+        };
+        let part = part.await.map_err(failed("archive.read"))?;
+        let mut progress = Progress {
             scanned: part.scanned,
             moved: count(part.messages.len()),
             position: part.last,
@@ -259,11 +157,27 @@ impl Bus {
             end: part.end.then_some(JobState::Done),
             ..Progress::default()
         };
-        let messages = part
-            .messages
-            .into_iter()
-            .map(from_archive)
-            .collect::<Result<_, _>>()?;
+        for message in &part.messages {
+            progress.touched.delivered_message(&message.head);
+        }
+        Ok((progress, part.messages))
+    }
+
+    /// Delivers the messages of a replay's step, unless the job is cancelled.
+    async fn replay(
+        &self,
+        job: &Job,
+        progress: Progress,
+        messages: Vec<Archived>,
+    ) -> Result<Option<Progress>, StepFailed> {
+        if job.cancel_requested {
+            let heads = Vec::from_iter(messages.into_iter().map(|message| message.head));
+            return Ok(Some(Progress {
+                touched: self.perhaps_delivered(job, &heads).await?,
+                ..Progress::end(JobState::Cancelled)
+            }));
+        }
+        let messages = messages.into_iter().map(from_archive).collect::<Result<_, _>>()?;
         self.redeliver(job, messages, progress).await
     }
 

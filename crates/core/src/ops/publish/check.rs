@@ -10,6 +10,7 @@ use storybus_som::{Checked, Family, Options};
 
 use super::PublishRequest;
 use crate::domain::connection::{Producer, Role, Workspace};
+use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::message::{
     About, Attributes, Body, Claim, MAX_BODY, MAX_DEPTH, MAX_WITH_ATTRIBUTES, Publication,
 };
@@ -34,6 +35,13 @@ pub(super) struct Message<'d> {
 }
 
 impl Message<'_> {
+    /// The story whose state decides on it. The kill of an erased story must pass that story's tombstone.
+    pub(super) fn story(&self) -> Option<StoryKey> {
+        let digest = self.about.story.filter(|_| !is_kill_notice(&self.attributes))?;
+        let workspace = self.key.workspace.clone();
+        Some(StoryKey { workspace, digest })
+    }
+
     pub(super) fn wants_epoch(&self) -> bool {
         self.snapshot
             .as_ref()

@@ -79,8 +79,9 @@ impl Bus {
         let started = self.ports.clock.now();
         let patience = started.plus(self.settings.contention_wait).min(deadline);
         let mut pause = FIRST_PAUSE;
-        // An event needs no first read: its RECORD finds out by itself.
-        let mut known = if message.snapshot.is_some() {
+        // A message without a story needs no first read: its RECORD finds out by itself.
+        let has_story = message.story().is_some();
+        let mut known = if has_story {
             Some(self.read(message).await?)
         } else {
             None
@@ -88,7 +89,7 @@ impl Bus {
         loop {
             let (reading, now) = match known.take() {
                 Some(known) => known,
-                None if message.snapshot.is_some() => self.read(message).await?,
+                None if has_story => self.read(message).await?,
                 None => (Reading::default(), self.ports.clock.now()),
             };
             let mut give_up = patience;
@@ -127,7 +128,8 @@ impl Bus {
                     let archived_at = self.archived_at(message, takeover.first, now).await;
                     let tolerated = message.tolerated.clone();
                     // Only a story's head is claimed, so the story's epoch is its own.
-                    let story_epoch = reading.story.as_ref().and_then(|story| story.state.epoch());
+                    let story = reading.story.as_ref().filter(|_| message.snapshot.is_some());
+                    let story_epoch = story.and_then(|story| story.state.epoch());
                     match (self.take_over(message, takeover).await?, archived_at) {
                         (Some(held), Some(published_at)) => {
                             self.mark(message, &held, published_at).await;
@@ -151,7 +153,7 @@ impl Bus {
                             return Ok(accepted(message, tolerated, story_epoch));
                         }
                         Outcome::Held(held) => return self.deliver(message, held, tolerated, deadline).await,
-                        Outcome::Known(record) if message.snapshot.is_none() => {
+                        Outcome::Known(record) if !has_story => {
                             // Decided at once from what RECORD found; a second look only if that leads nowhere.
                             let reading = Reading {
                                 record: Some(record),
@@ -183,27 +185,28 @@ impl Bus {
             let spread = self.spread(pause);
             self.ports.clock.sleep(spread.min(now.until(give_up))).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
-            if message.snapshot.is_none() {
+            if !has_story {
                 known = Some(self.read(message).await?);
             }
         }
     }
 
-    /// Saves reads before most snapshots: it guesses that the message is new and that the story's head is not in
-    /// flight, and RECORD checks both. A guess never refuses a snapshot: `None` leaves it to a whole read.
+    /// Saves reads before most messages of a story: it guesses that the message is new and that the story's head is not in
+    /// flight, and RECORD checks both. A guess never refuses a message: `None` leaves it to a whole read.
     async fn commit_on_a_guess(
         &self,
         message: &Message<'_>,
         deadline: Millis,
     ) -> Result<Option<Published>, Refusal> {
-        let Some(snapshot) = &message.snapshot else {
+        let Some(key) = message.story() else {
             return Ok(None);
         };
         let (engine, now) = (self.ports.topic.transaction(), self.ports.clock.now());
         let story = match engine {
-            Some(engine) => engine.guess(&snapshot.story),
+            Some(_) if message.snapshot.is_none() => None,
+            Some(engine) => engine.guess(&key),
             None => {
-                let story = self.ports.ledger.read_story(&message.key, &snapshot.story, now);
+                let story = self.ports.ledger.read_story(&message.key, &key, now);
                 story.await.map_err(|error| refused_by_store("read", &error))?
             }
         };
@@ -250,9 +253,9 @@ impl Bus {
     /// Takes the time before the read. With a later time, a snapshot that was rolled back meanwhile could look
     /// final, and this one would be refused as stale.
     async fn read(&self, message: &Message<'_>) -> Result<(Reading, Millis), Refusal> {
-        let story = message.snapshot.as_ref().map(|s| &s.story);
+        let story = message.story();
         let now = self.ports.clock.now();
-        let reading = self.ports.ledger.read(&message.key, story, now).await;
+        let reading = self.ports.ledger.read(&message.key, story.as_ref(), now).await;
         reading
             .map(|reading| (reading, now))
             .map_err(|error| refused_by_store("read", &error))

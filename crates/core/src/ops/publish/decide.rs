@@ -72,6 +72,13 @@ pub(super) fn decide(message: &Message<'_>, reading: &Reading, now: Millis, wind
     }
 }
 
+fn is_erased(reading: &Reading) -> bool {
+    reading
+        .story
+        .as_ref()
+        .is_some_and(|story| story.state.is_erased())
+}
+
 /// The record decides alone.
 fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis, window: Duration) -> Step {
     if record.content_hash != message.content_hash {
@@ -97,12 +104,12 @@ fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis,
             story,
         })
     };
+    if is_erased(reading) {
+        return Step::Refuse(erased().at(STORY_ID));
+    }
     let Some((snapshot, story)) = message.snapshot.as_ref().zip(reading.story.as_ref()) else {
         return claim(None);
     };
-    if story.state.is_erased() {
-        return Step::Refuse(erased().at(STORY_ID));
-    }
     let version = (snapshot.story.clone(), story.version);
     if story.head == message.key.message_id {
         return claim(Some(version));
@@ -119,6 +126,10 @@ fn known(message: &Message<'_>, record: &Record, reading: &Reading, now: Millis,
 
 fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Duration) -> Step {
     let Some(snapshot) = &message.snapshot else {
+        // An event may quote its story.
+        if is_erased(reading) {
+            return Step::Refuse(erased().at(STORY_ID));
+        }
         return Step::Record {
             story: None,
             tolerated: message.tolerated.clone(),
@@ -134,8 +145,12 @@ fn unknown(message: &Message<'_>, reading: &Reading, now: Millis, window: Durati
         return Step::Contended;
     }
     let last = story.map(|story| &story.state);
-    if last.is_some_and(StoryState::is_erased) {
-        return Step::Refuse(erased().at(STORY_ID));
+    if is_erased(reading) {
+        return Step::Refuse(Refusal {
+            // A relay resends all that a restore has lost, and nobody needs to act on that.
+            is_outdated: snapshot.workspace.expects_resends(now),
+            ..erased().at(STORY_ID)
+        });
     }
     // The owner is stored even where it is not enforced, so that the setting can be turned on later.
     let owner = last.and_then(StoryState::owner).unwrap_or(producer);

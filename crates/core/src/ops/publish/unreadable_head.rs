@@ -75,12 +75,8 @@ impl Bus {
         if let Err(error) = &read {
             tracing::warn!(%error, "cannot read a story's last snapshot to explain a refusal");
         }
-        let stored = read
-            .as_ref()
-            .ok()
-            .and_then(Option::as_ref)
-            .map(|stored| &stored.head);
-        if self.is_interrupted(story.head, record, stored) {
+        let stored = read.as_ref().ok().and_then(Option::as_ref);
+        if self.is_interrupted(story.head, record, stored.map(|stored| &stored.head)) {
             let own_type = snapshot.payload.get("story_type").and_then(|it| it.as_str());
             let loses_takedown = is_urgent(story.state.story_type()) && !is_urgent(own_type);
             let advice = advice_after_interruption(&refusal.violations, loses_takedown, record.is_some());

@@ -104,6 +104,15 @@ impl Pusher {
         let Some(target) = target.filter(|target| self.bus.settings.pushes && !target.is_stopped) else {
             return Ok(None);
         };
+        let workspace = self
+            .bus
+            .ports
+            .workspaces
+            .get_shared(&self.queue.workspace)
+            .await?;
+        if workspace.is_some_and(|workspace| workspace.is_held()) {
+            return Ok(None);
+        }
         let revision = Some(target.push.revision);
         if locked(&self.known).revision < revision {
             let endpoint = self

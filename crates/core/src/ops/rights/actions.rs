@@ -74,8 +74,10 @@ actions! {
     EraseStory: Admin in Workspace, NoClient;
     /// Change a workspace and its clients, and see their secrets.
     ManageWorkspace: Admin in Workspace, NoClient;
+    /// Read the metrics, which name every workspace and client.
+    ViewMetrics: Viewer in AllWorkspaces, NoClient;
     /// Read the audit and the limits of the bus.
     AuditBus: Admin in AnyWorkspace, NoClient;
-    /// Manage operators and sessions, and create or delete workspaces.
+    /// Manage operators and sessions, create or delete workspaces, and resume the bus.
     ManageBus: Admin in AllWorkspaces, NoClient;
 }

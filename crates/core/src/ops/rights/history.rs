@@ -1,7 +1,7 @@
 //! The rights to the activity, messages and stories.
 
 use storybus_protocol::admin::{ErasurePreview, HandoverMembers};
-use storybus_protocol::id::{ConnectionId, CorrelationId, MessageId, WorkspaceId};
+use storybus_protocol::id::{ConnectionId, CorrelationId, WorkspaceId};
 
 use super::{Action, Principal};
 use crate::domain::archived::{Archived, Head};
@@ -126,31 +126,22 @@ impl Principal {
         self.bus.message_get(tenant, message_id).await
     }
 
-    /// If this message is an outdated snapshot: its story's newest one, and whether the archive has that.
+    /// Whether this message is a snapshot that a newer one has replaced.
     /// The caller must be able to [trace](Self::message_trace) the message.
-    pub async fn newer_snapshot(
-        &self,
-        tenant: &str,
-        message_id: &str,
-    ) -> Result<Option<(MessageId, bool)>, Refusal> {
+    pub async fn is_outdated_snapshot(&self, tenant: &str, message_id: &str) -> Result<bool, Refusal> {
         let trace = self.message_trace(tenant, message_id).await?;
         let snapshot = trace.archived.filter(|head| head.attributes.is_snapshot());
         let Some(digest) = snapshot.and_then(|head| head.about.story) else {
-            return Ok(None);
+            return Ok(false);
         };
         let workspace = self.bus.tenant_get(tenant).await?.id;
         let key = StoryKey { workspace, digest };
         let Some(named) = self.bus.story_stored(&key).await? else {
-            return Ok(None);
+            return Ok(false);
         };
         let newest = self.bus.newest_published(&key, named.story.head).await;
-        let newest = newest.map_err(|error| refused_by_store("newer_snapshot", &error))?;
-        if newest == trace.message_id {
-            return Ok(None);
-        }
-        let found = self.bus.ports.archive.find(&key.workspace, newest).await;
-        let found = found.map_err(|error| refused_by_store("newer_snapshot", &error))?;
-        Ok(Some((newest, !found.is_empty())))
+        let newest = newest.map_err(|error| refused_by_store("is_outdated_snapshot", &error))?;
+        Ok(newest != trace.message_id)
     }
 
     /// Lists the messages before and after one in its story.

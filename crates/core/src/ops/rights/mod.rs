@@ -117,8 +117,9 @@ impl Principal {
             }
             _ => None,
         };
-        if own.is_some_and(|own| own.workspace.id.as_str() == workspace) {
-            return Ok(());
+        if let Some(own) = own.filter(|own| own.workspace.id.as_str() == workspace) {
+            // A session of the console has not met this check yet.
+            return own.workspace.require_not_held();
         }
         let grants = self.grants()?;
         let held = match scope {

@@ -29,6 +29,9 @@ checked! {
     /// Reads what is left to do after a restore.
     fn restore_status(tenant: &str) -> RestoreStatus,
         needs ViewWorkspace in tenant;
+    /// Ends the hold after a restore.
+    fn restore_resume() -> (),
+        needs ManageBus, with actor;
     /// Closes a restore.
     fn restore_close(tenant: &str) -> (),
         needs ManageWorkspace in tenant, with actor;

@@ -1,6 +1,7 @@
 //! The steps of the publish protocol, as decisions. Each reads all that it needs before its first change.
 
 use bytes::Bytes;
+use storybus_core::domain::kill_notice::is_head_of_erased;
 use storybus_core::domain::record::{Record, RecordKey, RecordState, StoryKey, Token};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::{
@@ -46,6 +47,14 @@ fn find_story(state: &State, key: Key) -> Result<Option<StoryRow>, Failure> {
             .as_ref()
             .map(|row| StoryRow::of(row.head, row.version, row.state.clone()))),
         None => StoryRow::find(state, key),
+    }
+}
+
+/// Whether a story is erased. Its head tells for nearly all, so the writer need not decode their states.
+pub(crate) fn is_erased(state: &State, key: Key) -> Result<bool, Failure> {
+    match find_story(state, key)? {
+        Some(row) if is_head_of_erased(row.head) => Ok(row.decode()?.state.is_erased()),
+        _ => Ok(false),
     }
 }
 

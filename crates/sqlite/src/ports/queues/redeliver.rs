@@ -60,7 +60,7 @@ impl Redeliver {
                 message: kill.unwrap_or(seq),
                 message_id: message.message_id,
                 group: message.correlation_id,
-                is_latest: snapshots::place(&message.position).is_some(),
+                is_latest: turn.last_phase_step.is_none() && snapshots::place(&message.position).is_some(),
             })
         };
         Ok(Self {
@@ -92,11 +92,19 @@ impl Redeliver {
         let workspace = tx.number(&self.workspace)?;
         let mut last = through;
         for source in &self.sources {
-            if source.place <= last {
+            let message = source.message;
+            if let Some(step) = self.turn.last_phase_step {
+                let sql =
+                    "INSERT OR IGNORE INTO redelivered (job, queue, through, at) VALUES (?1, ?2, ?3, ?4)";
+                let key = format!("{job}/{step}/{message}");
+                if tx.execute(sql, (key, queue, message, tx.now().0))? == 0 {
+                    continue;
+                }
+            } else if source.place > last {
+                last = source.place;
+            } else {
                 continue;
             }
-            last = source.place;
-            let message = source.message;
             // read from the archive just before its time was over
             if !messages::exists(tx, workspace, message)? {
                 continue;

@@ -32,7 +32,7 @@ use crate::schema;
 use crate::upkeep::backup::{BackupError, Copied, fill_directory};
 use crate::upkeep::check::check;
 use crate::upkeep::clock_gap::latest_time;
-use crate::upkeep::restore_time::note_loss;
+use crate::upkeep::restore_time::{note_loss, starts_held};
 use crate::write::apply::apply_alone;
 use crate::write::log::mark::Mark;
 use crate::write::log::salvage::salvage;
@@ -63,9 +63,13 @@ pub fn repair(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> 
         path: destination.to_owned(),
         error,
     };
+    let mut is_held = false;
     let mut copied = fill_directory(data, destination, beside, |part| {
-        rebuild(data, &mut reader, &catalog, part, now).map_err(unwritable)
+        let losses;
+        (losses, is_held) = rebuild(data, &mut reader, &catalog, part, now).map_err(unwritable)?;
+        Ok(losses)
     })?;
+    copied.is_held = is_held;
     let findings = check(destination)
         .map_err(BackupError::unreadable(destination))?
         .findings;
@@ -75,14 +79,14 @@ pub fn repair(data: &Path, destination: &Path, beside: &[&str], now: Millis) -> 
     Ok(copied)
 }
 
-/// Returns the losses.
+/// Returns the losses, and whether the bus starts held. A repair neither begins a hold nor ends one.
 fn rebuild(
     data: &Path,
     reader: &mut TreeReader<'_>,
     catalog: &SchemaCatalog,
     file: &Path,
     now: Millis,
-) -> Result<Vec<String>, OpenError> {
+) -> Result<(Vec<String>, bool), OpenError> {
     let mut database = database_file::open_database(file)?;
     // The file gets its name and its sync when it is whole.
     database.execute_batch(
@@ -117,11 +121,12 @@ fn rebuild(
             .iter()
             .filter_map(|(table, damage)| damage.describe(table)),
     );
+    let is_held = starts_held(&database)?;
     if !losses.is_empty() {
         let repair = RestoreRecord::new(now.max(latest_time(&database)?), None);
-        note_loss(&database, repair, "repair")?;
+        note_loss(&database, repair.held(is_held), "repair")?;
     }
-    Ok(losses)
+    Ok((losses, is_held))
 }
 
 fn apply_log(

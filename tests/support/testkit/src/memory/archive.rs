@@ -63,7 +63,7 @@ impl State {
 }
 
 impl Memory {
-    /// Lets a look-up by id find a message only this long after its publication, as when the archiver is behind.
+    /// Lets a look-up by id or a list of heads find a message only this long after its publication, as when the archiver is behind.
     pub(crate) fn delay_archive(&self, lag: Duration) {
         self.lock().archive_lag = lag;
     }
@@ -142,7 +142,11 @@ impl Archive for Memory {
                 Order::OldestFirst => is_behind(s, start),
                 Order::NewestFirst => start.is_none_or(|before| Some(s.number) < number(before)),
             });
-        let heads = following.map(|s| &s.message.head).filter(is_selected);
+        let is_stored = |head: &&Head| head.published_at.plus(state.archive_lag) <= self.clock.now();
+        let heads = following
+            .map(|s| &s.message.head)
+            .filter(is_stored)
+            .filter(is_selected);
         Ok(match order {
             Order::OldestFirst => heads.take(limit).cloned().collect(),
             Order::NewestFirst => heads.rev().take(limit).cloned().collect(),

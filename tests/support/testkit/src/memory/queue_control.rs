@@ -42,6 +42,7 @@ impl QueueControl for Memory {
                         now,
                     );
                     state.snapshot_lag.is_none()
+                        && turn.last_phase_step.is_none()
                         && last.is_none_or(|last| last.head.position != message.position)
                 })
             };
@@ -58,11 +59,13 @@ impl QueueControl for Memory {
                 return Ok(Redelivered::NoQueue);
             };
             for (message, into) in messages.iter().zip(first..) {
-                let is_new = match story_of(&message.position) {
-                    Some(_) => {
+                let is_new = match (turn.last_phase_step, story_of(&message.position)) {
+                    (Some(step), _) => (queue.delivered_snapshots)
+                        .insert((turn.job.clone(), format!("{step} {}", message.message_id))),
+                    (None, Some(_)) => {
                         (queue.delivered_snapshots).insert((turn.job.clone(), message.position.0.clone()))
                     }
-                    None => queue.is_new(&turn.job, message.position.0.parse().ok()),
+                    (None, None) => queue.is_new(&turn.job, message.position.0.parse().ok()),
                 };
                 if is_new {
                     queue.push_again(into, message, mark, now);

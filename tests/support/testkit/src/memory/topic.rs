@@ -104,6 +104,16 @@ impl PublishTransaction for Memory {
         new.record.state = RecordState::Published;
         new.record.published_at = Some(now);
         let mut state = self.lock();
+        let story = publication.event_story().map(|digest| StoryKey {
+            workspace: publication.workspace.clone(),
+            digest,
+        });
+        if story
+            .and_then(|key| state.stories.get(&key))
+            .is_some_and(|it| it.state.is_erased())
+        {
+            return Ok(Recorded::StoryMoved);
+        }
         let recorded = state.record(&new, now);
         if recorded == Recorded::Done {
             state.publish(&publication, now);

@@ -8,6 +8,7 @@
 //! - [`sequence`] makes attempts one after the other, each with its faults.
 //! - [`interleave`] lets attempts overlap, call by call.
 //! - [`jobs`] does the same with the steps of replays and redrives.
+//! - [`last_phase`] checks that those jobs leave no story outdated.
 //! - [`present`] publishes between the calls of a replay of the last snapshots, and of an erasure.
 //!
 //! After each schedule `invariants` compares what the clients were told with what the consumer received. If a guarantee is
@@ -19,6 +20,7 @@ mod fixture;
 mod interleave;
 mod invariants;
 pub mod jobs;
+pub mod last_phase;
 mod message;
 pub mod present;
 mod reopened;

@@ -271,6 +271,7 @@ pub fn job(id: &str, queue: &QueueKey, now: Millis) -> Job {
         unremoved: Vec::new(),
         exhausted: false,
         unmet: Vec::new(),
+        last_phase: Default::default(),
         version: 1,
     }
 }

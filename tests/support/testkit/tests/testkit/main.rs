@@ -3,6 +3,7 @@
 mod conformance;
 mod explore;
 mod explore_jobs;
+mod explore_last_phase;
 mod explore_present;
 mod fakes;
 mod faults;

@@ -11,7 +11,7 @@ use crate::verbs::told;
 
 const SEEDS: u64 = 6;
 const RESTARTS: u32 = 2;
-const NOT_APPLIED: &str = "nothing of the definitions was applied";
+const LEFT_ALONE: &str = "a change that was made on the bus stays";
 
 const FILE: &str = r#"
 [[workspaces]]
@@ -74,8 +74,8 @@ fn change_something(
 }
 
 #[test]
-fn after_any_changes_the_bus_starts_with_its_export_and_has_lost_nothing() {
-    let (mut conflicts, mut kept_times) = (0, 0);
+fn a_restart_undoes_no_change_of_an_admin() {
+    let mut left_alone = 0;
     for seed in 0..SEEDS {
         let (home, random) = (Home::new(), SeededRandom::new(seed));
         // Nothing is sent to the endpoints.
@@ -106,13 +106,12 @@ fn after_any_changes_the_bus_starts_with_its_export_and_has_lost_nothing() {
             for _ in 0..3 {
                 change_something(&mut admin, &random, &paths);
             }
-            // A test cannot wait for a snapshot to expire, so it looks at the time for which it is kept.
-            let days = admin.get(&workspace).body["snapshot_days"].clone();
+            let before = done(&home, &["export", "--ids"]);
             bus.kill();
 
             bus = serve(&home, &flags);
             let mut admin = operator(&home, &bus);
-            assert_eq!(admin.get(&workspace).body["snapshot_days"], days, "seed {seed}");
+            assert_eq!(done(&home, &["export", "--ids"]), before, "seed {seed}");
             for consumer in &paths[2..] {
                 assert_eq!(
                     admin.get(&format!("{consumer}/queue")).body["visible"],
@@ -126,110 +125,190 @@ fn after_any_changes_the_bus_starts_with_its_export_and_has_lost_nothing() {
             }
         }
         assert!(bus.stop().success());
-        conflicts += home.read("err").matches(NOT_APPLIED).count();
-        kept_times += home.read("err").matches("omits snapshot_days").count();
+        left_alone += home.read("err").matches(LEFT_ALONE).count();
     }
-    assert!(conflicts > 0 && kept_times > 0, "{conflicts} {kept_times}");
+    assert!(left_alone > 0);
+}
+
+fn names(home: &Home, kind: &str) -> Vec<String> {
+    let list = json(home, &[kind, "list", "-w", "news"]);
+    let all = list[kind].as_array().unwrap().iter();
+    let mut names = Vec::from_iter(all.map(|it| text(it, "/name").to_owned()));
+    names.sort();
+    names
 }
 
 #[test]
-fn only_a_changed_file_stops_the_start_and_the_advice_corrects_it() {
+fn an_edit_changes_only_its_own_setting() {
     let home = Home::new();
-    let file = save(&home, FILE);
-    let bus = serve(&home, &["--definitions", &file]);
-    done(&home, &["producers", "update", "planning", "--name", "desk"]);
-    done(&home, &["consumers", "update", "rundown", "--max-receives", "9"]);
+    let original = FILE.replace("\"rundown\" }", "\"rundown\" }, { name = 'partner' }");
+    let file = save(&home, &original);
+    let flags = ["--no-push", "--push-allow", "127.0.0.1", "--definitions", &file];
+    let bus = serve(&home, &flags);
+    let endpoint = "http://127.0.0.1:1/?key=hush";
+    let changes = ["--name", "running order", "--type", "story.*", "--push", endpoint];
+    done(
+        &home,
+        &[&["consumers", "update", "rundown"][..], &changes].concat(),
+    );
+    done(&home, &["consumers", "delete", "partner", "--yes"]);
     bus.kill();
 
-    // A start that was refused does not count as having applied its file.
-    save(&home, FILE.replace("\"rundown\"", "\"rundown\", disabled = true"));
-    assert_eq!([refused_start(&home, &file), refused_start(&home, &file)], [2, 2]);
-    assert!(!home.read("err").contains(NOT_APPLIED));
-
-    // The digest is a part of a backup, and comments and line ends are no change.
+    // The record is a part of a backup, and comments and line ends are no change.
     for words in [["backup", "data", "copy"], ["restore", "copy", "restored"]] {
         assert_eq!(told(&bare(&home, &words).output().unwrap()).0, 0);
     }
     std::fs::remove_dir_all(home.path("data")).unwrap();
     std::fs::rename(home.path("restored"), home.path("data")).unwrap();
-    save(&home, format!("# The bus\n{FILE}").replace('\n', "\r\n"));
-    let bus = serve(&home, &["--definitions", &file]);
-    assert_eq!(json(&home, &["consumers", "show", "rundown"])["max_receives"], 9);
-
-    save(&home, done(&home, &["export", "--ids"]));
-    assert_eq!(json(&home, &["apply", &file, "--dry-run"])["changed"], 0);
-    assert!(bus.stop().success());
-    assert!(serve(&home, &["--definitions", &file]).stop().success());
-    let log = home.read("err");
-    assert!(
-        log.matches(NOT_APPLIED).count() == 1 && log.contains("storybus export --ids"),
-        "{log}"
-    );
-}
-
-#[test]
-fn a_start_keeps_omitted_snapshot_days_and_names_the_settings_that_it_changes() {
-    let home = Home::new();
-    let days = || json(&home, &["workspaces", "show", "news"])["snapshot_days"].clone();
-    let file = save(&home, FILE);
-    let bus = serve(&home, &["--definitions", &file]);
-    done(&home, &["workspaces", "update", "news", "--snapshot-days", "365"]);
-    let endpoint = ["--push", "http://127.0.0.1:1/?key=hush"];
-    assert!(bus.stop().success());
-    assert!(!home.read("err").contains("snapshot_days"));
-
-    let flags = ["--no-push", "--push-allow", "127.0.0.1", "--definitions", &file];
+    let edited = (original.replace("\"rundown\"", "\"rundown\", max_receives = 9"))
+        .replace("'partner' }", "'partner', max_receives = 9 }, { name = 'web' }");
+    save(&home, format!("# The bus\n{edited}").replace('\n', "\r\n"));
     let bus = serve(&home, &flags);
-    assert_eq!(days(), 365);
-    done(
-        &home,
-        &[
-            &["consumers", "update", "rundown", "--max-receives", "9"][..],
-            &endpoint,
-        ]
-        .concat(),
-    );
-    assert!(bus.stop().success());
-    let log = home.read("err");
-    assert!(
-        log.contains("Add `snapshot_days = 365`") && !log.contains("updated from"),
-        "{log}"
-    );
-
-    save(&home, FILE.replace("\"news\"", "\"news\"\nsnapshot_days = 7"));
-    let bus = serve(&home, &flags);
-    assert_eq!(days(), 7);
-    assert!(done(&home, &["apply", &save(&home, FILE)]).contains("snapshot_days: 7 ->"));
-    assert_eq!(days(), Value::Null);
+    assert_eq!(names(&home, "consumers"), ["running order", "web"]);
+    let shown = json(&home, &["consumers", "show", "running order"]);
+    let settings = ["max_receives", "message_types", "push_url"].map(|name| &shown[name]);
+    assert_eq!(json!(settings), json!([9, ["story.*"], endpoint]));
     assert!(bus.stop().success());
     let log = home.read("err");
     for named in [
-        r#""settings":"snapshot_days""#,
-        r#""settings":"max_receives, push_url""#,
+        r#""settings":"max_receives""#,
+        "the bus keeps its own message_types, name, push_url",
+        "it was deleted on the bus",
     ] {
         assert!(log.contains(named) && !log.contains("hush"), "{log}");
     }
+
+    // A line that is removed is an edit too, and `apply` still applies everything.
+    save(&home, &original);
+    let _bus = serve(&home, &flags);
+    assert_eq!(
+        json(&home, &["consumers", "show", "running order"])["max_receives"],
+        5
+    );
+    done(&home, &["apply", &file]);
+    assert!(names(&home, "consumers").contains(&"partner".to_owned()));
 }
 
 #[test]
-fn a_file_that_cannot_be_written_stops_no_start() {
+fn a_deleted_workspace_stays_deleted_when_its_clients_are_edited() {
     let home = Home::new();
     let file = save(&home, FILE);
-    let digest = home.path("data/definitions-digest");
-    assert!(serve(&home, &[]).stop().success());
-    std::fs::create_dir(&digest).unwrap();
-    assert!(serve(&home, &["--definitions", &file]).stop().success());
-    assert!(
-        home.read("err")
-            .contains("cannot record that the definitions were applied")
+    let bus = serve(&home, &["--definitions", &file]);
+    for (kind, name) in [
+        ("consumers", "rundown"),
+        ("producers", "planning"),
+        ("workspaces", "news"),
+    ] {
+        done(&home, &[kind, "delete", name, "--yes"]);
+    }
+    bus.kill();
+    save(
+        &home,
+        FILE.replace(
+            "\"rundown\" }",
+            "\"rundown\", max_receives = 9 }, { name = 'web' }",
+        ),
     );
+    let _bus = serve(&home, &["--definitions", &file]);
+    assert_eq!(json(&home, &["workspaces", "list"])["tenants"], json!([]));
+    assert!(home.read("err").contains("its workspace was deleted on the bus"));
+}
 
-    std::fs::remove_dir(&digest).unwrap();
+#[test]
+fn a_fixed_secret_is_set_only_when_the_file_changes_it() {
+    let home = Home::new();
+    let with = |secret: &str| {
+        FILE.replace(
+            "\"rundown\"",
+            &format!("'rundown', id = 'c-run', secret = '{secret}'"),
+        )
+    };
+    let file = save(&home, with("first-secret"));
+    let secrets = || json(&home, &["secrets", "list", "rundown"])["secrets"].clone();
+    serve(&home, &["--definitions", &file]).kill();
+    assert!(
+        !home
+            .read("data/definitions-applied.json")
+            .contains("first-secret")
+    );
+    std::fs::remove_dir_all(home.path("data/clients")).unwrap();
+    let bus = serve(&home, &["--definitions", &file]);
+    assert!(home.read("data/clients/c-run.json").contains("first-secret"));
+    done(
+        &home,
+        &[
+            "secrets",
+            "delete",
+            "rundown",
+            text(&secrets(), "/0/secret_id"),
+            "--yes",
+        ],
+    );
+    bus.kill();
+
+    let bus = serve(&home, &["--definitions", &file]);
+    assert_eq!(secrets(), json!([]));
+    bus.kill();
+    save(&home, with("second-secret"));
+    serve(&home, &["--definitions", &file])
+        .connect()
+        .log_in("c-run", "second-secret");
+}
+
+#[test]
+fn an_edit_that_conflicts_stops_each_start() {
+    let home = Home::new();
+    let file = save(&home, FILE);
+    let bus = serve(&home, &["--definitions", &file]);
+    done(
+        &home,
+        &[
+            "producers",
+            "create",
+            "wire",
+            "--system-id",
+            "wire-1",
+            "--type",
+            "*",
+        ],
+    );
+    bus.kill();
+    save(&home, FILE.replace("\"demo-ncs\"", "\"demo-ncs\", \"wire-1\""));
+    assert_eq!([refused_start(&home, &file), refused_start(&home, &file)], [2, 2]);
+    save(&home, format!("{FILE}[[operators]]\nname = 'night desk'\n"));
+    assert_eq!(refused_start(&home, &file), 2);
+    assert!(home.read("err").contains("role: a new operator needs one"));
+}
+
+#[test]
+fn a_start_keeps_snapshot_days_when_their_line_is_removed() {
+    let home = Home::new();
+    let days = || json(&home, &["workspaces", "show", "news"])["snapshot_days"].clone();
+    let file = save(&home, FILE.replace("\"news\"", "\"news\"\nsnapshot_days = 365"));
+    serve(&home, &["--definitions", &file]).kill();
+    save(&home, FILE);
+    let _bus = serve(&home, &["--definitions", &file]);
+    assert_eq!(days(), 365);
+    assert!(home.read("err").contains("Add `snapshot_days = 365`"));
+    assert!(done(&home, &["apply", &file]).contains("snapshot_days: 365 ->"));
+    assert_eq!(days(), Value::Null);
+}
+
+#[test]
+fn a_record_that_cannot_be_used_stops_no_start_and_undoes_nothing() {
+    let home = Home::new();
+    let file = save(&home, FILE);
     let bus = serve(&home, &["--definitions", &file]);
     done(&home, &["consumers", "delete", "rundown", "--yes"]);
     bus.kill();
-    std::fs::remove_dir_all(home.path("data/clients")).unwrap();
-    std::fs::write(home.path("data/clients"), "").unwrap();
-    assert!(serve(&home, &["--definitions", &file]).stop().success());
-    assert!(home.read("err").contains("applied only in part"));
+    let record = home.path("data/definitions-applied.json");
+    std::fs::remove_file(&record).unwrap();
+    std::fs::create_dir(&record).unwrap();
+    let _bus = serve(&home, &["--definitions", &file]);
+    assert_eq!(names(&home, "consumers"), [] as [&str; 0]);
+    let log = home.read("err");
+    assert!(
+        log.contains("cannot be read") && log.contains("cannot record"),
+        "{log}"
+    );
 }

@@ -246,6 +246,7 @@ async fn who_has_not_the_turn_takes_nothing(world: &mut World) {
         ..new.clone()
     };
     let nobody = Turn {
+        last_phase_step: None,
         job: "j2".parse().unwrap(),
         version: 1,
     };

@@ -335,6 +335,7 @@ async fn who_has_not_the_turn_delivers_nothing(world: &mut World) {
     redeliver(world, &queue, &old, &replayed[..1]).await;
     let new = world.next_turn(&old.job).await;
     let nobody = storybus_core::domain::job::Turn {
+        last_phase_step: None,
         job: "j2".parse().unwrap(),
         version: 1,
     };

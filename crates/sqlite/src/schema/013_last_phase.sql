@@ -1,0 +1,2 @@
+-- Version 13. No table changes. An older program would skip a job's last phase, and serve a bus that is held.
+-- For that phase, `redelivered` has a row for each message, whose `job` is JOB/STEP/MESSAGE.

@@ -1,0 +1,41 @@
+//! Replays and redrives end with the newest snapshots, whatever happens between their calls.
+
+use std::sync::Arc;
+
+use storybus_core::ports::EngineStores;
+use storybus_testkit::executor::run;
+use storybus_testkit::simulation::by_length;
+use storybus_testkit::simulation::last_phase::{check, lagging_engine};
+use storybus_testkit::{FakeClock, Memory};
+
+fn prompt_engine(clock: &FakeClock) -> EngineStores {
+    Arc::new(Memory::new(Arc::new(clock.clone()))).stores()
+}
+
+fn explore(engine: fn(&FakeClock) -> EngineStores, stories: u64, seeds: u64) {
+    let schedule = |seed| {
+        let clock = FakeClock::automatic();
+        run(check(engine(&clock), clock, stories, seed))
+    };
+    assert!(
+        (0..seeds).map(schedule).sum::<u64>() > 0,
+        "no job has left a story outdated"
+    );
+}
+
+#[test]
+fn a_consumer_ends_with_the_newest_snapshots() {
+    explore(prompt_engine, 3, by_length(300, 10_000, 300_000));
+}
+
+#[test]
+fn the_same_where_the_archive_lags() {
+    explore(lagging_engine, 3, by_length(300, 10_000, 300_000));
+}
+
+#[test]
+fn the_same_with_more_stories_than_a_job_can_list() {
+    for engine in [prompt_engine, lagging_engine] {
+        explore(engine, 500, by_length(4, 60, 2000));
+    }
+}
