@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
+use storybus_protocol::rule;
 use storybus_protocol::time::Millis;
 use storybus_sender::answer::{About, Answer, Outcome, Retry};
 use storybus_sender::outbox::AWAITING_RECEIPT;
@@ -27,6 +28,8 @@ struct Failing {
     since: Duration,
     since_time: Millis,
     why: String,
+    /// Whether the target is a bus that is held after a restore.
+    is_held: bool,
     reported: bool,
     /// When the latest attempt or probe failed.
     last_at: Duration,
@@ -47,6 +50,7 @@ pub(super) struct Outage {
     pub(super) target: String,
     pub(super) since: String,
     pub(super) why: String,
+    pub(super) is_held: bool,
 }
 
 /// A target in `/healthz`.
@@ -67,10 +71,15 @@ impl Target {
             since: now.elapsed,
             since_time: now.time,
             why: String::new(),
+            is_held: false,
             reported: false,
             last_at: now.elapsed,
             awaits_retry: false,
         });
+        let is_held = answer.rule.as_deref() == Some(rule::BUS_HELD);
+        // A hold usually follows an outage that was reported already, and needs another person's action.
+        failing.reported &= failing.is_held || !is_held;
+        failing.is_held = is_held;
         failing.why = why(answer);
         failing.last_at = now.elapsed;
         failing
@@ -162,6 +171,7 @@ impl Availability {
                     target: target.clone(),
                     since: failing.since_time.to_rfc3339(),
                     why: failing.why.clone(),
+                    is_held: failing.is_held,
                 });
             }
         }
@@ -265,6 +275,27 @@ mod tests {
                 "{is_retried} {probed_at}"
             );
         }
+    }
+
+    #[test]
+    fn a_hold_after_an_outage_is_reported_once_more() {
+        let availability = Availability::new(&[]);
+        let away = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
+        let held = Answer {
+            status: Some(503),
+            rule: Some(rule::BUS_HELD.to_owned()),
+            ..away.clone()
+        };
+        let reports = |answer, seconds| {
+            availability.answered("bus", answer, true, at(seconds));
+            let outages = availability.outages(at(seconds + 10).elapsed);
+            Vec::from_iter(outages.iter().map(|it| it.is_held))
+        };
+        assert_eq!(reports(&away, 0), [false]);
+        assert_eq!(reports(&held, 20), [true]);
+        assert!(reports(&held, 40).is_empty());
+        let detail = availability.views()[0].detail.clone().unwrap();
+        assert!(detail.starts_with("503 bus.held"), "{detail}");
     }
 
     #[test]

@@ -201,11 +201,19 @@ impl Observer for RelayObserver {
     fn stepped(&self, step: &StepTaken) {
         self.metrics.stepped(step);
         for outage in self.health.availability.outages(self.clock.elapsed()) {
+            let text = match outage.is_held {
+                true => {
+                    "the bus is held after a restore; its messages wait until an operator runs `storybus restores resume`"
+                }
+                false => {
+                    "nothing gets through to this target; its messages are kept, and tried again until it works"
+                }
+            };
             tracing::warn!(
                 target_name = outage.target,
                 since = outage.since,
                 detail = outage.why,
-                "nothing gets through to this target; its messages are kept, and tried again until it works"
+                "{text}"
             );
         }
         if self.health.stepped() {

@@ -522,8 +522,8 @@ pub(crate) fn settle(
         },
         ..image(claim, owner)
     };
-    // The outage before a restore, and the resend after it, do not count against the message's patience.
-    if policy::awaits_resend(answer) && policy.rounds != Rounds::One {
+    // The outage before a restore, and the hold and the resend after it, do not count against the message's patience.
+    if policy::awaits_restore(answer) && policy.rounds != Rounds::One {
         image.rounds_since = None;
         image.round_attempts = 0;
     }

@@ -130,15 +130,15 @@ pub struct SoFar {
 pub(crate) fn is_later(answer: &Answer) -> bool {
     let put_off = match answer.status {
         Some(429) => true,
-        Some(503) => requested_wait(answer).is_some() || awaits_resend(answer),
+        Some(503) => requested_wait(answer).is_some() || awaits_restore(answer),
         _ => false,
     };
     put_off && answer.about == About::Moment && answer.retry == Retry::Backoff
 }
 
-/// Whether a restored bus wants its lost messages first. That bus is healthy, and has not looked at this message.
-pub(super) fn awaits_resend(answer: &Answer) -> bool {
-    answer.rule.as_deref() == Some(rule::BUS_RESTORED)
+/// Whether a restored bus is held, or wants its lost messages first. It has not looked at this message.
+pub(super) fn awaits_restore(answer: &Answer) -> bool {
+    matches!(answer.rule.as_deref(), Some(rule::BUS_HELD | rule::BUS_RESTORED))
 }
 
 /// How long the partner asks to wait, if it does.
@@ -163,7 +163,7 @@ impl Policy {
             _ if is_later(answer) => {
                 let after = limits.delay(so_far.round_attempts, requested_wait(answer), fraction);
                 match self.later(limits, so_far.since, after) {
-                    Verdict::Parked if awaits_resend(answer) => Verdict::Again {
+                    Verdict::Parked if awaits_restore(answer) => Verdict::Again {
                         after,
                         new_round: true,
                     },

@@ -13,8 +13,9 @@ use super::observer::ResendEvent;
 use crate::outbox::OutboxError;
 use crate::outbox::resends::LostPage;
 
-/// The rules by which the bus has a later snapshot of the story.
-const OVERTAKEN: [&str; 3] = [
+/// The rules by which the bus has a later snapshot of the story, or has erased the story.
+const OVERTAKEN: [&str; 4] = [
+    rule::STORY_ERASED,
     rule::SEQUENCE_NUMBER_NOT_INCREASING,
     rule::UPDATED_AT_BACKWARDS,
     rule::MESSAGE_SUPERSEDED,

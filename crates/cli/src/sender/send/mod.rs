@@ -342,7 +342,7 @@ impl Sending {
         };
         tokio::select! {
             () = self.stop.requested() => {}
-            () = self.watch.resend_outlasts(patience) => {}
+            () = self.watch.restore_outlasts(patience) => {}
         }
     }
 

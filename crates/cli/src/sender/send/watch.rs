@@ -29,8 +29,8 @@ pub(super) struct Watch {
     sender_refused: Mutex<Option<String>>,
     /// With what words it asks to wait, since it took something last.
     put_off: Mutex<Option<String>>,
-    /// A restored bus has asked for its lost messages first.
-    resend_demanded: Notify,
+    /// A restored bus is held, or has asked for its lost messages first.
+    met_restore: Notify,
 }
 
 impl Watch {
@@ -43,7 +43,7 @@ impl Watch {
             troubled: AtomicBool::new(false),
             sender_refused: Mutex::new(None),
             put_off: Mutex::new(None),
-            resend_demanded: Notify::new(),
+            met_restore: Notify::new(),
         }
     }
 
@@ -60,11 +60,11 @@ impl Watch {
             .clone()
     }
 
-    /// Ends when a restored bus still asks for its lost messages after this time.
-    pub(super) async fn resend_outlasts(&self, patience: Duration) {
-        self.resend_demanded.notified().await;
+    /// Ends when a restored bus still takes no new messages after this time.
+    pub(super) async fn restore_outlasts(&self, patience: Duration) {
+        self.met_restore.notified().await;
         SystemClock.sleep(patience).await;
-        self.resend_demanded.notified().await;
+        self.met_restore.notified().await;
     }
 
     fn refusal(&self) -> std::sync::MutexGuard<'_, Option<String>> {
@@ -96,8 +96,8 @@ impl Observer for Watch {
             self.answered.store(true, Ordering::Relaxed);
         }
         let answer = attempt.answer;
-        if answer.rule.as_deref() == Some(rule::BUS_RESTORED) {
-            self.resend_demanded.notify_waiters();
+        if matches!(answer.rule.as_deref(), Some(rule::BUS_HELD | rule::BUS_RESTORED)) {
+            self.met_restore.notify_waiters();
         }
         let asks = answer.about == About::Moment && matches!(answer.status, Some(429 | 503));
         *self.put_off.lock().unwrap_or_else(PoisonError::into_inner) = asks.then(|| said(attempt));
