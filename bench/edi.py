@@ -123,7 +123,9 @@ def throughput() -> bool:
 def bus_rate(silent: socket.socket, attempts: int) -> tuple[float, float, float]:
     """The rate to the bus, and the relay's memory and processor time, while attempts wait."""
     outbox, example = Outbox(), json.loads(run("example telling.started"))
-    outbox.add([(f"slow{n % SLOW_PARTNERS}", str(n), invoice(n)) for n in range(attempts)])
+    for n in range(attempts):
+        own = invoice(n).replace(b"+ACME+", b"+SLOW%d+" % (n % SLOW_PARTNERS))
+        outbox.add([(f"slow{n % SLOW_PARTNERS}", str(n), own)])
     keys = [str(uuid.uuid4()) for _ in range(MESSAGES)]
     with contextlib.ExitStack() as connections, running(f"{RELAY} {outbox.flag}") as relay:
         for _ in range(attempts):

@@ -1,7 +1,7 @@
 import sqlite3
 from storybus_client import StoryOutbox, som
 
-stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"}, validate=True)
+stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"})
 db = sqlite3.connect("planning.db", timeout=10)
 stories.create_table(db)
 

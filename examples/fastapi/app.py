@@ -19,7 +19,8 @@ READ = text("SELECT headline FROM stories WHERE story_id = :story_id")
 
 # With the ping, a restart of the database between two messages fails neither.
 engine = create_async_engine(os.environ["DATABASE_URL"], pool_pre_ping=True)
-consumer, inbox = AsyncConsumer(), AsyncInbox()
+consumer = AsyncConsumer()
+inbox = AsyncInbox(consumer.client_id)
 
 
 async def store(tx: AsyncConnection, message: Received) -> None:

@@ -11,7 +11,7 @@ const system = { system_id: env.SYSTEM_ID, system_type: "ncs" };
 
 const dynamodb = new DynamoDB();
 const outbox = new DynamoOutbox(env.OUTBOX_TABLE);
-const inbox = new DynamoInbox(env.INBOX_TABLE);
+const inbox = new DynamoInbox(env.INBOX_TABLE, { name: env.QUEUE_NAME });
 
 /**
  * A repeated call changes nothing.

@@ -14,7 +14,7 @@ SYSTEM: som.OriginatingSystem = {"system_id": os.environ["SYSTEM_ID"], "system_t
 
 dynamodb = boto3.client("dynamodb")
 outbox = DynamoOutbox(os.environ["OUTBOX_TABLE"])
-inbox = DynamoInbox(os.environ["INBOX_TABLE"])
+inbox = DynamoInbox(os.environ["INBOX_TABLE"], name=os.environ["QUEUE_NAME"])
 
 
 def save(event: dict[str, Any], _context: object) -> dict[str, bool]:

@@ -44,6 +44,7 @@ Globals:
         STORIES_TABLE: !Ref Stories
         OUTBOX_TABLE: !Ref Outbox
         INBOX_TABLE: !Ref Inbox
+        QUEUE_NAME: !Ref QueueName
         CURRENT_TABLE: !Ref Current
 
 Resources:
@@ -198,7 +199,6 @@ Resources:
               - Account: !If [IsOwnQueue, !Ref AWS::AccountId, !Ref BusAccount]
             # In a larger batch, a failing message uses up the receives of those behind it.
             BatchSize: 1
-            FunctionResponseTypes: [ReportBatchItemFailures]
 
   RefusedAlarm:
     Type: AWS::CloudWatch::Alarm

@@ -23,7 +23,7 @@ import storybus
 from checks.programs import Failed, run, started, wait_for
 from cluster import Cluster
 from partner import Partner
-from storybus_client import Inbox, Message, enqueue
+from storybus_client import Inbox, Message, enqueue, new_id
 
 HERE = Path(__file__).resolve().parent
 INBOXES = {
@@ -35,7 +35,8 @@ PAYMENTS = 50
 
 
 def note():
-    return Message.create("desk.note", {}, system={"system_id": "demo-ncs", "system_type": "ncs"})
+    system = {"system_id": "demo-ncs", "system_type": "ncs"}
+    return Message.create("desk.note", {}, system=system, correlation_id=new_id())
 
 
 class Application(threading.Thread):
@@ -74,6 +75,7 @@ def install_programs(home, tools):
 def start_programs(stack, where, url, bus, partner):
     """The relay and the inboxes, by the names of their logs."""
     partners = f'[partners.acme]\nurl = "http://127.0.0.1:{partner.server_port}/payments"'
+    partners += '\nmemory = "1d"'
     (where / "partners.toml").write_text(partners)
     relay = [storybus.binary(), "relay", "--no-listen", "--partners=partners.toml", "--outbox", url]
     commands = {"relay": (relay, bus.producer.env)}
@@ -101,7 +103,7 @@ def check(stack, where, cluster, bus):
 
     run([storybus.binary(), "outbox", "migrate", "--outbox", cluster.url], where)
     with psycopg.connect(cluster.url) as db:
-        Inbox().create_table(db)
+        Inbox("any").create_table(db)
         db.execute("CREATE TABLE effects (inbox TEXT, id TEXT)")
     assert column("SELECT sync_state FROM pg_stat_replication") == ["sync"]
     partner, application = Partner(), Application(cluster.url)

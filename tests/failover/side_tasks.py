@@ -20,7 +20,7 @@ import storybus
 from checks.programs import Failed, run, started
 from devtools.servers import free_port, serving
 from partner import Partner
-from storybus_client import Message
+from storybus_client import Message, new_id
 
 #: A silent connection costs a minute, and a watcher may rest for another.
 PATIENCE = 300
@@ -157,7 +157,7 @@ class Hub:
 
     def put_file(self):
         system = {"system_id": "demo-ncs", "system_type": "ncs"}
-        message = Message.create("desk.note", {}, system=system)
+        message = Message.create("desk.note", {}, system=system, correlation_id=new_id())
         (self.where / "spool/.next").write_bytes(message.body)
         (self.where / "spool/.next").rename(self.where / f"spool/{message.message_id}")
         return message.message_id

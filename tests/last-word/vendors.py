@@ -103,7 +103,7 @@ def consume(vendor):
     logging.basicConfig(filename=vendor.file.with_suffix(".log"), format="%(asctime)s %(message)s")
     db = sqlite3.connect(vendor.file, timeout=60, check_same_thread=False)
     db.execute("PRAGMA synchronous = OFF")
-    inbox = Inbox()
+    inbox = Inbox("site")
     inbox.create_table(db)
 
     def handle(message):

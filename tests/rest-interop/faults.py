@@ -25,7 +25,7 @@ class Fault(enum.Enum):
     KILL = "a killed relay"
 
 
-# The servers and the relay have real clocks. The relay's default timeout is 10 seconds.
+# The servers and the relay have real clocks. The control's timeout is 10 seconds.
 HANDLER_SECONDS = {Fault.SLOW: 13, Fault.CUT: 4}
 
 

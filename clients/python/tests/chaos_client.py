@@ -66,7 +66,7 @@ def produce(start):
 
 
 def consume(start):
-    db, inbox = sqlite3.connect("effects.db", timeout=60), Inbox()
+    db, inbox = sqlite3.connect("effects.db", timeout=60), Inbox("desk")
     db.execute("PRAGMA synchronous = NORMAL")
     inbox.create_table(db)
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from storybus_client import RuleViolation, StoryConflict, StoryOutbox
 from support import SYSTEM
 
-address, stories = os.environ["STORYBUS_OUTBOX"], StoryOutbox(SYSTEM)
-validating = StoryOutbox(SYSTEM, validate=True)
+address, stories = os.environ["STORYBUS_OUTBOX"], StoryOutbox(SYSTEM, validate=False)
+validating = StoryOutbox(SYSTEM)
 if address.startswith("postgres"):
     import psycopg
 

@@ -3,8 +3,10 @@
 import asyncio
 import json
 import os
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
 import boto3
@@ -12,8 +14,10 @@ import httpx
 import pytest
 from botocore.exceptions import ClientError
 from storybus_client import (
+    AsyncInbox,
     AsyncProducer,
     ConfigError,
+    Inbox,
     InvalidMessage,
     LoginError,
     Message,
@@ -21,7 +25,7 @@ from storybus_client import (
     Unavailable,
     new_id,
 )
-from storybus_client.aws import AsyncRoleProducer, RoleProducer, sqs_handler
+from storybus_client.aws import AsyncRoleProducer, RoleProducer, UnhandledMessages, sqs_handler
 from storybus_client.dynamodb import DynamoInbox, DynamoOutbox, outbox_handler
 from support import (
     Scripted,
@@ -48,6 +52,8 @@ def returned(handler, messages, seconds_left=lambda: 60):
     records = [
         {
             "messageId": label(it),
+            "receiptHandle": label(it),
+            "eventSourceARN": "arn:aws:sqs:eu-west-1:000000000000:desk.fifo",
             "body": it.body.decode(),
             "attributes": {"MessageGroupId": it.correlation_id, "ApproximateReceiveCount": "2"},
             "messageAttributes": {"redelivery": {"stringValue": "replay:j1"}},
@@ -91,6 +97,63 @@ def test_no_message_is_begun_without_the_time_for_it():
 @pytest.mark.parametrize("sleep", [time.sleep, asyncio.sleep])
 def test_a_hanging_handler_is_interrupted(sleep):
     assert returned(lambda _: sleep(20), B, lambda: 0.55) == ["b1", "b2"]
+
+
+@pytest.fixture
+def sqs(monkeypatch):
+    """The process is a Lambda function, and this is its SQS."""
+    state = SimpleNamespace(deleted=[], answers=threading.Event())
+
+    class Queue(BaseHTTPRequestHandler):
+        def do_POST(self):
+            request = json.loads(self.rfile.read(int(self.headers["content-length"])))
+            state.answers.wait()
+            assert request["QueueUrl"].endswith("/000000000000/desk.fifo")
+            state.deleted += [it["ReceiptHandle"] for it in request["Entries"]]
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"{}")
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Queue) as server:
+        threading.Thread(target=server.serve_forever).start()
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{server.server_port}")
+        monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+        for name in ["LAMBDA_FUNCTION_NAME", "ACCESS_KEY_ID", "SECRET_ACCESS_KEY"]:
+            monkeypatch.setenv(f"AWS_{name}", "local")
+        yield state
+        state.answers.set()
+        server.shutdown()
+
+
+def fail_a2(message):
+    assert label(message) != "a2"
+
+
+def test_in_lambda_a_failure_deletes_the_handled_messages_and_raises(sqs):
+    sqs.answers.set()
+    assert returned(fail_a2, B) == sqs.deleted == []
+    with pytest.raises(UnhandledMessages, match="2 of 5"):
+        returned(fail_a2, A + B)
+    assert sqs.deleted == ["a1", "b1", "b2"]
+
+
+def test_a_function_that_cannot_reach_sqs_still_raises(sqs, caplog):
+    with pytest.raises(UnhandledMessages):
+        returned(fail_a2, A + B)
+    assert "cannot delete the handled messages" in caplog.text
+
+
+def test_a_future_is_awaited_and_a_generator_is_refused():
+    with ThreadPoolExecutor() as pool:
+        assert returned(lambda it: pool.submit(fail_a2, it), A + B) == ["a2", "a3"]
+    assert returned(lambda it: (yield it), B) == ["b1", "b2"]
+    assert returned(lambda it: [iter([it]), "other results mean nothing"], B) == []
+
+
+def test_an_inbox_needs_a_name():
+    for create in [Inbox, AsyncInbox, lambda: DynamoInbox("table")]:
+        with pytest.raises(ConfigError, match='"default"'):
+            create()
 
 
 def role(answer, kind=RoleProducer, **options):
@@ -203,8 +266,8 @@ def once(table, name):
 
 
 def test_the_inbox_follows_a_reset(client, table):
-    inbox, taken = DynamoInbox(table, client=client), []
-    earlier = {"pk": {"S": "story#harbour"}, "sk": {"S": "inbox#default"}}
+    inbox, taken = DynamoInbox(table, name="desk", client=client), []
+    earlier = {"pk": {"S": "story#harbour"}, "sk": {"S": "inbox#desk"}}
     client.put_item(TableName=table, Item=earlier | {"sequence_number": {"N": "100"}})
     assert not inbox.commit(story(sequence_number=99), [])
     handler = sqs_handler(lambda message: taken.append(inbox.commit(message, [])))
@@ -216,7 +279,10 @@ def test_the_inbox_follows_a_reset(client, table):
 
 
 def test_the_inbox_tells_a_duplicate_from_other_cancellations(client, table):
-    inbox, conflicts = DynamoInbox(table, client=client), ["TransactionConflict", "ThrottlingError"]
+    inbox, conflicts = (
+        DynamoInbox(table, name="desk", client=client),
+        ["TransactionConflict", "ThrottlingError"],
+    )
 
     def conflict(**_):
         if conflicts:
@@ -320,7 +386,7 @@ def test_a_transaction_that_keeps_failing_is_an_error(client, table, monkeypatch
     with pytest.raises(ClientError):
         outbox.commit(A[1])
     with pytest.raises(ClientError):
-        DynamoInbox(table, client=client).commit(A[0], [])
+        DynamoInbox(table, name="desk", client=client).commit(A[0], [])
     refusing = role(lambda _: httpx.Response(400, json=refusal("envelope.required")))
     with pytest.raises(ClientError):
         outbox_handler(outbox, refusing)({}, None)

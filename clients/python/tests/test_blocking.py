@@ -28,7 +28,7 @@ settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"
 from django.db import connection
 from storybus_client import Consumer, Inbox, Producer
 Producer(**P).publish(BODY)
-consumer, inbox = Consumer(**C), Inbox()
+consumer, inbox = Consumer(**C), Inbox("desk")
 inbox.create_table(connection)
 consumer.run(lambda it: print(inbox.handle(connection, it, lambda *_: consumer.stop())))
 """

@@ -99,6 +99,9 @@ def test_envelope(case, monkeypatch):
     given, expect = dict(case["input"]), case["expect"]
     given["system"] = given.pop("originating_system")
     given["cause"] = Message(case["follow"]) if "follow" in case else None
+    # The public SDK invents a correlation_id, which breaks a story's order.
+    if not given["cause"] and "correlation_id" not in given:
+        given["correlation_id"] = "01a09158-0560-7000-8000-000000000001"
     if "error" in expect:
         with pytest.raises(InvalidMessage, match=f"^{expect['error']} "):
             Message.create(**given)

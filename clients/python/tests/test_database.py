@@ -63,7 +63,7 @@ def relayed(bus, address):
 
 @pytest.mark.parametrize("driver", ["sqlite3", "psycopg", "psycopg2"])
 def test_rows_commit_and_roll_back_with_the_transaction(driver, request, bus):
-    address, inbox = migrated(driver, request), Inbox()
+    address, inbox = migrated(driver, request), Inbox("desk")
     connect = {
         "sqlite3": sqlite3.connect,
         "psycopg": lambda it: psycopg.connect(it, row_factory=dict_row),
@@ -97,7 +97,7 @@ def test_rows_commit_and_roll_back_with_the_transaction(driver, request, bus):
 
 @pytest.mark.parametrize("driver", ["aiosqlite", "psycopg", "asyncpg"])
 def test_the_same_with_asyncio(driver, request, bus):
-    address, inbox = migrated(driver, request), AsyncInbox()
+    address, inbox = migrated(driver, request), AsyncInbox("desk")
 
     @contextlib.asynccontextmanager
     async def connection():
@@ -148,7 +148,7 @@ def test_of_two_processes_with_one_message_only_one_has_an_effect(postgres):
         one, two, inbox = (
             await asyncpg.connect(postgres),
             await asyncpg.connect(postgres),
-            AsyncInbox(),
+            AsyncInbox("desk"),
         )
         await inbox.create_table(one)
 
@@ -164,7 +164,7 @@ def test_of_two_processes_with_one_message_only_one_has_an_effect(postgres):
 
 @pytest.mark.storybus(args=["--push-allow", "127.0.0.1"])
 def test_a_webhook_that_comes_twice_has_one_effect(bus):
-    inbox, results = Inbox(), queue.Queue()
+    inbox, results = Inbox("desk"), queue.Queue()
     db = sqlite3.connect(":memory:", check_same_thread=False)
     inbox.create_table(db)
 

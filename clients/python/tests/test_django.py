@@ -64,7 +64,7 @@ assert succeeds(sqs_handler(query))
 
 def test_a_handler_records_inside_the_transaction_of_a_test_case(postgres):
     text = """
-inbox, results = Inbox(), []
+inbox, results = Inbox("desk"), []
 inbox.create_table(connection)
 handler = sqs_handler(transaction.atomic(lambda it: results.append(inbox.record(connection, it))))
 TestCase.setUpClass()
@@ -75,8 +75,8 @@ assert succeeds(handler) and succeeds(handler) and results == [True, False]
 
 def test_a_connection_to_a_former_primary_is_replaced(postgres):
     text = """
-Inbox().create_table(connection)
-handler = sqs_handler(lambda message: Inbox().handle(connection, message, print))
+Inbox("desk").create_table(connection)
+handler = sqs_handler(lambda message: Inbox("desk").handle(connection, message, print))
 connection.cursor().execute("SET default_transaction_read_only = on")
 assert [succeeds(handler), succeeds(handler)] == [False, True]
 

@@ -6,7 +6,7 @@ import threading
 import psycopg
 import pytest
 from sqlalchemy import text
-from storybus_client import Consumer, Inbox, Reject
+from storybus_client import Consumer, Inbox, Reject, TransactionError
 from support import flask_site, story
 
 
@@ -16,7 +16,7 @@ def site(postgres):
     # Flask does this for each command.
     with app.app_context():
         db.session.execute(text("CREATE TABLE effects (id TEXT)"))
-        Inbox().create_table(db.session)
+        Inbox("desk").create_table(db.session)
         db.session.commit()
         yield app, db
 
@@ -31,8 +31,8 @@ def effects(postgres):
         return sorted(it for [it] in db.execute("SELECT id FROM effects"))
 
 
-def test_the_handler_of_the_guide_keeps_its_messages_apart(bus, site, postgres, caplog):
-    (app, db), inbox, consumer = site, Inbox(), Consumer(**bus.consumer.login)
+def test_the_handler_of_the_guide_keeps_its_messages_apart(bus, site, postgres):
+    (app, db), inbox, consumer = site, Inbox("desk"), Consumer(**bus.consumer.login)
     both_have_written, ended = threading.Barrier(2, timeout=60), []
     first = story("good")
     kill = first.next_snapshot({"story_type": "KILLED"})
@@ -56,20 +56,20 @@ def test_the_handler_of_the_guide_keeps_its_messages_apart(bus, site, postgres, 
         bus.producer.publish(message.body)
     consumer.run(handle, concurrency=2)
     assert [inbox.handle(db.session, it, store) for it in (kill, first)] == [False, False]
-    assert effects(postgres) == ["good KILLED"] and "app_context" not in caplog.text
+    assert effects(postgres) == ["good KILLED"]
 
 
 @pytest.mark.parametrize(
-    "options, has_own_context, warnings",
+    "options, has_own_context, is_refused",
     [
-        ({"concurrency": 2}, False, 1),
-        ({"handler_timeout": 60}, False, 1),
-        ({"concurrency": 2}, True, 0),
-        ({}, False, 0),
+        ({"concurrency": 2}, False, True),
+        ({"handler_timeout": 60}, False, False),
+        ({"concurrency": 2}, True, False),
+        ({}, False, False),
     ],
 )
-def test_threads_that_commit_the_shared_session_get_one_warning(
-    bus, site, postgres, caplog, options, has_own_context, warnings
+def test_threads_may_not_commit_a_shared_session(
+    bus, site, postgres, options, has_own_context, is_refused
 ):
     (app, db), consumer = site, Consumer(**bus.consumer.login)
     first = story("a")
@@ -83,6 +83,29 @@ def test_threads_that_commit_the_shared_session_get_one_warning(
         if message.story["story_type"] == "KILLED":
             consumer.stop()
 
-    consumer.run(handle, **options)
+    refusal = pytest.raises(TransactionError, match="app_context")
+    with refusal if is_refused else contextlib.nullcontext():
+        consumer.run(handle, **options)
+    assert len(effects(postgres)) == (0 if is_refused else 2)
+
+
+@pytest.mark.parametrize("commits_each", [True, False])
+def test_a_failure_is_rolled_back_unless_that_loses_earlier_work(bus, site, postgres, commits_each):
+    (_, db), consumer, seen = site, Consumer(**bus.consumer.login), []
+    for name in "abc":
+        bus.producer.publish(story(name).body)
+
+    def handle(message):
+        seen.append(message.story["story_id"])
+        store(db.session, message)
+        if len(seen) == 2:
+            raise Reject("half done")
+        if commits_each:
+            db.session.commit()
+        if len(seen) == 3:
+            consumer.stop()
+
+    consumer.run(handle)
     db.session.commit()
-    assert caplog.text.count("app.app_context()") == warnings and len(effects(postgres)) == 2
+    kept = {it.split()[0] for it in effects(postgres)}
+    assert kept == ({seen[0], seen[2]} if commits_each else set(seen))

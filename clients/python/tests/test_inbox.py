@@ -41,7 +41,7 @@ from storybus_client.aws import sqs_handler
 from support import SYSTEM, around_resets, flask_site, now, simulate, snapshots, story
 
 FIRST, SECOND, THIRD = snapshots(3, "it's 100% :a ? \0" + "é" * 5000)
-inbox = Inbox()
+inbox = Inbox("desk")
 until_the_test_ends = contextlib.ExitStack()
 
 
@@ -188,7 +188,7 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
         raise asyncio.CancelledError
 
     async def work():
-        db, inbox = ASYNC_SOURCES[name](address), AsyncInbox()
+        db, inbox = ASYNC_SOURCES[name](address), AsyncInbox("desk")
         db = await db if inspect.isawaitable(db) else db
         await asyncio.gather(*(inbox.create_table(db) for _ in range(3)))
         with pytest.raises(asyncio.CancelledError):
@@ -196,7 +196,7 @@ def test_the_same_with_tasks_that_share_the_database(name, address):
         results = await asyncio.gather(*(inbox.handle(db, SECOND, enqueue_async) for _ in range(3)))
         assert sum(results) == 1 and not await inbox.handle(db, FIRST, enqueue_async)
         with pytest.raises(TypeError, match="async"):
-            Inbox().handle(db, THIRD, enqueue)
+            Inbox("desk").handle(db, THIRD, enqueue)
         assert committed(address) == [SECOND.message_id]
 
         stories = AsyncStoryOutbox(SYSTEM)
@@ -242,7 +242,7 @@ def test_a_pool_loses_a_read_only_connection_and_keeps_a_healthy_one(name, postg
 
     async def work():
         db = await done(POOLS[name](postgres))
-        own = AsyncInbox() if name.startswith("async") else inbox
+        own = AsyncInbox("desk") if name.startswith("async") else inbox
         with pytest.raises(Exception, match="read-only"):
             await done(own.handle(db, FIRST, print))
         set_read_only(postgres, "off")
@@ -271,11 +271,13 @@ def test_a_read_only_connection_of_the_program_stays_open(postgres):
 def test_a_cancelled_handle_returns_its_connection_to_the_pool(postgres):
     async def work():
         engine = create_async_engine(url(postgres))
-        await AsyncInbox().create_table(engine)
+        await AsyncInbox("desk").create_table(engine)
         with anyio.CancelScope() as scope:
-            await AsyncInbox().handle(engine, FIRST, lambda *_: scope.cancel() or anyio.sleep(60))
+            await AsyncInbox("desk").handle(
+                engine, FIRST, lambda *_: scope.cancel() or anyio.sleep(60)
+            )
         assert scope.cancelled_caught and engine.pool.checkedin() == 1
-        assert await AsyncInbox().handle(engine, FIRST, print)
+        assert await AsyncInbox("desk").handle(engine, FIRST, print)
 
     asyncio.run(work())
 
@@ -290,7 +292,7 @@ def test_a_cancellation_waits_10_seconds_for_a_server_that_does_not_answer():
 
     async def work():
         with anyio.move_on_after(1):
-            await AsyncInbox().handle(frozen, FIRST, print)
+            await AsyncInbox("desk").handle(frozen, FIRST, print)
         return now()
 
     assert simulate(work()) == 11

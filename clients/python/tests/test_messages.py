@@ -37,10 +37,24 @@ def test_fffe_and_ffff_are_escaped_unless_the_caller_gives_text():
 
 def test_times_and_uuids_become_text():
     at, name = datetime(2026, 1, 5, tzinfo=timezone.utc), UUID(new_id())
-    message = Message.create("acme.x", {"at": at}, system=SYSTEM, message_id=name, timestamp=at)
+    ids = {"message_id": name, "correlation_id": name}
+    message = Message.create("acme.x", {"at": at}, system=SYSTEM, timestamp=at, **ids)
     assert (message.message_id, message.payload) == (str(name), {"at": "2026-01-05T00:00:00+00:00"})
     with pytest.raises(InvalidMessage, match="time zone"):
-        Message.create("acme.x", {"at": datetime(2026, 1, 5)}, system=SYSTEM)
+        Message.create("acme.x", {"at": datetime(2026, 1, 5)}, system=SYSTEM, **ids)
+
+
+def test_the_messages_of_a_story_share_their_correlation_id():
+    def create(payload, **options):
+        return Message.create("acme.x", payload, system=SYSTEM, **options)
+
+    first = create({"story_id": "ferry-strike"})
+    # Each language derives this one.
+    assert first.correlation_id == "8b49babb-e678-5c2d-bc99-5a65f8753d8b"
+    assert create({"story_id": "other"}).correlation_id != first.correlation_id
+    assert create({}, cause=first).correlation_id == first.correlation_id
+    with pytest.raises(InvalidMessage, match="correlation_id"):
+        create({})
 
 
 def test_a_changed_envelope_changes_neither_the_bytes_nor_the_next_snapshot():

@@ -8,7 +8,6 @@ import os
 import runpy
 import sqlite3
 import subprocess
-import sys
 import traceback
 import uuid
 from datetime import datetime, timedelta, timezone
@@ -20,7 +19,6 @@ import pytest
 import storybus
 from storybus_client import (
     AsyncStoryOutbox,
-    ConfigError,
     DatabaseAdapter,
     InvalidMessage,
     Producer,
@@ -45,8 +43,8 @@ def outbox(address, *arguments):
 class Scenario:
     def __init__(self, db, address, target, caplog):
         self.db, self.address, self.target = db, address, target
-        self.stories = StoryOutbox(SYSTEM, target=target)
-        self.validating = StoryOutbox(SYSTEM, target=target, validate=True)
+        self.stories = StoryOutbox(SYSTEM, target=target, validate=False)
+        self.validating = StoryOutbox(SYSTEM, target=target)
         self.caplog = caplog
         self.stories.create_table(db)
 
@@ -130,7 +128,8 @@ def test_the_scenarios_hold(driver, request, caplog):
 
 
 def test_a_story_is_taken_over_and_a_refusal_is_told(bus):
-    db, stories = sqlite3.connect(outbox("outbox.db", "migrate")), StoryOutbox(SYSTEM)
+    db = sqlite3.connect(outbox("outbox.db", "migrate"))
+    stories = StoryOutbox(SYSTEM, validate=False)
     db.executescript(Path(__file__).parents[1].joinpath("stories.sql").read_text())
     relay = [storybus.binary(), "relay", "--no-listen", "--until-empty", "--outbox", "outbox.db"]
 
@@ -263,15 +262,12 @@ def test_a_uuid_is_an_id_like_its_text():
         stories.save(db, STATE | {"story_id": "\ud83d"})
 
 
-def test_validation_shows_no_value_and_says_what_to_install(monkeypatch):
+def test_validation_is_the_default_and_shows_no_value():
     secret = STATE | {"story_meaning": {"who": "".join(["source"] * 100)}}
     with pytest.raises(RuleViolation, match="/payload/story_meaning/who") as caught:
-        snapshot_from_state(None, secret, system=SYSTEM, validate=True)
+        snapshot_from_state(None, secret, system=SYSTEM)
     assert "sourcesource" not in "".join(traceback.format_exception(caught.value))
-    monkeypatch.setitem(sys.modules, "fastjsonschema", None)
-    assert snapshot_from_state(None, secret, system=SYSTEM) and StoryOutbox(SYSTEM)
-    with pytest.raises(ConfigError, match=r"\[validate\]"):
-        StoryOutbox(SYSTEM, validate=True)
+    assert snapshot_from_state(None, secret, system=SYSTEM, validate=False)
 
 
 def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_much():
@@ -298,7 +294,8 @@ def test_the_pure_step_takes_datetimes_leaves_the_state_alone_and_refuses_too_mu
     ],
 )
 def test_a_refused_first_save_passes_on_only_a_topic_that_a_bus_takes(topic, inherited):
-    db, stories = sqlite3.connect(outbox("outbox.db", "migrate")), StoryOutbox(SYSTEM)
+    db = sqlite3.connect(outbox("outbox.db", "migrate"))
+    stories = StoryOutbox(SYSTEM, validate=False)
     stories.create_table(db)
     stories.save(db, STATE, topic=topic)
     db.execute(f"UPDATE sender_log SET {CASES['outcomes']['refused']}, turn = NULL")

@@ -192,7 +192,7 @@ def second_connection(address):
 def prepare(address="desk.db"):
     subprocess.run([storybus.binary(), "outbox", "migrate", "--outbox", address], check=True)
     with second_connection(address) as db:
-        Inbox().create_table(db)
+        Inbox("desk").create_table(db)
         StoryOutbox(SYSTEM).create_table(db)
     return address
 
@@ -210,7 +210,7 @@ class Program:
     def __init__(self, db, is_async):
         self.db = db
         self.is_async = is_async
-        self.inbox = AsyncInbox() if is_async else Inbox()
+        self.inbox = AsyncInbox("desk") if is_async else Inbox("desk")
         self.stories = (AsyncStoryOutbox if is_async else StoryOutbox)(SYSTEM)
         self.handler_calls = 0
 
@@ -361,8 +361,8 @@ def test_a_cancelled_handle_keeps_all_or_nothing(name, connect, transaction, ref
         db = await done(connect(address))
         try:
             for at in itertools.count():
-                message = Message.create("a.b", {}, system=SYSTEM)
-                handle = AsyncInbox().handle(db, message, store)
+                message = Message.create("a.b", {"story_id": "s"}, system=SYSTEM)
+                handle = AsyncInbox("desk").handle(db, message, store)
                 was_cancelled = await is_cancelled(handle, at, how)
                 # psycopg closes its connection if a query is cancelled twice.
                 if "async psycopg" in name and db.closed:
@@ -411,7 +411,7 @@ def test_no_task_runs_while_a_blocking_connection_is_in_use(
         pool = types.SimpleNamespace(
             getconn=lambda: db, putconn=lambda _: events.append("returned")
         )
-        assert await AsyncInbox().handle(pool, story("another"), enqueue_async)
+        assert await AsyncInbox("desk").handle(pool, story("another"), enqueue_async)
         await beside
         getattr(db, "db", db).close()
         assert events == ["returned", "second task"]
@@ -463,7 +463,7 @@ def test_a_listener_writes_through_the_session_of_its_task(given):
             enqueue(sessions().sync_session, story())
 
         source = {"the registry": sessions, "its session": own, "a function": lambda: own}[given]
-        assert await AsyncInbox().handle(source, story(), enqueue_async)
+        assert await AsyncInbox("desk").handle(source, story(), enqueue_async)
         assert committed(address) == [1, 2, 0]
 
     asyncio.run(work(prepare()))
@@ -472,7 +472,7 @@ def test_a_listener_writes_through_the_session_of_its_task(given):
 def test_blocking_calls_work_inside_run_sync():
     async def work(address):
         async with with_sqlalchemy(address, "aiosqlite", "AsyncSession") as session:
-            assert await session.run_sync(Inbox().handle, story(), enqueue)
+            assert await session.run_sync(Inbox("desk").handle, story(), enqueue)
         assert committed(address) == [1, 1, 0]
 
     asyncio.run(work(prepare()))
@@ -483,7 +483,7 @@ def test_nothing_commits_by_itself_after_sqlite_has_rolled_back():
     with contextlib.closing(sqlite3.connect(prepare(), autocommit=False)) as db:
         conflict = "INSERT OR ROLLBACK INTO storybus_inbox SELECT * FROM storybus_inbox"
         with pytest.raises(sqlite3.IntegrityError):
-            Inbox().handle(db, story(), lambda tx, _: tx.execute(conflict))
+            Inbox("desk").handle(db, story(), lambda tx, _: tx.execute(conflict))
         enqueue(db, story())
         db.rollback()
         db.execute("ROLLBACK")
@@ -498,7 +498,7 @@ def test_a_listener_that_does_not_commit_is_no_success():
     with with_sqlalchemy(prepare(), "pysqlite", "Connection", **options) as db:
         event.listen(db, "commit", lambda _: None)
         with pytest.raises(TransactionError, match="still open"):
-            Inbox().handle(db, story(), enqueue)
+            Inbox("desk").handle(db, story(), enqueue)
 
 
 def test_an_adapter_that_does_not_commit_is_no_success():
@@ -515,4 +515,4 @@ def test_an_adapter_that_does_not_commit_is_no_success():
             return contextlib.nullcontext(db.execute("BEGIN"))
 
     with second_connection(prepare()) as db, pytest.raises(TransactionError, match="still open"):
-        Inbox().handle(Forgetful(), story(), enqueue)
+        Inbox("desk").handle(Forgetful(), story(), enqueue)

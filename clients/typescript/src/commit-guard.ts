@@ -9,6 +9,7 @@
 import { type Driver, succeeds, type Work } from "./drivers.js";
 import { TransactionError } from "./errors.js";
 import type { Message } from "./message.js";
+import { finish } from "./unfinished.js";
 
 const ADVICE = "commit or roll back before the handler ends, or let inbox.handle do that";
 const ABORTED_TRANSACTION = "25P02";
@@ -42,7 +43,7 @@ export async function requireCommit(message: Message, handler: () => unknown): P
   let isUncommitted = false;
   guarded.add(message);
   try {
-    await handler();
+    await finish(handler());
     await Promise.all(handling.get(message) ?? []);
   } finally {
     for (const driver of recorded.get(message) ?? []) {

@@ -40,6 +40,10 @@ export class Connection extends Endpoint {
     this.#login = login;
   }
 
+  get clientId(): string {
+    return this.#login.clientId;
+  }
+
   /**
    * One attempt, which throws Temporary or RefusedError unless the answer is 2xx.
    * `{workspace}` and `{client}` in the path come from the token.

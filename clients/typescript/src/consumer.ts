@@ -14,6 +14,11 @@ export class Consumer {
     this.#connection = new Connection("consumer", options);
   }
 
+  /** The consumer's id on the bus. It suits as the name of its inbox. */
+  get clientId(): string {
+    return this.#connection.clientId;
+  }
+
   /**
    * Calls the handler for each message, until the signal aborts.
    *

@@ -18,6 +18,7 @@ import {
 } from "./drivers.js";
 import { KeyReusedError, Reject, TransactionError } from "./errors.js";
 import {
+  inboxName,
   reportOutdated,
   reportSkippedReplay,
   type SnapshotVersion,
@@ -27,6 +28,7 @@ import {
 } from "./keys.js";
 import { asMessage, type Message, type MessageLike, Received } from "./message.js";
 import type { Logger } from "./settings.js";
+import { finish } from "./unfinished.js";
 
 const TABLES = {
   storybus_inbox:
@@ -90,14 +92,14 @@ export function* writeToOutbox(driver: Driver, message: Message, target: string)
   );
 }
 
-/** Gives each message one effect. Consumers that share a database need a name each. */
+/** Gives each message one effect. */
 export class Inbox {
+  readonly name: string;
   readonly #logger: Logger;
 
-  constructor(
-    readonly name = "default",
-    { logger = console }: { logger?: Logger } = {},
-  ) {
+  /** @param name No other consumer of the database may have it: take the consumer's `clientId`. */
+  constructor(name: string, { logger = console }: { logger?: Logger } = {}) {
+    this.name = inboxName(name, 'new Inbox("default")');
     this.#logger = logger;
   }
 
@@ -133,7 +135,7 @@ export class Inbox {
           return;
         }
         unfinishedRow = [...key, now];
-        await handler(transaction as TransactionOf<D>, message);
+        await finish(handler(transaction as TransactionOf<D>, message));
         unfinishedRow = undefined;
         signal?.throwIfAborted();
         // This fails in an aborted transaction, whose COMMIT would roll back in silence.

@@ -273,15 +273,19 @@ class Adapted extends Driver {
 
   async count(sql: string, values: Value[]): Promise<number> {
     const isChange = /^(INSERT|UPDATE|DELETE)/.test(sql);
-    const rows = await this.#query(isChange ? `${sql} RETURNING 1` : sql, values);
-    if (Array.isArray(rows)) return rows.length;
-    if (!isChange && !sql.startsWith("SELECT")) return 0;
-    throw noRows();
+    if (!isChange && !sql.startsWith("SELECT")) {
+      await this.#query(sql, values);
+      return 0;
+    }
+    const rows = await this.rows(isChange ? `${sql} RETURNING 1` : sql, values);
+    // A wrong count would let a duplicate through, or skip a new message.
+    if ((isChange || sql.startsWith("SELECT 1 ")) && !rows.every(isRowOfOne)) throw noRows();
+    return rows.length;
   }
 
-  async rows(sql: string, values: Value[]): Promise<unknown[]> {
+  async rows(sql: string, values: Value[]): Promise<object[]> {
     const rows = await this.#query(sql, values);
-    if (!Array.isArray(rows)) throw noRows();
+    if (!Array.isArray(rows) || !rows.every((it) => it && typeof it === "object")) throw noRows();
     return rows;
   }
 
@@ -380,8 +384,16 @@ function numbered(sql: string): string {
   return sql.replaceAll("?", () => `$${++number}`);
 }
 
+function isRowOfOne(row: object): boolean {
+  const values = Object.values(row);
+  return values.length === 1 && String(values[0]) === "1";
+}
+
 function noRows(): Error {
-  return new TypeError("the query of a DatabaseAdapter must return an array of rows");
+  return new TypeError(
+    "the query of a DatabaseAdapter must return an array of rows, also for INSERT … RETURNING." +
+      " If your framework cannot, as Sequelize on SQLite, use better-sqlite3 or Knex",
+  );
 }
 
 function unsupported(): Error {

@@ -19,6 +19,11 @@ export class HandlerTimeoutError extends StorybusError {
   override name = "HandlerTimeoutError";
 }
 
+/** Ends an invocation of `sqsHandler`, so that Lambda leaves these messages in the queue. */
+export class UnhandledMessagesError extends StorybusError {
+  override name = "UnhandledMessagesError";
+}
+
 /** The bus refused the client id, the secret or the role. */
 export class LoginError extends StorybusError {
   override name = "LoginError";

@@ -1,8 +1,9 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 
 const RANDOM_BITS = 74n;
 // Ids keep their order when the clock is set back by less than this.
 const CLOCK_STEP_MS = 10_000n;
+const STORIES = Buffer.from("5c0b7f6e3f0a4d5b9a5773746f727921", "hex");
 
 let last = 0n;
 
@@ -23,4 +24,12 @@ export function newId(): string {
   const bits = (millis << 80n) | (7n << 76n) | (high << 64n) | (2n << 62n) | low;
   const hex = bits.toString(16).padStart(32, "0");
   return hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}
+
+/** The correlation id that all libraries derive from a story's id: a UUID of version 5. */
+export function storyCorrelationId(storyId: string): string {
+  const bytes = createHash("sha1").update(STORIES).update(storyId).digest();
+  bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x50, 6);
+  bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
+  return bytes.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }

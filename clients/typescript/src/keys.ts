@@ -1,7 +1,7 @@
 // What inboxes and outboxes store of a message, in SQL and in DynamoDB.
 
 import { createHash } from "node:crypto";
-import { InvalidMessageError } from "./errors.js";
+import { ConfigError, InvalidMessageError } from "./errors.js";
 import { type Message, Received, storyEpochOf, UUID } from "./message.js";
 import type { Logger } from "./settings.js";
 
@@ -65,5 +65,15 @@ export function reportOutdated(logger: Logger, message: Message): void {
   logger.warn(
     `storybus: ${message.messageId} is dropped, since the inbox has a newer snapshot of the ` +
       `story ${story}. ${hint}`,
+  );
+}
+
+/** `oldCall` is how a program continues with the records of a nameless inbox. */
+export function inboxName(name: unknown, oldCall: string): string {
+  if (typeof name === "string" && name) return name;
+  throw new ConfigError(
+    "the inbox needs a name, such as consumer.clientId: two consumers with one name in one database" +
+      ` skip each other's messages. If it has run without a name, write ${oldCall} to keep its` +
+      " records, but for only one consumer of a database",
   );
 }

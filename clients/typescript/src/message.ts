@@ -2,7 +2,7 @@
 
 import { rememberEpoch, rememberedEpoch } from "./epochs.js";
 import { InvalidMessageError } from "./errors.js";
-import { newId } from "./ids.js";
+import { newId, storyCorrelationId } from "./ids.js";
 import type { Envelope, OriginatingSystem, Payloads, StoryContext } from "./som.js";
 import { SYSTEM_TYPES } from "./som.js";
 import { decode, isObject, type Members, reasonOf } from "./text.js";
@@ -23,7 +23,10 @@ export interface MessageOptions {
   system: OriginatingSystem;
   /** The message that led to this one. */
   cause?: Message | undefined;
-  /** Consumers get messages in order only if this is the same. By default the cause's, or new. */
+  /**
+   * Consumers get messages in order only if this is the same. By default the cause's, or else one
+   * that is derived from the payload's `story_id`. A message without either needs it.
+   */
   correlationId?: string | undefined;
   messageId?: string | undefined;
   /** `som.` and the type by default. */
@@ -74,7 +77,7 @@ export class Message {
     const envelope: Envelope = {
       som_version: "1.0.0",
       message_id: options.messageId ?? newId(),
-      correlation_id: options.correlationId ?? cause?.correlationId ?? newId(),
+      correlation_id: options.correlationId ?? cause?.correlationId ?? derivedId(payload),
       ...(cause && { causation_id: cause.messageId }),
       message_type: messageType,
       timestamp: typeof timestamp === "string" ? timestamp : timestamp.toJSON(),
@@ -233,6 +236,16 @@ export function snapshotAfter(
   // The members of a later minor version are valid only under its number.
   if (before.som_version === next.envelope.som_version) return next;
   return new Message({ ...next.envelope, som_version: before.som_version });
+}
+
+/** With a new id for each message, a retried snapshot could overtake its story's kill. */
+function derivedId(payload: unknown): string {
+  if (!isObject(payload)) throw new InvalidMessageError("payload must be an object");
+  if (typeof payload.story_id === "string") return storyCorrelationId(payload.story_id);
+  throw new InvalidMessageError(
+    "the payload has no story_id, so give the story's correlationId or a cause: consumers get" +
+      " messages in order only if that id is the same",
+  );
 }
 
 function textOf(content: MessageLike): string {

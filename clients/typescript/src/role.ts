@@ -117,7 +117,7 @@ export class RoleProducer {
   }
 }
 
-async function fromVariables(): Promise<AwsCredentials> {
+export async function fromVariables(): Promise<AwsCredentials> {
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = process.env;
   if (!accessKeyId || !secretAccessKey) {
     throw new ConfigError(

@@ -1,15 +1,18 @@
 // Handles the SQS events of a Lambda function.
 
 import { functionMs, type LambdaContext, withinFunction } from "./deadline.js";
-import { ConfigError } from "./errors.js";
+import { ConfigError, UnhandledMessagesError } from "./errors.js";
 import { callHandler, type Handler } from "./handler.js";
 import type { Logger } from "./settings.js";
-import { type Members, membersOf } from "./text.js";
+import { type Deletable, deleteMessages } from "./sqs-deletion.js";
+import { type Members, membersOf, reasonOf } from "./text.js";
 
 // What the function keeps for its answer.
 const RESERVE_MS = 500;
+// What it also keeps when it begins a further message, to delete the handled ones.
+const DELETION_MS = 500;
 
-interface SqsRecord {
+interface SqsRecord extends Deletable {
   messageId: string;
   body: string;
   attributes?: { MessageGroupId?: string | undefined; ApproximateReceiveCount?: string };
@@ -27,8 +30,10 @@ export interface SqsBatchResponse {
 /**
  * Makes a Lambda handler that calls this function for each message.
  *
- * It reports a failed message with the rest of its story, and those for which no time is left.
- * The event source mapping needs `ReportBatchItemFailures`, or Lambda deletes them.
+ * A failed message stays unhandled with the rest of its story, and so do those for which no time is
+ * left. In Lambda it then deletes the handled ones and throws UnhandledMessagesError, which keeps
+ * the others in the queue under any setting of the event source mapping. Elsewhere, as in a test,
+ * it returns the unhandled ones as `batchItemFailures`.
  */
 export function sqsHandler(handler: Handler, { logger = console }: { logger?: Logger } = {}) {
   return async (event: SqsEvent, context?: LambdaContext): Promise<SqsBatchResponse> => {
@@ -36,16 +41,19 @@ export function sqsHandler(handler: Handler, { logger = console }: { logger?: Lo
       throw new ConfigError("the event is not from SQS: connect the function to its queue");
     }
     const [batchItemFailures, failedStories] = [[] as { itemIdentifier: string }[], new Set()];
+    const [handled, isInLambda] = [[] as SqsRecord[], process.env.AWS_LAMBDA_FUNCTION_NAME];
     let [longest, late] = [0, 0];
     for (const record of event.Records) {
       const [story, before] = [record.attributes?.MessageGroupId, functionMs(context)];
-      if (late > 0 || before - RESERVE_MS <= longest) {
+      const deletion = isInLambda && handled.length > 0 ? DELETION_MS : 0;
+      if (late > 0 || before - RESERVE_MS - deletion <= longest) {
         late += 1;
       } else if (!failedStories.has(story)) {
         try {
           await withinFunction(context, () =>
             callHandler(handler, record.body, deliveryOf(record), before - RESERVE_MS),
           );
+          handled.push(record);
           continue;
         } catch (error) {
           const name = membersOf(record.body).message_id ?? record.messageId;
@@ -59,7 +67,15 @@ export function sqsHandler(handler: Handler, { logger = console }: { logger?: Lo
     }
     if (late > 0)
       logger.warn(`storybus: no time for ${late} messages: raise Timeout or lower BatchSize`);
-    return { batchItemFailures };
+    if (batchItemFailures.length === 0 || !isInLambda) return { batchItemFailures };
+    await deleteMessages(handled, functionMs(context)).catch((error) =>
+      logger.warn(
+        `storybus: cannot delete the handled messages, so they come again: ${reasonOf(error)}.` +
+          " Let the function reach SQS, or set BatchSize to 1",
+      ),
+    );
+    const count = `${batchItemFailures.length} of ${event.Records.length}`;
+    throw new UnhandledMessagesError(`${count} messages are not handled, and stay in the queue`);
   };
 }
 

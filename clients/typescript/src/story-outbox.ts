@@ -83,8 +83,8 @@ const DELETE =
 export interface StoryOutboxOptions {
   /** `bus` by default. */
   target?: string;
-  /** `validate` of `storybus-client/validate`. It throws for what a bus would refuse. */
-  validate?: Validator | undefined;
+  /** By default it throws for what a bus would refuse. `false` turns that off. */
+  validate?: Validator | boolean | undefined;
   /** The console by default. */
   logger?: Logger;
 }
@@ -144,7 +144,7 @@ export class StoryOutbox {
       const correlationId = last?.snapshot.correlationId ?? options.correlationId;
       const topic = options.topic ?? (last && acceptableTopic(last.snapshot));
       const { cause } = options;
-      const settings = { system, cause, topic, correlationId, validate };
+      const settings = { system, cause, topic, correlationId, validate: validate ?? false };
       const message = followingSnapshot(base?.snapshot, state, settings);
       const isSkipped = last && !last.needsSuccessor && isSameState(last.snapshot, message);
       if (!isSkipped) {

@@ -3,16 +3,15 @@
 // The last snapshot may be pending and invalid. So the next one copies nothing from it that the bus
 // could refuse, and is acceptable whether or not the bus takes the last one.
 
-import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { ConfigError, InvalidMessageError, StoryConflictError } from "./errors.js";
+import { storyCorrelationId } from "./ids.js";
 import { Message, MOST_BYTES, nextStamps, refuseRoundedNumbers, snapshotAfter } from "./message.js";
 import type { Asset, OriginatingSystem, StoryContext, StoryState } from "./som.js";
 import { ASSET_TYPES, STORY_MEMBERS, STORY_TYPES } from "./som.js";
 import { isObject, type Members } from "./text.js";
+import { validate as defaultValidator } from "./validate.js";
 
-// The namespace of the correlation ids that all libraries derive from story ids.
-const STORIES = Buffer.from("5c0b7f6e3f0a4d5b9a5773746f727921", "hex");
 const STAMPS = ["sequence_number", "updated_at"];
 const ENDED = ["KILLED", "SPIKED", "ARCHIVED"];
 // What stands for a member that the state has lost. The other members of SOM 1.0 have no such form.
@@ -38,12 +37,12 @@ const WATCHED_LISTS = { gate: "editorial_gates", flag: "compliance", asset: "ass
 
 type Payload = StoryContext & Members;
 
-/** `validate` of `storybus-client/validate`. */
+/** Throws for a message that must not be enqueued. */
 export type Validator = (message: Message) => void;
 
 type SnapshotOptions = SaveOptions & {
   system: OriginatingSystem;
-  validate?: Validator | undefined;
+  validate?: Validator | boolean | undefined;
 };
 
 export interface SaveOptions {
@@ -88,7 +87,7 @@ export function followingSnapshot(
   if (payload.story_type !== "ACTIVE") delete payload.lifecycle;
   const build = () => {
     if (last) return snapshotAfter(last.envelope, payload, options);
-    const { system, cause, topic, correlationId = derivedCorrelationId(storyId) } = options;
+    const { system, cause, topic, correlationId = storyCorrelationId(storyId) } = options;
     return Message.create("story.context", payload, { system, cause, topic, correlationId });
   };
   const version = last?.envelope.som_version ?? "1.0.0";
@@ -101,7 +100,9 @@ export function followingSnapshot(
   }
   if (last?.story) follow(last.story, payload);
   const message = build();
-  validate?.(message);
+  // An unchanged state is usually not sent, and then its size does not count.
+  const isOversized = Buffer.byteLength(message.body) > MOST_BYTES;
+  if (!(isOversized && last && isSameState(last, message))) validate?.(message);
   return message;
 }
 
@@ -121,10 +122,11 @@ export function storyIdOf(state: unknown): string {
 }
 
 export function validatorOf({
-  validate,
+  validate = true,
 }: Pick<SnapshotOptions, "validate">): Validator | undefined {
+  if (validate === true) return defaultValidator;
   if (!validate || typeof validate === "function") return validate || undefined;
-  throw new ConfigError('validate must be a function: import it from "storybus-client/validate"');
+  throw new ConfigError("validate must be true, false or a function");
 }
 
 export function isSameState(one: Message, other: Message): boolean {
@@ -239,12 +241,4 @@ function assetTypes({ assets = [] }: StoryContext): Map<string, Set<Asset["asset
 
 function unstamped({ payload }: Message): Members {
   return { ...payload, sequence_number: 0, updated_at: "" };
-}
-
-/** A UUID of version 5 (RFC 9562). */
-function derivedCorrelationId(storyId: string): string {
-  const bytes = createHash("sha1").update(STORIES).update(storyId).digest();
-  bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x50, 6);
-  bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
-  return bytes.toString("hex", 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }

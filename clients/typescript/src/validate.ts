@@ -16,7 +16,7 @@ const STRINGS = /"[^"\\]*(?:\\.[^"\\]*)*"/g;
 const compiled = new Map<string, ValidateFunction>();
 
 /**
- * Throws RuleViolationError for a message that any bus would refuse. It needs the package `ajv`.
+ * Throws RuleViolationError for a message that any bus would refuse.
  *
  * It cannot know the producer's permissions, a workspace's settings or a story's other snapshots.
  */

@@ -1,9 +1,12 @@
 // The parts for Lambda, with an emulator of DynamoDB.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { DynamoDB, waitUntilTableExists } from "@aws-sdk/client-dynamodb";
-import { LoginError, newId, Producer } from "storybus-client";
+import { Inbox, LoginError, newId, Producer } from "storybus-client";
 import { RoleProducer, sqsHandler } from "storybus-client/aws";
 import { DynamoInbox, DynamoOutbox, outboxHandler } from "storybus-client/dynamodb";
 import {
@@ -30,13 +33,16 @@ const credentials = { accessKeyId: "local", secretAccessKey: "local" };
 const aws = { region: "eu-west-1", endpoint: process.env.TEST_DYNAMODB, credentials };
 const tenSeconds = { getRemainingTimeInMillis: () => (10 - now()) * 1000 };
 
+const Records = [...a, ...b].map((it) => ({
+  messageId: label(it),
+  receiptHandle: label(it),
+  eventSourceARN: "arn:aws:sqs:eu-west-1:000000000000:desk.fifo",
+  body: it.body,
+  attributes: { MessageGroupId: it.correlationId, ApproximateReceiveCount: "2" },
+  messageAttributes: { redelivery: { stringValue: "replay:j1" } },
+}));
+
 function returned(handler) {
-  const Records = [...a, ...b].map((it) => ({
-    messageId: label(it),
-    body: it.body,
-    attributes: { MessageGroupId: it.correlationId, ApproximateReceiveCount: "2" },
-    messageAttributes: { redelivery: { stringValue: "replay:j1" } },
-  }));
   return simulate(async () => {
     const { batchItemFailures } = await sqsHandler(handler, { logger })({ Records }, tenSeconds);
     assert(now() < 10);
@@ -50,6 +56,49 @@ test("a failure returns the rest of its story and no other", async () => {
   assert.deepEqual(bodies(seen), bodies([a[0], a[1], ...b]));
   assert.deepEqual([seen[0].receiveCount, seen[0].redelivery], [2, "replay:j1"]);
   await assert.rejects(sqsHandler(assert.fail)({}), /not from SQS/);
+});
+
+const failA2 = async (it) => assert.notEqual(label(it), "a2");
+
+test("in Lambda, a failure deletes the handled messages and throws", async (t) => {
+  const [deleted, before] = [[], { ...process.env }];
+  let answers = true;
+  const sqs = createServer(async (request, response) => {
+    const { QueueUrl, Entries } = await json(request);
+    assert(QueueUrl.endsWith("/000000000000/desk.fifo"));
+    deleted.push(...Entries.map((it) => it.ReceiptHandle));
+    if (answers) response.end("{}");
+  }).listen(0, "127.0.0.1");
+  await once(sqs, "listening");
+  const variables = {
+    AWS_ENDPOINT_URL: `http://127.0.0.1:${sqs.address().port}`,
+    AWS_LAMBDA_FUNCTION_NAME: "local",
+    AWS_ACCESS_KEY_ID: "local",
+    AWS_SECRET_ACCESS_KEY: "local",
+  };
+  Object.assign(process.env, variables);
+  t.after(() => {
+    sqs.close().closeAllConnections();
+    for (const name of Object.keys(variables)) delete process.env[name];
+    Object.assign(process.env, before);
+  });
+  const invoke = (handler) => sqsHandler(handler, { logger })({ Records });
+  assert.deepEqual([await invoke(() => {}), deleted], [{ batchItemFailures: [] }, []]);
+  await assert.rejects(invoke(failA2), { name: "UnhandledMessagesError", message: /2 of 5/ });
+  assert.deepEqual(deleted, ["a1", "b1", "b2"]);
+  answers = false;
+  await assert.rejects(invoke(failA2), { name: "UnhandledMessagesError" });
+});
+
+test("a list of promises is awaited, and a generator is refused", async () => {
+  assert.equal(await returned((it) => [failA2(it)]), "a2 a3");
+  assert.equal(await returned(function* () {}), "a1 a2 a3 b1 b2");
+  assert.equal(await returned((it) => [it].values()), "");
+});
+
+test("an inbox needs a name", () => {
+  assert.throws(() => new Inbox(), /"default"/);
+  assert.throws(() => new DynamoInbox("table", aws), /"default"/);
 });
 
 test("the function answers before its time ends", async () => {
@@ -137,7 +186,7 @@ async function createTable(t) {
   const ConditionExpression = "attribute_not_exists(pk)";
   return {
     client,
-    inbox: new DynamoInbox(TableName, { client, logger }),
+    inbox: new DynamoInbox(TableName, { name: "desk", client, logger }),
     outbox: new DynamoOutbox(TableName, { client }),
     once: (S) => [
       { Put: { TableName, Item: { pk: { S: "effect" }, sk: { S } }, ConditionExpression } },

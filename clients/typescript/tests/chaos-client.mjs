@@ -40,7 +40,7 @@ async function produce() {
 }
 
 async function consume() {
-  const [db, inbox] = [new Database("effects.db", { timeout: 60_000 }), new Inbox()];
+  const [db, inbox] = [new Database("effects.db", { timeout: 60_000 }), new Inbox("desk")];
   inbox.createTable(db);
   const commit = db.transaction((message) => {
     const table = inbox.record(db, message) ? "effects" : "repeats";

@@ -75,6 +75,8 @@ cases("verdicts", async ({ response, expect }) => {
 });
 
 cases("envelope", ({ input, follow, expect }, t) => {
+  // The public SDK invents a correlation_id, which breaks a story's order.
+  if (!follow) input.correlation_id ??= "01a09158-0560-7000-8000-000000000001";
   t.mock.timers.enable({ apis: ["Date"], now: Date.parse(load("cases/envelope.json").clock) });
   const create = () =>
     Message.create(input.message_type, input.payload, {

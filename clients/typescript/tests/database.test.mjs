@@ -23,7 +23,7 @@ import { bodies, snapshots, startBus, story, untidy } from "./support.mjs";
 const [first, second] = snapshots(2).map(untidy);
 const changed = { ...first.envelope, topic: "som.changed" };
 const upper = new Message({ message_id: first.messageId.toUpperCase() });
-const inbox = new Inbox();
+const inbox = new Inbox("desk");
 const minutes = (count) => new Date(Date.now() + count * 60_000);
 
 async function checkRelayed(t, address) {

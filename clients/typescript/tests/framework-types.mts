@@ -6,7 +6,7 @@ import type { Knex } from "knex";
 import { enqueue, fromDrizzle, Inbox, type Message } from "storybus-client";
 
 export async function handlers(knex: Knex, drizzle: NodePgDatabase, message: Message) {
-  const inbox = new Inbox();
+  const inbox = new Inbox("desk");
   await inbox.handle(knex, message, (tx, it) => tx("headlines").insert({ id: it.messageId }));
   await knex.transaction((tx): Promise<boolean> => enqueue(tx, message));
   await inbox.handle(fromDrizzle(drizzle, sql), message, async (tx) => {

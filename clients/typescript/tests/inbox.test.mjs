@@ -165,6 +165,16 @@ for (const name of Object.keys(SOURCES)) {
   });
 }
 
+test("an adapter whose answer is no list of rows is refused", async () => {
+  // Sequelize answers an INSERT like this on SQLite, whether or not it has inserted a row.
+  for (const answer of [[undefined, { changes: 0 }], [{ changes: 0 }], { rowCount: 1 }]) {
+    const tx = { dialect: "sqlite", inTransaction: true, query: async () => answer };
+    tx.transaction = (work) => work(tx, tx);
+    const adapter = { ...tx, inTransaction: false };
+    await assert.rejects(inbox.handle(adapter, first, assert.fail), /better-sqlite3/);
+  }
+});
+
 test("the rows of an adapter may come with a count, or be arrays themselves", async (t) => {
   const forms = {
     sequelize: (result) => [result.rows, result],

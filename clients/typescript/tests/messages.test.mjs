@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 import * as library from "storybus-client";
 import { InvalidMessageError, Message, newId, Producer } from "storybus-client";
-import { startBus, story } from "./support.mjs";
+import { startBus, story, system } from "./support.mjs";
 
 test("import and require give the same classes", () => {
   assert.deepEqual({ ...library }, { ...createRequire(import.meta.url)("storybus-client") });
@@ -73,4 +73,14 @@ test("neither a mistyped year nor a rounded number is handed on", () => {
     ":9007199254740993}",
   );
   assert.throws(() => new Message(text).nextSnapshot({}), /extensions\/com.a.id is too large/);
+});
+
+test("the messages of a story share their correlation_id", () => {
+  const create = (payload, options) => Message.create("acme.x", payload, { system, ...options });
+  const first = create({ story_id: "ferry-strike" });
+  // Each language derives this one.
+  assert.equal(first.correlationId, "8b49babb-e678-5c2d-bc99-5a65f8753d8b");
+  assert.notEqual(create({ story_id: "other" }).correlationId, first.correlationId);
+  assert.equal(create({}, { cause: first }).correlationId, first.correlationId);
+  assert.throws(() => create({}), /correlationId/);
 });

@@ -2,12 +2,11 @@
 
 import { readFileSync } from "node:fs";
 import { RuleViolationError, StoryOutbox } from "storybus-client";
-import { validate } from "storybus-client/validate";
 import { connect } from "./databases.mjs";
 import { system } from "./support.mjs";
 
-const stories = new StoryOutbox(system);
-const validating = new StoryOutbox(system, { validate });
+const stories = new StoryOutbox(system, { validate: false });
+const validating = new StoryOutbox(system);
 const { db, query, close, isSqlite } = await connect(process.env.STORYBUS_OUTBOX);
 const task = process.argv[2];
 

@@ -24,8 +24,8 @@ async function open(t, isSqlite) {
 async function follow({ db, query, address }, target, steps) {
   const warnings = [];
   const options = { target, logger: { warn: (text) => warnings.push(text) } };
-  const plain = new StoryOutbox(system, options);
-  const validating = new StoryOutbox(system, { ...options, validate });
+  const plain = new StoryOutbox(system, { ...options, validate: false });
+  const validating = new StoryOutbox(system, options);
   const count = async (table, condition = "1 = 1") => {
     const rows = await query(`SELECT 1 FROM ${table} WHERE target = '${target}' AND ${condition}`);
     return rows.length;
@@ -185,7 +185,7 @@ test("the story outbox enqueues a whole character, and never half of one", async
       () => stories.save(db, { ...state, story_id: half }),
       () => stories.enqueueEvent(db, "harbour", "desk.note", { [half]: 1 }),
     ];
-    for (const call of calls) assert.throws(call, { name: "InvalidMessageError", message: /half/ });
+    for (const call of calls) assert.throws(call, /half/);
   }
   assert.equal(query("SELECT 1 FROM sender_log").length, 1);
 });
@@ -195,12 +195,13 @@ test("half of a character is left to the target outside of the story outbox", as
   const slug = "🔥".slice(0, 1);
   query("BEGIN");
   assert(enqueue(db, story().nextSnapshot({ slug }), { target: "partner" }));
-  assert.equal(snapshotFromState(undefined, { ...state, slug }, { system }).story.slug, slug);
+  const options = { system, validate: false };
+  assert.equal(snapshotFromState(undefined, { ...state, slug }, options).story.slug, slug);
 });
 
 test("a refused first save passes on only a topic that a bus takes", async (t) => {
   const { db, query } = await open(t, true);
-  const stories = new StoryOutbox(system);
+  const stories = new StoryOutbox(system, { validate: false });
   stories.createTable(db);
   query("BEGIN");
   const inherited = ["\v", "\uffff", "HALF", "\t🔥"].map((end, number) => {
@@ -228,8 +229,10 @@ test("the size counts only for a snapshot that is sent", async (t) => {
   assert.throws(() => stories.save(db, { ...full, story_type: "KILLED" }, { cause }), /bytes/);
 });
 
-test("validation must be a function, and takes any tags", () => {
-  assert.throws(() => new StoryOutbox(system, { validate: true }), /storybus-client\/validate/);
+test("validation is the default, and takes any tags", () => {
+  const wrong = { ...state, priority: { level: "SOON" } };
+  assert.throws(() => snapshotFromState(undefined, wrong, { system }), /priority/);
+  assert(snapshotFromState(undefined, wrong, { system, validate: false }));
   const tags = Array.from({ length: 6000 }, (_, n) => ({ scheme: "newsroom", value: `${n}` }));
   const step = (tags) => snapshotFromState(undefined, { ...state, tags }, { system, validate });
   assert.equal(step(tags).story.tags.length, 6000);

@@ -20,7 +20,7 @@ import { connect, createOutbox } from "./databases.mjs";
 import { story, system } from "./support.mjs";
 
 const nodeSqlite = process.getBuiltinModule("node:sqlite");
-const inbox = new Inbox();
+const inbox = new Inbox("desk");
 const stories = new StoryOutbox(system);
 
 /** Each write is a new one. Its effect: ids in the inbox, messages in the outbox, and saves. */

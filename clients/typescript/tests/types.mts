@@ -19,14 +19,18 @@ export function payloads(message: Message, story: som.StoryContext): string | un
 
 export function drivers(db: Database.Database, client: PoolClient, pool: Pool, message: Message) {
   const now: boolean = enqueue(db, message);
-  const later: Promise<boolean> = new Inbox().record(client, message);
-  const purged: Promise<number> = new Inbox().purge(pool, new Date());
+  const later: Promise<boolean> = new Inbox("desk").record(client, message);
+  const purged: Promise<number> = new Inbox("desk").purge(pool, new Date());
   return [now, later, purged];
 }
 
 export async function handlers(db: Database.Database, pool: Pool, message: Message) {
-  await new Inbox().handle(db, message, (tx) => tx.pragma("user_version"));
-  await new Inbox().handle(pool, message, async (tx, it) => (await tx.query(it.messageId)).rows);
+  await new Inbox("desk").handle(db, message, (tx) => tx.pragma("user_version"));
+  await new Inbox("desk").handle(
+    pool,
+    message,
+    async (tx, it) => (await tx.query(it.messageId)).rows,
+  );
 }
 
 export function stories(db: Database.Database, client: PoolClient, state: som.StoryState) {

@@ -4,17 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Deserialize;
+use storybus_sender::message::PayloadHash;
 use storybus_sender::transport::rest::Span;
 use storybus_sender::{Key, Message, Target};
 
 use crate::error::{ConfigError, Error};
 use crate::interchange::element::{Element, is_document_number};
-use crate::interchange::{APPLICATION_ADVICE, Interchange, NAMES, Reference};
+use crate::interchange::{
+    APPLICATION_ADVICE, Interchange, NAMES, ORDER, Reference, Standard, is_interchange,
+};
 use crate::rule;
+use crate::store::recipients::OtherCompanies;
 
 /// The references that acknowledgments name, and the numbers of documents. They are unique by default.
 pub(crate) fn is_identifying(name: &str) -> bool {
-    matches!(name, "UNB.0020" | "ISA13" | "GS06") || is_document_number(name)
+    matches!(name, "UNB.0020" | "ISA13" | "GS06" | ORDER) || is_document_number(name)
 }
 
 /// The table `[partners.NAME.edi]`: the template of the key, the unique references, and how soon an
@@ -25,6 +29,10 @@ pub struct Checks {
     key: Option<Template>,
     unique: Option<Vec<Name>>,
     ack: Option<Ack>,
+    #[serde(skip)]
+    any_file: bool,
+    #[serde(skip)]
+    pub(crate) other_companies: OtherCompanies,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -92,10 +100,48 @@ impl Checks {
         })
     }
 
+    /// Lets files of other formats pass, such as XML and CSV. Interchanges keep their checks.
+    #[must_use]
+    pub fn with_any_file(self) -> Self {
+        Self {
+            any_file: true,
+            ..self
+        }
+    }
+
+    /// Whether these bytes are sent as they are, because they are no interchange.
+    #[must_use]
+    pub fn is_other_format(&self, body: &[u8]) -> bool {
+        self.any_file && !is_interchange(body)
+    }
+
+    /// How to send an interchange whose key is taken, if that key is only its control number.
+    #[must_use]
+    pub fn key_advice(&self, message: &Message) -> Option<String> {
+        let interchange = Interchange::parse(&message.body).ok()?;
+        let template = match interchange.standard {
+            Standard::Edifact => "{UNB.0004}-{UNB.0020}",
+            Standard::X12 => "{ISA06}-{ISA13}",
+        };
+        (self.key.is_none() && key_part(&interchange.control) == message.key.as_str()).then(|| {
+            format!(
+                "If you send to {} for several companies, and each counts its own interchanges, set \
+                 edi.key = \"{template}\" in the partner's entry",
+                message.target
+            )
+        })
+    }
+
     /// Verifies an interchange and makes it a message. Without a `key` the template gives one, and
-    /// without a template the key is the interchange's control number.
+    /// without a template the key is the interchange's control number. That of [another
+    /// format](Self::with_any_file) derives from the content.
     pub fn message(&self, target: Target, key: Option<Key>, body: Vec<u8>) -> Result<Message, Error> {
-        let (_, key) = self.verify(&target, key.as_ref().map(Key::as_str), &body)?;
+        let key = match (self.is_other_format(&body), key) {
+            (false, key) => self.verify(&target, key.as_ref().map(Key::as_str), &body)?.1,
+            (true, Some(key)) => key,
+            (true, None) => Key::new(format!("file-{:.32}", PayloadHash::of(&body).to_string()))
+                .map_err(|invalid| Error::Enqueue(invalid.into()))?,
+        };
         Ok(Message {
             target,
             key,
@@ -146,7 +192,8 @@ impl Checks {
         interchange
             .references
             .iter()
-            .filter(|it| (it.name == "BGM.1004" || element(&it.name).is_some()) && self.is_unique(&it.name))
+            .filter(|it| matches!(it.name.as_str(), "BGM.1004" | ORDER) || element(&it.name).is_some())
+            .filter(|it| self.is_unique(&it.name))
             .find(|it| !seen.insert(*it))
     }
 

@@ -28,6 +28,10 @@ pub struct PartnerConfig {
     pub(crate) hold_copies: Option<Span>,
     #[serde(default)]
     pub(crate) keep_file_names: bool,
+    #[serde(default)]
+    pub(crate) any_file: bool,
+    #[serde(default)]
+    pub(crate) any_recipient: bool,
     pub(crate) oauth2: Option<OAuth2Config>,
     pub(crate) content_type: Option<String>,
     #[serde(default)]
@@ -67,6 +71,14 @@ impl ConnectionConfig {
 }
 
 impl PartnerConfig {
+    /// The partner's AS2 name or AS4 party id, if the recipients of its interchanges are its own.
+    #[must_use]
+    pub fn recipient_owner(&self) -> Option<&str> {
+        let as2 = self.as2.as_ref().map(|as2| as2.to.as_str());
+        as2.or(self.as4.as_ref().map(|as4| as4.to.as_str()))
+            .filter(|_| !self.any_recipient)
+    }
+
     pub(crate) fn connection(&self) -> ConnectionConfig {
         ConnectionConfig {
             timeout: self.timeout,

@@ -30,27 +30,32 @@ pub(crate) fn join(content_type: Option<&str>, name: &str) -> Result<String, Err
     match joined.len().saturating_sub(MAX_CONTENT_TYPE) {
         0 => Ok(joined),
         over => Err(Error::refused(
-            rule::KEY_MISMATCH,
-            format!("the encoded file name is {over} bytes too long; rename the file"),
+            rule::NAME_TOO_LONG,
+            format!(
+                "the file's name is {over} bytes too long in its encoded form, where each byte outside of ASCII \
+                 takes three; rename the file"
+            ),
         )),
     }
 }
 
+/// The name of the file that a message with this `content_type` was made from.
+#[must_use]
+pub fn file_name_in(content_type: Option<&str>) -> Option<String> {
+    file_name::read(&Entity {
+        headers: vec![("content-type".to_owned(), content_type?.to_owned())],
+        body: &[],
+    })
+}
+
 /// The message's own media type and file name. A key such as `prices.csv` is a file name, too.
 pub(crate) fn split(message: Outgoing<'_>, keeps_names: bool) -> (Option<&str>, Option<String>) {
-    let entity = Entity {
-        headers: vec![(
-            "content-type".to_owned(),
-            message.content_type.unwrap_or_default().to_owned(),
-        )],
-        body: &[],
-    };
     let is_plain = |part: &str| !part.is_empty() && names::file_name(part) == part;
     let has_extension = message
         .key
         .rsplit_once('.')
         .is_some_and(|(_, end)| end.starts_with(char::is_alphabetic));
-    let name = file_name::read(&entity)
+    let name = file_name_in(message.content_type)
         .map(|name| name.replace(['/', '\\'], "_"))
         .or_else(|| (has_extension && message.key.split('.').all(is_plain)).then(|| message.key.to_owned()));
     (

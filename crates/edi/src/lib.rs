@@ -57,6 +57,7 @@ pub use checks::Checks;
 pub use config::{ConnectionConfig, PartnerConfig};
 pub use crypto::certificate::Certificate;
 pub use crypto::identity::SelfSigned;
+pub use document_name::file_name_in;
 pub use error::{ConfigError, Error};
 pub use names::file_name;
 pub use partner::Partner;
@@ -77,9 +78,6 @@ use std::time::Duration;
 
 use storybus_protocol::time::Millis;
 use storybus_sender::ports::Clock;
-
-/// The earlier name of [`EdiTransport`].
-pub type As2Transport = EdiTransport;
 
 /// The time of a clock, as certificates and signatures need it.
 #[must_use]

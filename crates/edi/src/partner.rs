@@ -29,6 +29,7 @@ use crate::crypto::certificate::Certificate;
 use crate::decision::Rules;
 use crate::error::{ConfigError, Error};
 use crate::format::mime::Entity;
+use crate::store::recipients::OtherCompanies;
 use crate::{as2, as4, document_name, http_entity, names, rule};
 
 /// How much longer than its HTTP exchange an attempt may take: it also signs, and writes the database.
@@ -37,6 +38,8 @@ const OVERHEAD: Duration = Duration::from_secs(2);
 /// Longer than a relay waits for a probe, so that the relay judges a partner that does not answer.
 const PROBE_LIMIT: Duration = Duration::from_mins(1);
 
+const HOLD_COPIES: Duration = Duration::from_hours(7 * 24);
+
 /// A trading partner.
 pub struct Partner {
     pub(crate) target: Target,
@@ -44,6 +47,9 @@ pub struct Partner {
     pub(crate) schedule: Schedule,
     /// Zero if it does not deduplicate.
     pub(crate) memory: Duration,
+    states_memory: bool,
+    /// See [`PartnerConfig::recipient_owner`].
+    recipient_owner: Option<String>,
     pub(crate) trusts_retry_after: bool,
     /// How often a request that got no valid receipt is sent again.
     pub(crate) resends: i64,
@@ -71,8 +77,8 @@ impl Partner {
         let connection = config.connection().read(&config.url, directory, clock.clone())?;
         let schedule = schedule(&config, &connection, agreement.receipt_within())?;
         let memory = match connection.dedupes {
-            false => Duration::ZERO,
-            true => config.memory.map_or(Duration::from_hours(5 * 24), |span| span.0),
+            false => Some(Duration::ZERO),
+            true => config.memory.map(|span| span.0),
         };
         let is_media_type = |text: &String| text.contains('/') && names::is_printable(text);
         if !config.content_type.as_ref().is_none_or(is_media_type) {
@@ -85,7 +91,8 @@ impl Partner {
             .connect_timeout
             .map_or(Options::default().connect_timeout, |span| span.0);
         Ok(Self {
-            hold_copies: config.hold_copies.map_or(Duration::ZERO, |span| span.0),
+            hold_copies: config.hold_copies.map_or(HOLD_COPIES, |span| span.0),
+            recipient_owner: config.recipient_owner().map(str::to_owned),
             keeps_file_names: config.keep_file_names,
             trusts_retry_after: connection.trust_retry_after,
             credentials: credentials(&config, connection.oauth2)
@@ -94,11 +101,15 @@ impl Partner {
             reuses_control_numbers: config.reuses_control_numbers,
             resends: config.retry.resends.map_or(3, i64::from),
             content_type: config.content_type,
-            checks: config.edi,
+            checks: match config.any_file {
+                true => Some(config.edi.unwrap_or_default().with_any_file()),
+                false => config.edi,
+            },
             target,
             url,
             schedule,
-            memory,
+            memory: memory.unwrap_or_default(),
+            states_memory: memory.is_some(),
             agreement,
         })
     }
@@ -143,6 +154,22 @@ impl Partner {
     #[must_use]
     pub fn dedupes(&self) -> bool {
         !self.memory.is_zero()
+    }
+
+    /// Whether the settings have `memory` or `dedupes = false`. If not, it counts as a partner that does not
+    /// deduplicate.
+    #[must_use]
+    pub fn states_memory(&self) -> bool {
+        self.states_memory
+    }
+
+    /// Makes its checks refuse the recipients of other companies. `owners` has each partner that is
+    /// configured, with its [`PartnerConfig::recipient_owner`].
+    pub fn protect_recipients(&mut self, owners: &[(Target, String)]) {
+        if let (Some(own), Some(checks)) = (&self.recipient_owner, &mut self.checks) {
+            let others = owners.iter().filter(|(_, owner)| owner != own);
+            checks.other_companies = OtherCompanies::new(others.map(|(target, _)| target));
+        }
     }
 
     /// Whether it sends a message again after 503 with `Retry-After`, although the partner does not deduplicate.
@@ -200,11 +227,13 @@ impl Partner {
         Ok(message)
     }
 
-    /// Gives a message this file name, if the partner has `keep_file_names`. The name is stored as a
-    /// parameter of the message's `content_type`.
+    /// Stores a message's file name, as a parameter of its `content_type`. The partner gets the name only
+    /// with `keep_file_names`.
     pub fn name_message(&self, message: &mut Message, file_name: &str) -> Result<(), Error> {
-        if self.keeps_file_names {
-            message.content_type = Some(document_name::join(message.content_type.as_deref(), file_name)?);
+        match document_name::join(message.content_type.as_deref(), file_name) {
+            Ok(named) => message.content_type = Some(named),
+            Err(error) if self.keeps_file_names => return Err(error),
+            Err(_) => {}
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ macro_rules! rules {
 
 rules! {
     MALFORMED = "edi.malformed",
-    "The interchange is truncated, or its headers, trailers and counts disagree.",
+    "The interchange or the XML file is truncated, or its headers, trailers and counts disagree.",
     "correct the program that builds it. If the message is in the outbox, use a new key.";
 
     KEY_MISMATCH = "edi.key_mismatch",
@@ -32,6 +32,14 @@ rules! {
     REFERENCE_REUSED = "edi.reference_reused",
     "Another message to this partner has the same control number or document number, or the interchange has a document number twice.",
     "drop a message that was built twice, or delete its file in failed/. To send it nevertheless, run storybus outbox release KEY for the other message. Then resend this one if it is parked, or else send its file again.";
+
+    WRONG_RECIPIENT = "edi.wrong_recipient",
+    "The interchange names a recipient that this partner has never had, and that another partner has. It was not sent.",
+    "send it to the right partner, and drop a parked message. If both partners serve this recipient, set any_recipient = true for one of them. If the other partner got its interchange by mistake, run storybus outbox release KEY for that message.";
+
+    NAME_TOO_LONG = "edi.name_too_long",
+    "The file's name does not fit into the outbox: about 240 characters of ASCII, or 26 of Japanese. It was not sent.",
+    "give the file a shorter name, or remove the partner's keep_file_names.";
 
     RELEASE_UNCLEAR = "edi.release_unclear",
         "The evidence does not tell which documents of the message may be sent again.",

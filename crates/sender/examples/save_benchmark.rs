@@ -27,8 +27,8 @@ async fn measure(conn: Conn<'_>) -> Result<(), Box<dyn Error>> {
     let input: Vec<Value> = serde_json::from_slice(&std::fs::read("states.json")?)?;
     let (system, states) = input.split_first().ok_or("states.json is empty")?;
     let target = Target::new("bus")?;
-    let stories = StoryOutbox::new(target.clone(), system.clone());
-    let validating = stories.clone().with_validation();
+    let validating = StoryOutbox::new(target.clone(), system.clone());
+    let stories = validating.clone().without_validation();
     for pair in states.chunks_exact(2) {
         let began = SystemClock.elapsed();
         conn.script("BEGIN", "BEGIN").await?;

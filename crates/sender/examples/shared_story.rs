@@ -19,7 +19,7 @@ const SHARED_LISTS: [(&str, &str); 3] = [
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let system = json!({"system_id": "demo-ncs", "system_type": "ncs"});
-    let stories = StoryOutbox::new(Target::new("bus")?, system).with_validation();
+    let stories = StoryOutbox::new(Target::new("bus")?, system);
     let mut database = SqliteConnection::connect("sqlite:planning.db").await?;
     stories.create_table(&mut database).await?;
 

@@ -90,12 +90,6 @@ pub struct Inbox {
     consumer: String,
 }
 
-impl Default for Inbox {
-    fn default() -> Self {
-        Self::new("default")
-    }
-}
-
 #[derive(Deserialize)]
 struct Envelope {
     message_id: MessageId,
@@ -124,7 +118,8 @@ fn misuse(why: &str) -> sqlx::Error {
 }
 
 impl Inbox {
-    /// An inbox with this name. Consumers that share a database need different names.
+    /// An inbox with this name, such as the consumer's client id. Two consumers with one name in one database
+    /// would skip each other's messages.
     pub fn new(consumer: impl Into<String>) -> Self {
         Self {
             consumer: consumer.into(),

@@ -74,6 +74,12 @@ impl Namespace {
     }
 }
 
+/// The `correlation_id` that all libraries derive from a story's id.
+pub(crate) fn story_correlation_id(story_id: &str) -> String {
+    const STORIES: Uuid = Uuid::from_u128(0x5c0b_7f6e_3f0a_4d5b_9a57_7374_6f72_7921);
+    Uuid::new_v5(&STORIES, story_id.as_bytes()).to_string()
+}
+
 /// PostgreSQL can neither store a NUL nor index a long text.
 pub(crate) fn story_key(story_id: &str) -> String {
     if story_id.len() > 256 || story_id.contains('\0') {

@@ -4,7 +4,7 @@ from sqlalchemy import Connection, create_engine
 from storybus_client import Inbox, Message, SignatureError, enqueue, som, verify_webhook
 
 system: som.OriginatingSystem = {"system_id": "demo-ncs", "system_type": "ncs"}
-engine, inbox = create_engine(os.environ["DATABASE_URL"]), Inbox()
+engine, inbox = create_engine(os.environ["DATABASE_URL"]), Inbox(os.environ["CONSUMER_ID"])
 inbox.create_table(engine)
 
 def answer(tx: Connection, message: Message) -> None:

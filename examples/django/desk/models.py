@@ -3,7 +3,7 @@ from typing import Any
 from django.db import connection, models, transaction
 from storybus_client import StoryOutbox, som
 
-stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"}, validate=True)
+stories = StoryOutbox({"system_id": "demo-ncs", "system_type": "ncs"})
 
 
 class Story(models.Model):

@@ -6,6 +6,7 @@ extend the visibility timeout while a handler blocks.
 
 import contextlib
 import contextvars
+import functools
 import math
 import queue
 import threading
@@ -18,7 +19,7 @@ from typing_extensions import Self, Unpack
 from ._commit_guard import call_handler
 from ._connection import Connection
 from ._deadline import LambdaContext
-from ._flask import warn_of_shared_session
+from ._flask import SessionGuard
 from ._health import ConsumerHealth
 from ._loop import Loops
 from ._message import Message, MessageLike, Received
@@ -83,6 +84,11 @@ class Consumer:
     def __init__(self, **options: Unpack[Options]) -> None:
         self._connection = Connection(BLOCKING, "consumer", options)
         self._loops = Loops(self._connection)
+
+    @property
+    def client_id(self) -> str:
+        """The consumer's id on the bus. It suits as the name of its inbox."""
+        return self._connection.client_id
 
     def run(self, handler: Callable[[Received], object], **options: Unpack[RunOptions]) -> None:
         """Calls the handler for each message, until `stop`.
@@ -159,8 +165,7 @@ class _Workers:
         self._idle = threading.Semaphore(0)
         self._context = contextvars.copy_context()
         self._ended: Future[BaseException | None] = Future()
-        if self._is_pool:
-            warn_of_shared_session()
+        self._session = SessionGuard(is_concurrent=settings.concurrency > 1)
 
     def submit(self, message: Received) -> _HandlerCall:
         self._calls.put(call := _HandlerCall(message))
@@ -187,10 +192,13 @@ class _Workers:
             with contextlib.suppress(queue.Empty):
                 return self._calls.get(timeout=None if self._is_pool else _SIGNAL_SECONDS)
 
+    def _call(self, message: Received) -> Exception | None:
+        return complete(call_handler(BLOCKING, self._handler, message))
+
     def _work(self) -> None:
         try:
             while call := self._next_call():
-                error = complete(call_handler(BLOCKING, self._handler, call.message))
+                error = self._session.call(functools.partial(self._call, call.message))
                 self._idle.release()
                 resolve(call, error)
             self._calls.put(None)

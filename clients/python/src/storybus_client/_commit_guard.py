@@ -7,7 +7,7 @@ It guards only what the bus or Lambda delivers. A test that makes its own delive
 all in one transaction, which it never commits.
 """
 
-import inspect
+import concurrent.futures
 import weakref
 from collections.abc import Callable
 
@@ -16,6 +16,7 @@ from ._drivers import Database
 from ._errors import TransactionError
 from ._message import Message, Received
 from ._runtime import Runtime
+from ._unfinished import NotRun, finish
 
 # Where each delivery was recorded. By identity, because two deliveries of a message are equal.
 _recorded: dict[int, list[Database]] = {}
@@ -49,12 +50,13 @@ async def call_handler(
     runtime: Runtime, handler: Callable[[Received], object], message: Received
 ) -> Exception | None:
     """Returns the handler's failure, since a future cannot hold every exception."""
-    result, failure = None, None
+    failure = None
     guard(message)
     try:
         result = handler(message)
-        if not runtime.is_blocking:
-            await result  # type: ignore[misc]
+        if not (runtime.is_blocking or isinstance(result, concurrent.futures.Future)):
+            result = await result  # type: ignore[misc]
+        await finish(runtime, result)
     except Exception as error:
         failure = error
     finally:
@@ -63,9 +65,8 @@ async def call_handler(
         usable = [it for it in databases if it.runtime.is_blocking or not runtime.is_blocking]
         uncommitted = [it for it in usable if await _undo_if_uncommitted(it, message)]
     await refresh_connections(runtime, has_failed=failure is not None)
-    if runtime.is_blocking and inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("the handler is async, so it has not run: use AsyncConsumer")
+    if runtime.is_blocking and isinstance(failure, NotRun):
+        raise failure
     if uncommitted and failure is None:
         return TransactionError(f"the transaction of inbox.record is not committed: {_ADVICE}")
     return failure

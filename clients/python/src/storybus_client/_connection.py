@@ -37,6 +37,10 @@ class Connection(Endpoint):
         #: The login in progress. Its result is a token or an error, or None if it was cancelled.
         self._logins: dict[object, Future[Token | Exception | None]] = {}
 
+    @property
+    def client_id(self) -> str:
+        return self._login.client_id
+
     async def request(
         self, method: str, path: str, body: bytes | None = None, *, wait: float = 0
     ) -> httpx.Response:

@@ -26,6 +26,11 @@ class AsyncConsumer:
         self._connection = Connection(ASYNCIO, "consumer", options)
         self._loops = Loops(self._connection)
 
+    @property
+    def client_id(self) -> str:
+        """The consumer's id on the bus. It suits as the name of its inbox."""
+        return self._connection.client_id
+
     async def run(self, handler: Handler, **options: Unpack[RunOptions]) -> None:
         """Calls the handler for each message, until `stop`.
 

@@ -12,6 +12,7 @@ from ._drivers import Database, awaited, connected, database_of
 from ._errors import KeyReused, Reject, TransactionError
 from ._keys import (
     SnapshotVersion,
+    inbox_name,
     report_outdated,
     report_skipped_replay,
     snapshot_version,
@@ -21,6 +22,7 @@ from ._keys import (
 from ._message import Message, MessageLike, as_message
 from ._runtime import ASYNCIO, BLOCKING, complete
 from ._transactions import create_tables, exclusive, joined_or_committed
+from ._unfinished import finish
 
 M = TypeVar("M", bound=Message)
 
@@ -78,12 +80,15 @@ async def enqueue_async(connection: object, message: MessageLike, *, target: str
 
 
 class Inbox:
-    """Gives each message one effect. Consumers that share a database need a `name` each.
+    """Gives each message one effect.
+
+    `name` is required, and no other consumer of the database may have it: take the consumer's
+    `client_id`.
 
     Except for `record`, each method also takes a pool, an engine, or a function that connects.
     """
 
-    def __init__(self, name: str = "default") -> None:
+    def __init__(self, name: str = "") -> None:
         self._inbox = _BlockingInbox(name)
 
     def create_table(self, connection: object) -> None:
@@ -115,8 +120,8 @@ class AsyncInbox:
 
     _runtime = ASYNCIO
 
-    def __init__(self, name: str = "default") -> None:
-        self._name = name
+    def __init__(self, name: str = "") -> None:
+        self._name = inbox_name(name, 'Inbox("default")')
 
     async def create_table(self, connection: object) -> None:
         await create_tables(self._runtime, connection, _TABLES)
@@ -145,7 +150,8 @@ class AsyncInbox:
                     report_outdated(message)
                     return False
                 try:
-                    await awaited(self._runtime, handler(database.connection, message))
+                    result = await awaited(self._runtime, handler(database.connection, message))
+                    await finish(self._runtime, result)
                 except Exception:
                     afterwards.push_async_callback(_reject_if_committed, database, key, now)
                     raise

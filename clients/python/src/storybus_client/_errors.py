@@ -25,6 +25,10 @@ class HandlerTimeout(StorybusError):
     """A handler has reached its time limit."""
 
 
+class UnhandledMessages(StorybusError):
+    """Ends an invocation of `sqs_handler`, so that Lambda leaves these messages in the queue."""
+
+
 class LoginError(StorybusError):
     """The bus refused the client id, the secret or the role."""
 

@@ -7,6 +7,7 @@ import uuid
 _RANDOM_BITS = 74
 # Ids keep their order when the clock is set back by less than this.
 _CLOCK_STEP_MS = 10_000
+_STORIES = uuid.UUID("5c0b7f6e-3f0a-4d5b-9a57-73746f727921")
 
 _last = 0
 
@@ -22,3 +23,8 @@ def new_id() -> str:
     _last = value
     millis, high, low = value >> _RANDOM_BITS, value >> 62 & 0xFFF, value & (1 << 62) - 1
     return str(uuid.UUID(int=millis << 80 | 7 << 76 | high << 64 | 2 << 62 | low))
+
+
+def story_correlation_id(story_id: str) -> str:
+    """The correlation id that all libraries derive from a story's id."""
+    return str(uuid.uuid5(_STORIES, story_id))

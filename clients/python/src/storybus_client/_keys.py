@@ -6,7 +6,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from ._epochs import remembered_epoch
-from ._errors import InvalidMessage
+from ._errors import ConfigError, InvalidMessage
 from ._message import UUID_PATTERN, Message, Received
 from ._retry import log
 
@@ -21,6 +21,17 @@ _EPOCH_HINT = (
 
 #: The latest replays that need no warning: one was logged, or the consumer has asked for them.
 quiet_replays: deque[str] = deque(maxlen=100)
+
+
+def inbox_name(name: str, old_call: str) -> str:
+    """`old_call` is how a program continues with the records of a nameless inbox."""
+    if not (isinstance(name, str) and name):
+        raise ConfigError(
+            "the inbox needs a name, such as consumer.client_id: two consumers with one name in one"
+            " database skip each other's messages. If it has run without a name, write"
+            f" {old_call} to keep its records, but for only one consumer of a database"
+        )
+    return name
 
 
 def uuid_key(member: str, text: str) -> str:

@@ -11,7 +11,7 @@ from uuid import UUID
 from . import som
 from ._epochs import remember_epoch
 from ._errors import InvalidMessage
-from ._ids import new_id
+from ._ids import new_id, story_correlation_id
 from ._text import decode, parse_json
 
 UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
@@ -70,7 +70,8 @@ class Message:
         """Builds the envelope around a payload.
 
         Consumers get messages in order only if they have the same `correlation_id`. A message takes
-        that of its `cause`. Without either, it begins a new story.
+        that of its `cause`, or else one that is derived from the payload's `story_id`. Without any
+        of these it raises InvalidMessage.
         """
         envelope: dict[str, Any] = {
             "som_version": "1.0.0",
@@ -83,7 +84,7 @@ class Message:
             "payload": payload,
         }
         if correlation_id is None:
-            envelope["correlation_id"] = cause.correlation_id if cause else new_id()
+            envelope["correlation_id"] = cause.correlation_id if cause else _derived_id(payload)
         if cause:
             envelope["causation_id"] = cause.message_id
         if extensions:
@@ -222,6 +223,22 @@ def snapshot_after(
     if version == message.envelope["som_version"]:
         return message
     return Message({**message.envelope, "som_version": version})
+
+
+def _derived_id(payload: object) -> str:
+    """With a new id for each message, a retried snapshot could overtake its story's kill."""
+    if not isinstance(payload, Mapping):
+        raise InvalidMessage("payload must be a mapping")
+    story_id = payload.get("story_id")
+    if not isinstance(story_id, str | UUID):
+        raise InvalidMessage(
+            "the payload has no story_id, so give the story's correlation_id or a cause: consumers"
+            " get messages in order only if that id is the same"
+        )
+    try:
+        return story_correlation_id(story_id if isinstance(story_id, str) else str(story_id))
+    except UnicodeError:
+        raise InvalidMessage("the story_id is not valid Unicode") from None
 
 
 def _as_json(value: object) -> object:

@@ -5,6 +5,7 @@ import contextlib
 import functools
 import inspect
 import math
+import os
 import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -12,13 +13,16 @@ from typing import Any
 
 from ._commit_guard import call_handler
 from ._deadline import LambdaContext, function_seconds, within_function
-from ._errors import ConfigError, HandlerTimeout
+from ._errors import ConfigError, HandlerTimeout, UnhandledMessages
 from ._message import Received
 from ._retry import json_object, log
 from ._runtime import ASYNCIO, BLOCKING, complete
+from ._sqs_deletion import QueueDeleter
 
 # What the function keeps for its answer.
 _RESERVE_SECONDS = 0.5
+# What it also keeps when it begins a further message, to delete the handled ones.
+_DELETION_SECONDS = 0.5
 
 LambdaHandler = Callable[[Mapping[str, Any], LambdaContext | None], dict[str, Any]]
 
@@ -30,18 +34,25 @@ class _OutOfTime(BaseException):
 def sqs_handler(handler: Callable[[Received], object]) -> LambdaHandler:
     """Makes a Lambda handler that calls this function, blocking or async, for each message.
 
-    It reports a failed message with the rest of its story, and those for which no time is left.
-    The event source mapping needs `ReportBatchItemFailures`, or Lambda deletes them.
+    A failed message stays unhandled with the rest of its story, and so do those for which no time
+    is left. In Lambda it then deletes the handled ones and raises UnhandledMessages, which keeps
+    the others in the queue under any setting of the event source mapping. Elsewhere, as in a test,
+    it returns the unhandled ones as `batchItemFailures`.
     """
+    deleter = QueueDeleter()
+    if _is_in_lambda():
+        deleter.prepare()
     # One loop for all invocations, so that the program's pools stay usable.
     event_loop = functools.cache(asyncio.new_event_loop)
 
-    def call(message: Received, seconds: float) -> None:
+    def call(message: Received, seconds: float) -> object:
         result = handler(message)
-        if inspect.isawaitable(result):
-            failure = event_loop().run_until_complete(_finish(result, message, seconds))
-            if failure is not None:
-                raise failure
+        if not inspect.isawaitable(result):
+            return result
+        failure = event_loop().run_until_complete(_finish(result, message, seconds))
+        if failure is not None:
+            raise failure
+        return None
 
     def handle(record: Mapping[str, Any], seconds: float) -> Exception | None:
         try:
@@ -59,18 +70,21 @@ def sqs_handler(handler: Callable[[Received], object]) -> LambdaHandler:
         records = event.get("Records")
         if not isinstance(records, list) or not all("messageId" in it for it in records):
             raise ConfigError("the event is not from SQS: connect the function to its queue")
+        handled: list[Mapping[str, Any]] = []
         returned, failed_stories, longest, late = [], set(), 0.0, 0
         with within_function(context):
             for record in records:
                 story = record.get("attributes", {}).get("MessageGroupId")
                 before = function_seconds(context)
-                if late or before - _RESERVE_SECONDS <= longest:
+                deletion = _DELETION_SECONDS if handled and _is_in_lambda() else 0
+                if late or before - _RESERVE_SECONDS - deletion <= longest:
                     late += 1
                 elif story not in failed_stories:
                     failure = handle(record, before - _RESERVE_SECONDS)
                     if context:
                         longest = max(longest, before - function_seconds(context))
                     if failure is None:
+                        handled.append(record)
                         continue
                     name = json_object(record["body"]).get("message_id", record["messageId"])
                     log.error("storybus: %s failed", name, exc_info=failure)
@@ -78,9 +92,18 @@ def sqs_handler(handler: Callable[[Received], object]) -> LambdaHandler:
                 returned.append({"itemIdentifier": record["messageId"]})
         if late:
             log.warning("storybus: no time for %d messages: raise Timeout or lower BatchSize", late)
+        if returned and _is_in_lambda():
+            deleter.delete(handled, function_seconds(context))
+            raise UnhandledMessages(
+                f"{len(returned)} of {len(records)} messages are not handled, and stay in the queue"
+            )
         return {"batchItemFailures": returned}
 
     return on_event
+
+
+def _is_in_lambda() -> bool:
+    return bool(os.environ.get("AWS_LAMBDA_FUNCTION_NAME"))
 
 
 def _message(record: Mapping[str, Any]) -> Received:

@@ -38,7 +38,7 @@ from ._story_status import (
     values_of,
 )
 from ._transactions import create_tables, exclusive_transaction, joined_or_committed
-from ._validation import NOT_IN_ATTRIBUTES, check_built, require_validator
+from ._validation import NOT_IN_ATTRIBUTES, check_built
 
 _CREATE = (
     "CREATE TABLE IF NOT EXISTS storybus_stories (target TEXT NOT NULL, story_id TEXT NOT NULL,"
@@ -82,12 +82,12 @@ _HIGHEST_NUMBER = 2**53 - 1
 class StoryOutbox:
     """Turns a story's present state into its next snapshot, in the program's own transaction.
 
-    With `validate`, a snapshot or an event that a bus would refuse raises RuleViolation.
+    A snapshot or an event that a bus would refuse raises RuleViolation, unless `validate` is False.
     `create_table`, `status` and `problems` also take a pool, an engine or a function that connects.
     """
 
     def __init__(
-        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = False
+        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = True
     ) -> None:
         self._outbox = _BlockingStoryOutbox(system, target=target, validate=validate)
 
@@ -195,13 +195,11 @@ class AsyncStoryOutbox:
     _runtime = ASYNCIO
 
     def __init__(
-        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = False
+        self, system: som.OriginatingSystem, *, target: str = "bus", validate: bool = True
     ) -> None:
         self._system = system
         self._target = target
         self._validate = validate
-        if validate:
-            require_validator()
 
     async def create_table(self, connection: object) -> None:
         await create_tables(self._runtime, connection, {"storybus_stories": _CREATE})

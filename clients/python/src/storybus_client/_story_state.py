@@ -12,11 +12,10 @@ from typing import Any, get_args
 
 from . import som
 from ._errors import InvalidMessage, StoryConflict
+from ._ids import story_correlation_id
 from ._message import Message, next_stamps, snapshot_after
 from ._validation import MOST_BYTES, check_built
 
-# The namespace of the correlation ids that all libraries derive from story ids.
-_STORIES = uuid.UUID("5c0b7f6e-3f0a-4d5b-9a57-73746f727921")
 _STAMPS = ("sequence_number", "updated_at")
 _ENDED = ("KILLED", "SPIKED", "ARCHIVED")
 _MEMBERS = som.StoryState.__annotations__
@@ -54,7 +53,7 @@ def snapshot_from_state(
     cause: Message | None = None,
     topic: str | None = None,
     correlation_id: str | uuid.UUID | None = None,
-    validate: bool = False,
+    validate: bool = True,
 ) -> Message | None:
     """The snapshot that takes a story from `last` to `state`, or None if nothing has changed.
 
@@ -102,7 +101,7 @@ def following_snapshot(
             payload | next_stamps(None),
             system=system,
             cause=cause,
-            correlation_id=correlation_id or uuid.uuid5(_STORIES, story_id),
+            correlation_id=correlation_id or story_correlation_id(story_id),
             topic=topic,
         )
 
@@ -117,7 +116,9 @@ def following_snapshot(
     if last:
         _follow(last.payload, payload)
     message = build()
-    if validate:
+    # An unchanged state is usually not sent, and then its size does not count.
+    is_oversized = len(message.body) > MOST_BYTES
+    if validate and not (is_oversized and last and is_same_state(last.payload, message.payload)):
         check_built(message)
     return message
 

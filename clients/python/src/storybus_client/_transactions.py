@@ -58,6 +58,11 @@ def exclusive(database: Database) -> AbstractAsyncContextManager[bool]:
     return _turn(database.runtime, id(database.connection))
 
 
+def has_turn(runtime: Runtime, connection: object) -> bool:
+    """Whether the present code runs inside `exclusive` for this connection."""
+    return _in_use.get((runtime.owner(), id(connection))) in _enclosing.get()
+
+
 @asynccontextmanager
 async def exclusive_transaction(database: Database) -> AsyncIterator[None]:
     """Lets the story outbox's calls in an open transaction take turns, through any adapter."""

@@ -7,7 +7,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import ConfigError, RuleViolation
+import fastjsonschema
+
+from ._errors import RuleViolation
 from ._message import UUID_PATTERN, Message, MessageLike, as_message
 from ._schemas import SCHEMA_OF_TYPE, SCHEMAS
 
@@ -28,7 +30,7 @@ _PATTERN_PART = re.compile(r"\\.|\[(?:\\.|[^\]])*\]|\.")
 
 
 def validate(message: MessageLike) -> None:
-    """Raises RuleViolation for a message that any bus would refuse. Needs the extra `validate`.
+    """Raises RuleViolation for a message that any bus would refuse.
 
     It cannot know the producer's permissions, a workspace's settings or a story's other snapshots.
     """
@@ -59,17 +61,6 @@ def check_built(message: Message) -> None:
     if isinstance(named, str) and named != message_type:
         reason = "must be the type of the envelope"
         raise _violation("payload.message_type_mismatch", "/payload/message_type", reason)
-
-
-def require_validator() -> Any:
-    """The module fastjsonschema."""
-    try:
-        import fastjsonschema
-    except ImportError:
-        raise ConfigError(
-            "validation needs fastjsonschema: install it, or this library with its extra [validate]"
-        ) from None
-    return fastjsonschema
 
 
 def _violation(rule: str, path: str, reason: str) -> RuleViolation:
@@ -127,7 +118,7 @@ def _check_schema(name: str, is_later: bool, value: object, root: str) -> None:
     check = _compiled(name, is_later)
     try:
         check(value)
-    except require_validator().JsonSchemaValueException as error:
+    except fastjsonschema.JsonSchemaValueException as error:
         keyword = error.rule or "false_schema"
         reason = error.message.removeprefix(f"{error.name} ")
         if keyword == "format":
@@ -154,7 +145,7 @@ def _compiled(name: str, is_later: bool) -> Callable[[object], object]:
 
     formats = {"date-time": _is_date_time, "uuid": _is_uuid, "uri": lambda _: True}
     schema = json.loads(SCHEMAS[name], object_hook=adapt)
-    check: Callable[[object], object] = require_validator().compile(schema, formats=formats)
+    check: Callable[[object], object] = fastjsonschema.compile(schema, formats=formats)
     return check
 
 

@@ -4,6 +4,7 @@ import type { DynamoDBClient, TransactWriteItem } from "@aws-sdk/client-dynamodb
 import { noteHandling } from "../commit-guard.js";
 import { ConfigError } from "../errors.js";
 import {
+  inboxName,
   reportOutdated,
   reportSkippedReplay,
   snapshotVersion,
@@ -31,8 +32,8 @@ const IS_NEWER_WITHOUT_RESET =
   " AND (attribute_not_exists(story_epoch) OR story_epoch = :epoch))";
 
 export interface DynamoInboxOptions {
-  /** Consumers that share a table need a name each. */
-  name?: string;
+  /** No other consumer of the table may have it. */
+  name: string;
   /** The time to live, 60 by default. */
   keepDays?: number;
   client?: DynamoDBClient;
@@ -46,8 +47,9 @@ export class DynamoInbox {
   readonly #keepDays: number;
   readonly #logger: Logger;
 
-  constructor(table: string, options: DynamoInboxOptions = {}) {
-    const { name = "default", keepDays = 60, client, logger = console } = options;
+  constructor(table: string, options: DynamoInboxOptions) {
+    const name = inboxName(options?.name, 'new DynamoInbox(table, { name: "default" })');
+    const { keepDays = 60, client, logger = console } = options;
     if (!(keepDays > 0 && keepDays < Infinity))
       throw new ConfigError("keepDays must be a number above 0");
     this.#table = new Table(table, client);

@@ -17,6 +17,7 @@ use crate::exit::{self, Failure};
 use crate::logging::{self, LogArgs};
 use crate::output::times::Span;
 use crate::runtime::block_on;
+use crate::sender::settings::Purpose;
 use crate::serve::TlsArgs;
 use crate::settings::{Given, Sourced};
 
@@ -27,7 +28,7 @@ The receiver decrypts and verifies a message, stores it, and then sends the rece
 the same receipt and no second file. Files appear complete, as DIR/PARTNER.NAME.RANDOM.EXTENSION; move or
 delete them when you have read them. Keep DIR/.storybus, which remembers the message ids.
 DIR/.origin says who has sent each file. DIR/.held has those whose control number has come before with other
-content, and copies within the partner's hold_copies. SIGHUP reads the partners and their certificates again.
+content, and copies within the partner's hold_copies, 7 days by default. SIGHUP reads the partners and their certificates again.
 
 It answers at every path. For HTTPS give --tls-cert and --tls-key, or put a proxy in front of it.
 
@@ -80,20 +81,16 @@ async fn serve(args: &ReceiveArgs) -> Result<u8, Failure> {
     }
     crate::line_ends::refuse_new_directory("--into", &args.into)?;
     let path = args.partners.clone();
-    let (partners, reloads) = partners::watch(
-        Some(&args.partners),
-        "its requests are refused with 403",
-        move |partners| {
-            partners.require(&path, |_| partners.edi.is_empty())?;
-            match partners.edi.is_empty() {
-                true => Err(Failure::unusable(format_args!(
-                    "{} has no AS2 or AS4 partner: `storybus partners add` writes one",
-                    path.display()
-                ))),
-                false => Ok(partners.edi),
-            }
-        },
-    )?;
+    let (partners, reloads) = partners::watch(Some(&args.partners), Purpose::Receive, move |partners| {
+        partners.require(&path, |_| partners.edi.is_empty())?;
+        match partners.edi.is_empty() {
+            true => Err(Failure::unusable(format_args!(
+                "{} has no AS2 or AS4 partner: `storybus partners add` writes one",
+                path.display()
+            ))),
+            false => Ok(partners.edi),
+        }
+    })?;
     let mut metrics_listener = None;
     if let Some(address) = args.metrics_listen {
         metrics_listener = Some(edi::listen("--metrics-listen", address).await?);

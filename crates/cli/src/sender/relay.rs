@@ -64,7 +64,7 @@ pub struct RelayArgs {
     /// Send the files that are renamed into this directory, and move them to done/ or failed/ with their answers
     #[arg(long, value_name = "DIR")]
     spool: Option<PathBuf>,
-    /// Send the interchanges in DIR/PARTNER/ to that AS2 or AS4 partner, and move them to its done/ or failed/
+    /// Send the files in DIR/PARTNER/ to that AS2 or AS4 partner, and move them to its done/ or failed/
     #[arg(long, value_name = "DIR", requires = "partners")]
     partner_spool: Option<PathBuf>,
     /// Also send to the REST, AS2 and AS4 partners in this TOML file: [partners.NAME] with url, headers…
@@ -87,6 +87,9 @@ pub struct RelayArgs {
     /// Ask the bus whether it was restored from a backup after so many idle seconds; 0 turns off the resend after a restore
     #[arg(long, value_name = "N", default_value_t = RESTORE_CHECK.as_secs(), value_parser = clap::value_parser!(u64).range(0..=86_400))]
     restore_check_seconds: u64,
+    /// Accept row-level security that hides messages from this relay, such as those of other targets
+    #[arg(long)]
+    accept_row_security: bool,
     /// Print one line of JSON for each attempt, without payloads
     #[arg(long)]
     json: bool,
@@ -118,7 +121,7 @@ const TLS_CERT: &str = "Serve HTTPS at --receipts-listen with this PEM file: the
 const HELP: &str = "\
 Several relays may work on one outbox: on PostgreSQL from any machine, on SQLite from the machine
 that has the file. SIGTERM and SIGINT stop a relay after the attempts under way. When it is killed,
-another relay sends its messages again once their lease is over (twice --timeout-ms and 10 s), with
+another relay sends its messages again once their lease is over (twice the time limit and 10 s), with
 the same bytes and keys. SIGHUP reads the file of --partners and its certificates again.
 
 Outages: the relay waits for a database that fails, restarts or takes no writes, and GET /healthz
@@ -132,22 +135,22 @@ or lower case. Files are taken in the order of their time of change, then of the
 file lies in DIR/sending/MESSAGE_ID/ while its message is pending or parked, then in DIR/done/ or
 DIR/failed/ next to NAME.answer.json.
 
-Partners' spool: each partner with a table edi gets such a directory, DIR/PARTNER/. A file may be
-written under its final name: it is taken once it is a whole interchange and has not changed for 2 s.
-Its key and checks are those of `storybus send`. A file that is put in again is not sent again, even
-if its message is parked.
+Partners' spool: each partner with a table edi or any_file = true gets such a directory, DIR/PARTNER/.
+A file may be written under its final name: it is taken once it is a whole interchange or XML document
+and has not changed for 2 s. Other formats wait for a minute. Its key and checks are those of
+`storybus send`. A file that is put in again is not sent again, even if its message is parked.
 
 Exit codes:
   0  stopped by a signal; with --until-empty, nothing is pending or parked
   3  with --until-empty: a message was refused in this run
-  4  with --until-empty: messages are still pending or parked
+  4  with --until-empty: messages are still pending or parked, or row-level security may hide some
   2  could not start: flags, credentials, outbox, address or directory
   1  another failure, such as an SQLite file that was replaced while the relay ran
 
 Examples:
-  storybus relay --outbox 'postgres://relay@db.example/news?sslmode=verify-full'
+  storybus relay --outbox 'postgres://relay@db.example/news'
   storybus relay --spool /srv/spool --outbox /srv/outbox.db
-  storybus relay --partners partners.toml --no-bus --partner-spool /srv/edi/out";
+  storybus relay --partners partners.toml --no-bus --partner-spool /srv/edi/out --outbox /srv/edi/outbox.db";
 
 /// Runs it until it is told to stop.
 pub fn run(args: &RelayArgs) -> Result<u8, Failure> {
@@ -179,7 +182,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         },
     };
     let path = args.partners.clone().unwrap_or_default();
-    let (setup, reloads) = partners::watch(args.partners.as_deref(), "its messages wait", move |partners| {
+    let (setup, reloads) = partners::watch(args.partners.as_deref(), args.call.purpose(), move |partners| {
         let is_idle = factory.bus.is_none() && partners.rest.is_empty() && partners.edi.is_empty();
         partners.require(&path, |_| is_idle)?;
         for warning in partners.warnings() {
@@ -227,6 +230,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
         partner_spool: args.partner_spool.clone(),
         store,
         receipts_listener,
+        accepts_row_security: args.accept_row_security,
         attempts: match args.json {
             true => Some(json_lines()?),
             false => None,
@@ -234,7 +238,7 @@ async fn relay(args: &RelayArgs) -> Result<u8, Failure> {
     };
     match relay::run(options, &stop).await {
         Ok(()) => match before {
-            Some([refused, ..]) => job_result(&outbox, &targets, refused).await,
+            Some([refused, ..]) => job_result(args, &outbox, &targets, refused).await,
             None => Ok(exit::DONE),
         },
         Err(RelayError::Spool(error)) => Err(Failure::new(exit::UNUSABLE, error)),
@@ -292,12 +296,22 @@ async fn count(outbox: &Outbox, targets: &[String]) -> Result<[u64; 3], Failure>
 }
 
 /// The exit code of `--until-empty`.
-async fn job_result(outbox: &Outbox, targets: &[String], refused_before: u64) -> Result<u8, Failure> {
+async fn job_result(
+    args: &RelayArgs,
+    outbox: &Outbox,
+    targets: &[String],
+    refused_before: u64,
+) -> Result<u8, Failure> {
     let [refused, pending, parked] = count(outbox, targets).await?;
+    let hidden = outbox.row_security_warning().await;
+    let may_hide = hidden
+        .map_err(|error| settings::failed(outbox, &error))?
+        .is_some()
+        && !args.accept_row_security;
     outbox.close().await;
     let refused = refused.saturating_sub(refused_before);
     if refused + pending + parked == 0 {
-        return Ok(exit::DONE);
+        return Ok(if may_hide { exit::GAVE_UP } else { exit::DONE });
     }
     tracing::warn!(
         refused,

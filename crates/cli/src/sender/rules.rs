@@ -110,7 +110,10 @@ message_id. For a partner it is the control number, or follows from the template
 Whose fault: the program's that wrote the file.
 What to do: if the program has built the same message again, with a new timestamp for example, delete the file: the outbox has
 the message, and under a new key the receiver would get it twice. Use a new key only for a new message, or to correct
-one after the receiver has confirmed that it has not processed it.",
+one after the receiver has confirmed that it has not processed it.
+
+If you send to one partner for several companies, and each counts its own interchanges, put the sender into the partner's template:
+edi.key = \"{ISA06}-{ISA13}\", or \"{UNB.0004}-{UNB.0020}\" for EDIFACT.",
     ),
     (
         "outbox.forgotten",
@@ -122,10 +125,10 @@ may not prevent that: ask the partner, and put the file in again only if the par
     ),
     (
         "spool.changed",
-        "A file of a partner's spool has changed after the relay took it, as when a program appends to it. Only the earlier content became
+        "A file of a spool has changed after the relay took it, as when a program appends to it. Only the earlier content became
 a message. The answer next to the file has that message's key and state.
 
-What to do: storybus outbox show --payload KEY --target NAME prints the message. Put each further interchange of the file into the
+What to do: storybus outbox show --payload KEY --target NAME prints the message. Put each further message of the file into the
 folder as a file of its own. Let the program write under a temporary name, such as NAME.tmp, and rename the file when it is closed.",
     ),
     (

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::Args;
 use clap::builder::StringValueParser;
+use clap::parser::ValueSource;
 use storybus_client::Producer;
 pub(super) use storybus_relay::relay::BUS;
 use storybus_sender::call::Limits;
@@ -34,7 +35,7 @@ const FILE: &str = "storybus-outbox.db";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Outbox")]
 pub(crate) struct OutboxArgs {
-    /// Use this outbox: an SQLite file (PATH or sqlite:PATH), or postgres://USER@HOST/DATABASE?sslmode=verify-full. Put a password into
+    /// Use this outbox: an SQLite file (PATH or sqlite:PATH), or postgres://USER@HOST/DATABASE, with verified TLS to another machine. Put a password into
     /// PGPASSWORD, ~/.pgpass or STORYBUS_OUTBOX: other users of the machine can see the command line
     #[arg(
         long,
@@ -68,6 +69,20 @@ impl OutboxArgs {
         format!(" --outbox {}", quoted(address))
     }
 
+    /// Only the outbox knows what a partner has got, and the default is another file in each directory.
+    pub(super) fn refuse_new_default(&self, outbox: &Outbox) -> Result<(), Failure> {
+        match outbox.file() {
+            Some(file) if self.outbox.source == ValueSource::DefaultValue && !file.exists() => {
+                Err(Failure::unusable(format_args!(
+                    "name the outbox with --outbox or {OUTBOX}, such as /srv/storybus/outbox.db, and use the same one \
+                     each time: only the outbox remembers what a partner has got. If you have sent without naming one, it is \
+                     {FILE} in the directory where you did"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The outbox, which has to be there.
     pub(super) async fn open(&self) -> Result<Outbox, Failure> {
         let outbox = self.place(output::note)?;
@@ -82,7 +97,7 @@ impl OutboxArgs {
         };
         match missing {
             Missing::Told if !file.exists() => Err(Failure::unusable(format_args!(
-                "there is no outbox at {}: give the right one with --outbox or {OUTBOX}; `storybus send` and `storybus outbox migrate` make a new one",
+                "there is no outbox at {}: give the right one with --outbox or {OUTBOX}; `storybus outbox migrate` makes a new one",
                 file.display()
             ))),
             Missing::Told => Ok(false),
@@ -216,9 +231,21 @@ pub(crate) struct CallArgs {
     /// Limit the pause between two attempts. A REST partner may ask for more by Retry-After
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u64).range(0..=86_400_000))]
     max_delay_ms: u64,
-    /// Limit the time of one attempt
-    #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
-    timeout_ms: u64,
+    /// Limit the time of one attempt, unless the partner has its own timeout [default: 10000 for the bus, 30000 for a REST partner]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
+    timeout_ms: Option<u64>,
+}
+
+/// The time limit of an attempt at a REST partner. One that is cut short may leave its message in doubt.
+pub(crate) const REST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the file of partners is read for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Each entry must say whether its partner recognises a retry. `rest_timeout` is for one without a `timeout`.
+    Send { rest_timeout: Duration },
+    /// For the messages and receipts of partners. Nothing is retried.
+    Receive,
 }
 
 impl CallArgs {
@@ -227,7 +254,15 @@ impl CallArgs {
             max_attempts: self.max_attempts,
             base_delay: Duration::from_millis(self.base_delay_ms),
             max_delay: Duration::from_millis(self.max_delay_ms),
-            timeout: Duration::from_millis(self.timeout_ms),
+            timeout: self
+                .timeout_ms
+                .map_or(Limits::default().timeout, Duration::from_millis),
+        }
+    }
+
+    pub(super) fn purpose(&self) -> Purpose {
+        Purpose::Send {
+            rest_timeout: self.timeout_ms.map_or(REST_TIMEOUT, Duration::from_millis),
         }
     }
 }

@@ -242,7 +242,7 @@ async fn a_spawned_loop_with_an_inbox_has_one_effect_for_a_message_that_comes_tw
     let url = format!("sqlite://{}?mode=rwc", room.home.path("vendor.db").display());
     let work = async move {
         let (inbox, pool) = (
-            &storybus_sender::Inbox::default(),
+            &storybus_sender::Inbox::new("site"),
             &sqlx::SqlitePool::connect(&url).await?,
         );
         inbox.create_table(&mut *pool.acquire().await?).await?;

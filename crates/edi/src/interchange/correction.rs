@@ -2,7 +2,7 @@
 
 use super::segment::Segment;
 
-static CHECKSUM: crc::Crc<u64> = crc::Crc::<u64>::new(&crc::CRC_64_XZ);
+pub(super) static CHECKSUM: crc::Crc<u64> = crc::Crc::<u64>::new(&crc::CRC_64_XZ);
 
 /// In the series of a correction's number, a checksum of its content follows this. So it may have
 /// the number of its original and of other corrections, and is still sent only once.

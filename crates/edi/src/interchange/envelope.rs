@@ -9,6 +9,7 @@ use super::application_advice::{APPLICATION_ADVICE, ApplicationAdvice};
 use super::correction::CorrectionContent;
 use super::document::{InterchangeDocument, without_zeros};
 use super::element::Element;
+use super::order::{ORDER_SET, OrderContent};
 use super::segment::{Segment, Segments, skip_padding};
 use super::{Interchange, Reference, Standard, SyntaxError};
 
@@ -71,6 +72,8 @@ struct Walk<'a> {
     first_reference: usize,
     /// Of the open message's content, if it is a correction.
     correction: Option<CorrectionContent>,
+    /// The same, if it is an X12 order.
+    order: Option<OrderContent>,
 }
 
 /// What follows the first interchange. Without a trailer, it ends where the next one begins.
@@ -110,6 +113,7 @@ pub(super) fn read(
         seen: BTreeSet::new(),
         first_reference: 0,
         correction: None,
+        order: None,
         open: Vec::new(),
         found: Interchange {
             standard,
@@ -157,6 +161,7 @@ impl Walk<'_> {
                     APPLICATION_ADVICE => Some(ApplicationReport::Advice(ApplicationAdvice::default())),
                     _ => None,
                 };
+                self.order = (kind == ORDER_SET).then(OrderContent::new);
                 self.seen.clear();
                 self.first_reference = self.found.references.len() - 1;
             }
@@ -183,6 +188,9 @@ impl Walk<'_> {
             self.correction = CorrectionContent::from_mark(&tag, segment);
         }
         if let Some(content) = &mut self.correction {
+            content.add(&tag, segment);
+        }
+        if let Some(content) = &mut self.order {
             content.add(&tag, segment);
         }
         match &mut self.report {
@@ -318,6 +326,8 @@ impl Walk<'_> {
     }
 
     fn end_document(&mut self) {
+        let order = self.order.take().and_then(OrderContent::reference);
+        self.found.references.extend(order);
         let references = self.first_reference..self.found.references.len();
         let mut former_number = None;
         if let Some((content, element)) = self.correction.take().zip(self.number)

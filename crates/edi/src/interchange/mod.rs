@@ -9,6 +9,7 @@ mod correction;
 pub(crate) mod document;
 pub(crate) mod element;
 mod envelope;
+mod order;
 mod segment;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ pub(crate) use application_advice::APPLICATION_ADVICE;
 pub(crate) use correction::{CORRECTION, is_change};
 use document::InterchangeDocument;
 use element::Element;
+pub(crate) use order::ORDER;
 
 /// The standard of an interchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,9 +35,18 @@ impl Standard {
     /// Recognises an interchange by its first segment.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        match &segment::unwrapped(start(bytes))?.0 {
-            b"UNA" | b"UNB" => Some(Self::Edifact),
-            b"ISA" => Some(Self::X12),
+        let head = start(bytes).iter().filter(|byte| !segment::is_line_break(byte));
+        let head: Vec<u8> = head.take(7).copied().collect();
+        // A table or a text may begin with the same letters, as in `UNBILLED;` or `ISA;name`.
+        let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && !b" _-".contains(byte);
+        match head.split_at_checked(3)? {
+            (b"UNA" | b"UNB", []) => Some(Self::Edifact),
+            (b"UNA", rest) if rest.iter().take(2).all(is_separator) => Some(Self::Edifact),
+            (b"UNB", [next, ..]) if is_separator(next) && !b",;|\t".contains(next) => Some(Self::Edifact),
+            (b"ISA", [] | [b'*', ..]) => Some(Self::X12),
+            (b"ISA", rest @ [next, ..]) if is_separator(next) && rest.get(3).is_none_or(|it| it == next) => {
+                Some(Self::X12)
+            }
             _ => None,
         }
     }
@@ -61,6 +72,15 @@ impl Standard {
             Self::X12 => "application/edi-x12",
         }
     }
+}
+
+/// Whether a file is meant as an interchange, even if it was saved as UTF-16 by mistake.
+pub(crate) fn is_interchange(bytes: &[u8]) -> bool {
+    let head = bytes
+        .iter()
+        .take(64)
+        .filter(|byte| !matches!(byte, 0 | 0xfe | 0xff));
+    Standard::of(bytes).is_some() || Standard::of(&head.copied().collect::<Vec<_>>()).is_some()
 }
 
 /// Skips a byte-order mark and white space.

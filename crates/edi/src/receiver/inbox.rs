@@ -153,8 +153,14 @@ impl Inbox {
             Arg::Int(received.start.0),
             Arg::Int(received.end.0),
         ];
+        let mut turn = self.0.turn().await?;
+        // A connection that only reads leaves SQLite's log empty. A cleanup of empty files would delete that
+        // log, and with it the next messages' records.
+        turn.conn().run(sql!("PRAGMA user_version = 0"), &[]).await?;
+        let rows = turn.conn().rows(select, &args).await?;
+        turn.commit().await?;
         let mut replies = Vec::new();
-        for row in self.query(select, &args).await? {
+        for row in rows {
             if let Some(url) = allowed_url(partner, &row.text(0)?) {
                 replies.push(Reply(Kind::Asynchronous {
                     mdn: row.bytes(1)?.into(),

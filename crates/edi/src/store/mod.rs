@@ -17,10 +17,12 @@ mod lost_attempts;
 pub(crate) mod numbers;
 pub(crate) mod originals;
 pub(crate) mod own_tables;
+pub(crate) mod recipients;
 pub(crate) mod references;
 pub(crate) mod rejections;
 pub(crate) mod release;
 pub(crate) mod requests;
+pub(crate) mod search;
 pub(crate) mod targets;
 pub(crate) mod unmatched;
 pub(crate) mod writer;
@@ -39,6 +41,7 @@ use writer::Writer;
 pub const SCHEMA: &str = concat!(
     include_str!("../../migrations/0001_sender.sql"),
     include_str!("../../migrations/0002_sender.sql"),
+    include_str!("../../migrations/0003_sender.sql"),
 );
 
 /// Stored requests, receipts, references and control numbers. Clones share one connection.
@@ -83,12 +86,12 @@ impl Store {
     /// Whether the tables have the index that only their owner can add. They work without it.
     pub async fn has_latest_index(&self) -> Result<bool, Error> {
         let select = match self.outbox.file() {
-            Some(_) => sql!("SELECT 1 FROM sqlite_master WHERE name = 'edi_evidence_rejected'"),
-            None => sql!("SELECT 1 WHERE to_regclass('edi_evidence_rejected') IS NOT NULL"),
+            Some(_) => sql!("SELECT 1 FROM sqlite_master WHERE name = 'edi_references_recipient'"),
+            None => sql!("SELECT 1 WHERE to_regclass('edi_references_recipient') IS NOT NULL"),
         };
         let mut session = Session::open(&self.outbox).await?;
         let found = session.conn().row(select, &[]).await;
-        let is_foreign = session.is_of_another_outbox("edi_evidence_rejected").await;
+        let is_foreign = session.is_of_another_outbox("edi_references_recipient").await;
         session.close().await;
         Ok(found?.is_some() && !is_foreign?)
     }

@@ -55,8 +55,12 @@ fn comparable(reference: &Reference) -> &str {
 pub(super) fn spellings(control: &str) -> String {
     let number = without_zeros(control);
     let is_number = number.bytes().all(|byte| byte.is_ascii_digit());
-    let widths = number.len()..=if is_number { 14 } else { number.len() };
-    let all = widths.map(|width| serde_json::json!({"reference": format!("{number:0>width$}")}));
+    let widths = number.len()..=if is_number {
+        control.len().max(14)
+    } else {
+        number.len()
+    };
+    let all = widths.map(|width| serde_json::json!({"reference": "0".repeat(width - number.len()) + number}));
     all.collect::<serde_json::Value>().to_string()
 }
 
@@ -88,6 +92,22 @@ impl Reservation {
             count: rows.len() as u64,
             rows: serde_json::to_string(&rows).unwrap_or_default(),
         }
+    }
+
+    /// [`insert`](Self::insert) for a message that has not left yet, and so can be kept from a wrong partner.
+    pub(crate) async fn check_and_insert(
+        &self,
+        conn: &mut Conn<'_>,
+        checks: &Checks,
+        target: &Target,
+        id: i64,
+        key: &str,
+    ) -> Result<(), Error> {
+        checks
+            .other_companies
+            .check(conn, target, &self.recipient)
+            .await?;
+        self.insert(conn, target, id, key).await
     }
 
     /// Call it after a [`savepoint`]: a refusal leaves rows that must be undone.
@@ -247,6 +267,9 @@ async fn reserve_and_enqueue(
         .check()
         .map_err(|invalid| Error::Enqueue(invalid.into()))?;
     let (target, key) = (&message.target, message.key.as_str());
+    if checks.is_other_format(&message.body) {
+        return Ok(storybus_sender::enqueue(conn, message).await?);
+    }
     let (interchange, _) = checks.verify(target, Some(key), &message.body)?;
     savepoint(&mut conn).await?;
     let mut result = storybus_sender::enqueue(conn.reborrow(), message)
@@ -254,7 +277,7 @@ async fn reserve_and_enqueue(
         .map_err(Error::from);
     if let Ok(Enqueued::New { id }) = result {
         result = Reservation::new(&interchange, checks)
-            .insert(&mut conn, target, id, key)
+            .check_and_insert(&mut conn, checks, target, id, key)
             .await
             .and(result);
     }

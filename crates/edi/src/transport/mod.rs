@@ -122,9 +122,12 @@ impl Transport for EdiTransport {
         answer.rule.as_deref() != Some(rule::MALFORMED)
     }
 
-    /// A repeated document is usually a mistake, which must not stop the documents after it.
+    /// A repeated or misdirected document is usually a mistake, which must not stop the documents after it.
     fn holds_group(&self, answer: &Answer) -> bool {
-        answer.rule.as_deref() != Some(rule::REFERENCE_REUSED)
+        !matches!(
+            answer.rule.as_deref(),
+            Some(rule::REFERENCE_REUSED | rule::WRONG_RECIPIENT)
+        )
     }
 }
 

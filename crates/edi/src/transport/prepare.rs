@@ -17,6 +17,7 @@ use crate::store::doubts::proof_of_arrival;
 use crate::store::originals::CorrectedDocuments;
 use crate::store::references::{Reservation, keep_if_ok, savepoint};
 use crate::store::requests::{NewRequest, Request, is_claimed};
+use crate::store::search::index_file_name;
 use crate::wire_id::new_id_reason;
 use crate::{document_name, rule};
 
@@ -123,6 +124,7 @@ async fn draft(partner: &Arc<Partner>, message: Outgoing<'_>, revision: i64) -> 
         let mut ack_within = None;
         // A plain INSERT has bypassed the checks of `enqueue`.
         let interchange = match &partner.checks {
+            Some(checks) if checks.is_other_format(&body) => None,
             Some(checks) => {
                 let (interchange, _) = checks.verify(&partner.target, Some(&key), &body)?;
                 reservation = Some(Reservation::new(&interchange, checks));
@@ -161,10 +163,11 @@ async fn insert(
     draft: Draft,
     now: i64,
 ) -> Result<Prepared, Error> {
-    if let Some(reservation) = &draft.reservation {
+    let (target, key) = (&partner.target, claimed.message.key);
+    if let (Some(reservation), Some(checks)) = (&draft.reservation, &partner.checks) {
         savepoint(conn).await?;
         let reserved = reservation
-            .insert(conn, &partner.target, claimed.id, claimed.message.key)
+            .check_and_insert(conn, checks, target, claimed.id, key)
             .await;
         if let Err(error) = keep_if_ok(conn, reserved).await {
             return match error {
@@ -172,6 +175,9 @@ async fn insert(
                 _ => Err(error),
             };
         }
+    }
+    if let Some(name) = document_name::file_name_in(claimed.message.content_type) {
+        index_file_name(conn, claimed.id, (target.as_str(), key), &name).await?;
     }
     Request::insert(
         conn,

@@ -171,7 +171,7 @@ on_both!(
     tables_without_the_latest_index_work_and_get_it,
     |database, Connection| {
         let mut conn = Connection::connect(&database.url).await.unwrap();
-        sqlx::raw_sql("DROP INDEX edi_evidence_rejected")
+        sqlx::raw_sql("DROP INDEX edi_evidence_rejected; DROP INDEX edi_references_recipient")
             .execute(&mut conn)
             .await
             .unwrap();

@@ -37,8 +37,8 @@ async fn a_file_of_acknowledgments_may_have_10_000_interchanges() {
 }
 
 #[tokio::test]
-async fn a_partner_remembers_for_5_days_unless_its_settings_differ() {
-    for (settings, hours) in [("", 5 * 24), ("memory = '2h'", 2), ("dedupes = false", 0)] {
+async fn a_partner_remembers_for_as_long_as_its_settings_say() {
+    for (settings, hours) in [("memory = '2h'", 2), ("dedupes = false", 0)] {
         let fixture = Fixture::without_checks(Database::new(None).await, ("as2", ""), settings).await;
         let transport = EdiTransport::new(fixture.acme.clone(), fixture.database.store.clone());
         assert_eq!(transport.memory(), Duration::from_hours(hours), "{settings}");

@@ -75,7 +75,7 @@ macro_rules! recognises {
                 ("invalid", &invalid, "new"),
                 ("invalid-again", &invalid, "as invalid"),
                 ("xml", "<Ping/>", "new"),
-                ("xml-again", "<Ping/>", "new"),
+                ("xml-again", "<Ping/>", "held"),
             ] {
                 let (message, request) = opened(&fixture, key, text).await;
                 let mut transaction = conn.begin().await.unwrap();

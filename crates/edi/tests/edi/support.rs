@@ -128,8 +128,10 @@ pub(crate) fn partner(
         std::fs::write(directory.join(format!("{name}.key")), pair.key.expose()).unwrap();
         std::fs::write(directory.join(format!("{name}.crt")), &pair.certificate).unwrap();
     }
+    let is_told = general.contains("memory") || general.contains("dedupes = false");
+    let memory = if is_told { "" } else { "memory = '5d'" };
     let text = format!(
-        "url = '{url}'\n{general}\n\
+        "url = '{url}'\n{general}\n{memory}\n\
          retry = {{ resends = 1, first_delay = '1h', max_delay = '1h', pause = '1ms' }}\n[{table}]\nfrom = '{from}'\nto = '{to}'\n\
          key.file = '{from}.key'\ncertificate = '{from}.crt'\npartner_certificates = ['{to}.crt']\n{settings}"
     );

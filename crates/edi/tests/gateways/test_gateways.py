@@ -50,7 +50,7 @@ def add_partner(hub, flags):
 def start(hub, peer, table, settings):
     text = (hub.folder / "partners.toml").read_text()
     if hub.invoice is xml_invoice:
-        text = text.replace("\n[partners.acme.edi]", "")
+        text = text.replace("# any_file = true", "any_file = true")
     hub.write(
         "partners.toml", text.replace(f"acme.{table}]\n", f"acme.{table}]\n{settings}\n").encode()
     )
@@ -163,6 +163,33 @@ def test_openas2_gets_the_files_of_a_folder(hub):
     done, failed = len(spool.answers("done")), len(spool.answers("failed"))
     assert (done, failed) == (INVOICES + len(repeated), len(repeated))
     print(f"\nfolder: {len(peer.booked())} booked once; {done} files done, {failed} failed")
+
+
+def send_xml_from_folder(hub, peer):
+    spool, documents = Spool(hub), [xml_invoice(number) for number in range(5001, 5021)]
+    before = peer.booked()
+    spool.start()
+    for number, document in enumerate(documents * 2):
+        spool.put(f"{number}.xml", document)
+    until(lambda: len(spool.answers("done")) == 2 * len(documents), 300)
+    assert peer.booked() == sorted(before + documents)
+    spool.relay.kill()
+
+
+@pytest.mark.parametrize("hub", [xml_invoice], indirect=True)
+def test_openas2_gets_xml_from_a_folder(hub):
+    add_partner(hub, "--from PartnerA_OID --to MyCompany_OID")
+    start(hub, peer := OpenAs2(hub.folder, INSTALLED, hub.wire_in.url, False), "as2", "")
+    send_xml_from_folder(hub, peer)
+
+
+@pytest.mark.parametrize("hub", [xml_invoice], indirect=True)
+def test_phase4_gets_xml_from_a_folder(hub):
+    add_partner(
+        hub, "--from HUB --to ACME --protocol as4 --service urn:example:billing --action invoice"
+    )
+    start(hub, peer := Phase4(hub.folder, hub.wire_in.url), "as4", PEPPOL)
+    send_xml_from_folder(hub, peer)
 
 
 @pytest.mark.parametrize("hub", [invoice], indirect=True)

@@ -114,6 +114,7 @@ class Hub:
     def write_partner(self, retry, settings):
         partner = {
             "url": self.partner_url,
+            "memory": "5d" if settings.get("dedupes", True) else None,
             "retry": {"first_delay": "20ms", "max_delay": "100ms", "pause": "200ms", **dict(retry)},
             **settings,
         }

@@ -1,5 +1,6 @@
 """The partner ACME: pyas2lib behind an HTTP server whose faults a test chooses."""
 
+import copy
 import subprocess
 
 from hub import request
@@ -20,7 +21,7 @@ class Request(Handler):
         message, peer = Message(), self.peer
         status, _, mdn = message.parse(
             self.raw,
-            find_org_cb={peer.organization.as2_name: peer.organization}.get,
+            find_org_cb=peer.find_organization,
             find_partner_cb={peer.hub.as2_name: peer.hub}.get,
             find_message_cb=is_known,
         )
@@ -67,7 +68,16 @@ class Request(Handler):
 class Peer(Server):
     def __init__(self, keys):
         super().__init__(keys, Request, "/as2")
+        # Further AS2 names that it answers to.
+        self.aliases = set()
         self.configure()
+
+    def find_organization(self, name):
+        if name not in {self.organization.as2_name, *self.aliases}:
+            return None
+        found = copy.copy(self.organization)
+        found.as2_name = name
+        return found
 
     def configure(self, signs="ACME", decrypts="ACME", trusts="HUB", name="HUB", **settings):
         def pair(name):

@@ -326,7 +326,8 @@ def test_the_test_service_gets_a_receipt_and_no_file(hub, engine):
 
 def test_certificates_change_on_both_sides(as4_hub, engine):
     other = {"key": {"file": "NEW.key"}, "certificate": "NEW.crt"}
-    as4_hub.configure({"other_keys": [other], "partner_certificates": ["ACME.crt", "NEW.crt"]})
+    as4 = {"other_keys": [other], "partner_certificates": ["ACME.crt", "NEW.crt"]}
+    as4_hub.configure(as4, hold_copies="0s")
     as4_hub.receiver()
     assert accepts(as4_hub, engine, draft(engine, "1@acme").sign("NEW"))
     message = draft(engine, "2@acme").encrypt(gzip.compress(ORDER), "NEW").sign()

@@ -30,7 +30,8 @@ def api():
 
 
 def rest(hub, api, **settings):
-    hub.write("partners.toml", f"partners.acme = {toml({'url': api.url, **settings})}".encode())
+    entry = {"url": api.url, "memory": "24h", **settings}
+    hub.write("partners.toml", f"partners.acme = {toml(entry)}".encode())
 
 
 @pytest.fixture(params=["rest", "as2", "as4"])

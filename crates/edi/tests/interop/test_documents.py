@@ -193,7 +193,7 @@ def test_each_correction_of_a_freight_invoice_is_sent_once(hub):
     send(4, 70, "CO", 2)
 
 
-@pytest.mark.parametrize("window, held", [("7d", 1), ("1ms", 0), (None, 0)])
+@pytest.mark.parametrize("window, held", [("7d", 1), ("1ms", 0), ("0s", 0), (None, 1)])
 def test_equal_bytes_are_held_within_the_window(hub, peer, window, held):
     hub.configure(hold_copies=window, keep_file_names=True)
     hub.receiver()

@@ -104,3 +104,31 @@ def test_a_receiver_names_its_lost_memory_and_keeps_running(hub, peer):
     assert hub.post_message(peer.build(invoice(1))) == 503
     receiver.logs("inbox.db has lost its tables")
     assert receiver.child.poll() is None and "outbox migrate" not in receiver.log()
+
+
+def test_a_used_directory_needs_its_memory(hub, peer):
+    hub.receiver().kill()
+    state = hub.folder / "inbox/.storybus"
+
+    def lose_memory():
+        for file in state.glob("inbox.db*"):
+            file.unlink()
+
+    lose_memory()
+    receiver = hub.receiver()
+    assert hub.post_message(peer.build(invoice(1))) == 200
+    receiver.kill()
+    lose_memory()
+    assert "inbox.db is missing" in hub.run("receive --into inbox --listen 127.0.0.1:0", 2)
+    (state / "inbox.db").touch()
+    hub.receiver()
+    assert hub.post_message(peer.build(invoice(2), "m2")) == 200
+
+
+def test_an_idle_receiver_has_no_empty_log_for_a_cleanup(hub):
+    hub.receiver().kill()
+    # The last connection to close removes the log.
+    hub.inbox_sql("SELECT count(*) FROM edi_inbox")
+    hub.receiver()
+    log = hub.folder / "inbox/.storybus/inbox.db-wal"
+    until(lambda: log.exists() and log.stat().st_size)

@@ -35,7 +35,8 @@ def outcome(hub, message):
 
 @pytest.mark.parametrize("sign, encrypt", list(itertools.product([True, False], repeat=2)))
 def test_payloads_arrive_unchanged(hub, peer, sign, encrypt):
-    hub.configure({"sign": None if sign else "none", "encrypt": None if encrypt else "none"})
+    as2 = {"sign": None if sign else "none", "encrypt": None if encrypt else "none"}
+    hub.configure(as2, hold_copies="0s")
     hub.receiver()
     for compress in [False, True]:
         peer.configure(sign=sign, encrypt=encrypt, compress=compress)
@@ -59,6 +60,7 @@ def test_a_pss_signature(hub, peer):
 
 
 def test_ber_oaep_transfer_encodings_and_compression_after_signing(hub, peer):
+    hub.configure(hold_copies="0s")
     hub.receiver()
     payload = b"Gr\xfc\xdfe " * 2000 + b"."
     for encoding, encode, signing, encrypting in [

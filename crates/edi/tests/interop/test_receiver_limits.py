@@ -104,6 +104,7 @@ def receiver(hub, peer):
 
 
 def test_a_message_is_remembered_for_90_days(hub, receiver):
+    hub.configure(hold_copies="0s")
     for seconds, number in [(0, 1), (2, 2)]:
         process = receiver.start(seconds)
         receiver.post(invoice(number), f"m{number}")
@@ -126,7 +127,6 @@ def test_a_message_is_remembered_for_90_days(hub, receiver):
 
 
 def test_a_copy_is_held_until_its_window_ends(hub, receiver):
-    hub.configure(hold_copies="7d")
     for seconds, files in [(0, 1), (7 * DAY - 1, 1), (7 * DAY + 1, 2)]:
         process = receiver.start(seconds)
         receiver.post(b"<Order/>", f"m{seconds}")

@@ -209,7 +209,7 @@ def test_the_wait_of_a_good_message_does_not_grow_with_the_bad_ones(hub, seed):
     dice = random.Random(seed)
     api = Server(None, Order, "/orders")
     settings = {"url": api.url, "concurrency": 2}
-    hub.write("partners.toml", f"partners.acme = {toml(settings)}".encode())
+    hub.write("partners.toml", f"partners.acme = {toml(settings | {'memory': '24h'})}".encode())
     relay = "relay --partners partners.toml --no-bus --no-listen --until-empty --max-attempts 1"
 
     def bad(batch, count):

@@ -42,10 +42,13 @@ def test_as4(hub, spool):
     hub.receiver()
     (hub.folder / "partners.toml").unlink()
     hub.run(f"{add} --from HUB --to ACME")
-    hub.write("partners.toml", (hub.folder / "partners.toml").read_bytes() + b"[partners.acme.edi]")
     spool.put("a.edi", ONE)
+    spool.put("b.edi", numbered(2, "INV-1"))
+    spool.put("c.xml", b"<Order/>")
     spool.start()
-    assert spool.ends("a.edi")["state"] == "delivered" and hub.received() == [ONE]
+    assert spool.ends("a.edi") and spool.ends("c.xml")
+    assert spool.ends("b.edi", "failed")["rule"] == "edi.reference_reused"
+    assert hub.received() == sorted([ONE, b"<Order/>"])
 
 
 @pytest.mark.parametrize("year", [2001, 2099])
@@ -131,10 +134,16 @@ def test_any_invoice_number_can_be_the_key(hub, peer, spool):
 )
 def test_a_program_appends_to_a_file_that_was_taken(peer, spool, added, step):
     sent = ONE.rstrip()
-    with spool.put("a.edi", sent).open("ab", buffering=0) as file:
-        peer.script = [lambda request: (file.write(added), request.serve())]
-        spool.start()
-        answer = spool.ends("a.edi", step)
+    spool.put("a.edi", sent)
+
+    def append_and_serve(request):
+        with until(lambda: next(spool.root.glob("acme/sending/1/a.edi"), 0)).open("ab") as file:
+            file.write(added)
+        request.serve()
+
+    peer.script = [append_and_serve]
+    spool.start()
+    answer = spool.ends("a.edi", step)
     assert (answer["state"], peer.booked) == ("delivered", [sent])
     if step == "failed":
         assert answer["rule"] == "spool.changed" and f"{len(sent)} bytes" in answer["detail"]

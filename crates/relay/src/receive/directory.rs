@@ -48,10 +48,26 @@ pub(super) struct Directory {
     _lock: File,
 }
 
+/// With an empty memory, the receiver would write each message that a partner repeats a second time.
+fn refuse_lost_memory(directory: &Path) -> Result<()> {
+    let file = directory.join(Inbox::FILE);
+    let is_used = fs::read_dir(directory.join(ORIGIN)).is_ok_and(|mut files| files.next().is_some());
+    if is_used && !file.try_exists()? {
+        bail!(
+            "a receiver has used this directory, but {} is missing, so a repeated message would be written twice: \
+             put that file back. If it is lost, create an empty file with that name, and let your application check \
+             for copies",
+            file.display()
+        );
+    }
+    Ok(())
+}
+
 impl Directory {
     pub(super) async fn open(path: &Path) -> Result<Self> {
         fs::create_dir_all(path)?;
         let visible = path.canonicalize()?;
+        refuse_lost_memory(&visible)?;
         let state = visible.join(STATE);
         let staging = state.join("staging");
         private_file::create_folder(&staging)?;

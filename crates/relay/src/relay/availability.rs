@@ -5,7 +5,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::Serialize;
-use storybus_protocol::rule;
 use storybus_protocol::time::Millis;
 use storybus_sender::answer::{About, Answer, Outcome, Retry};
 use storybus_sender::outbox::AWAITING_RECEIPT;
@@ -76,7 +75,7 @@ impl Target {
             last_at: now.elapsed,
             awaits_retry: false,
         });
-        let is_held = answer.rule.as_deref() == Some(rule::BUS_HELD);
+        let is_held = answer.rule.as_deref() == Some("bus.held");
         // A hold usually follows an outage that was reported already, and needs another person's action.
         failing.reported &= failing.is_held || !is_held;
         failing.is_held = is_held;
@@ -283,7 +282,7 @@ mod tests {
         let away = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
         let held = Answer {
             status: Some(503),
-            rule: Some(rule::BUS_HELD.to_owned()),
+            rule: Some("bus.held".to_owned()),
             ..away.clone()
         };
         let reports = |answer, seconds| {

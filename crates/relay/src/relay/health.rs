@@ -41,6 +41,8 @@ struct State {
     accepted: BTreeSet<String>,
     /// The partners whose settings cannot be used, and when they were read.
     unusable: (Vec<String>, Duration),
+    /// Why the database may hide messages, and since when.
+    hidden_rows: Option<(String, Duration)>,
 }
 
 impl State {
@@ -85,7 +87,7 @@ struct Refusal {
 /// Why a relay is not well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Reason {
-    /// `outbox`, `spool`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
+    /// `outbox`, `row_security`, `spool`, `sender_refused`, `partner_unusable`, `starting` or `stuck`.
     pub(super) reason: &'static str,
     /// The partner that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -109,6 +111,7 @@ impl Health {
                 refused: BTreeMap::new(),
                 accepted: BTreeSet::new(),
                 unusable: Default::default(),
+                hidden_rows: None,
             }),
         }
     }
@@ -120,6 +123,14 @@ impl Health {
     /// Notes the partners whose settings cannot be used now.
     pub(super) fn set_unusable(&self, partners: &[String]) {
         self.state().unusable = (partners.to_vec(), self.clock.elapsed());
+    }
+
+    /// Notes why the database may hide messages, if it does. Returns whether it hid none before.
+    pub(super) fn set_hidden_rows(&self, fault: Option<&str>) -> bool {
+        let hidden = &mut self.state().hidden_rows;
+        let since = hidden.take().map(|(_, since)| since);
+        *hidden = fault.map(|fault| (fault.to_owned(), since.unwrap_or(self.clock.elapsed())));
+        since.is_none()
     }
 
     /// Forgets all targets but these.
@@ -255,6 +266,12 @@ impl Health {
                 seconds: seconds(state.well_at),
             });
         }
+        reasons.extend(state.hidden_rows.iter().map(|(detail, since)| Reason {
+            reason: "row_security",
+            target: None,
+            detail: detail.clone(),
+            seconds: seconds(*since),
+        }));
         reasons.extend(state.spools.iter().filter_map(|(target, spool)| {
             let (detail, since) = spool.fault(now)?;
             Some(Reason {

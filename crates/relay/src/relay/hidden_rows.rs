@@ -1,30 +1,35 @@
-//! Warns while row-level security may hide messages from this relay, which would look idle and healthy.
+//! Reports a fault while row-level security may hide messages from this relay, which would look idle and healthy.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_sender::outbox::Outbox;
 use storybus_sender::ports::{Clock, SystemClock};
 
+use super::health::Health;
+
 /// How often the policies are read. The table's owner can change them while a relay runs.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// Logs the warning whenever it begins to apply, until the task is aborted. `is_hidden` is the result of
-/// the last [`check`].
-pub(super) async fn watch(outbox: Outbox, mut is_hidden: bool, clock: SystemClock) {
+/// Repeats the [`check`] until the task is aborted.
+pub(super) async fn watch(outbox: Outbox, health: Arc<Health>, clock: SystemClock) {
     loop {
         clock.sleep(LOOK).await;
-        is_hidden = check(&outbox, is_hidden).await;
+        check(&outbox, &health).await;
     }
 }
 
-/// Whether messages may be hidden. Logs that, unless they were hidden before.
-pub(super) async fn check(outbox: &Outbox, was_hidden: bool) -> bool {
+/// Notes whether messages may be hidden, and logs when that begins.
+pub(super) async fn check(outbox: &Outbox, health: &Health) {
     // The relay itself reports a database that fails.
     let Ok(warning) = outbox.row_security_warning().await else {
-        return was_hidden;
+        return;
     };
-    if !was_hidden && let Some(warning) = &warning {
-        tracing::warn!("{warning}");
+    let fault =
+        warning.map(|it| format!("{it}. If the policies are meant to hide rows, give --accept-row-security"));
+    if health.set_hidden_rows(fault.as_deref())
+        && let Some(fault) = fault
+    {
+        tracing::error!("{fault}");
     }
-    warning.is_some()
 }

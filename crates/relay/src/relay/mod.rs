@@ -64,6 +64,8 @@ pub struct Options {
     pub store: Store,
     /// Where asynchronous MDNs arrive.
     pub receipts_listener: Option<Socket>,
+    /// Whether row-level security may hide messages without that being a fault.
+    pub accepts_row_security: bool,
 }
 
 /// What follows from the file of partners.
@@ -115,6 +117,7 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         attempts,
         store,
         receipts_listener,
+        accepts_row_security,
     } = options;
     let clock = SystemClock;
     let tls = receipts_listener.as_ref().and_then(|it| it.certificate.clone());
@@ -145,7 +148,9 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         "relaying"
     );
     // The first check comes before the relay, which may end at once over an outbox that looks empty.
-    let is_hidden = hidden_rows::check(&outbox, false).await;
+    if !accepts_row_security {
+        hidden_rows::check(&outbox, &health).await;
+    }
     let file = outbox.file().and_then(OpenFile::of);
     let replaced = async {
         match file {
@@ -163,7 +168,9 @@ pub async fn run(options: Options, stop: &Stop) -> Result<(), RelayError> {
         let known = [setup.targets, setup.unusable].concat();
         watchers.spawn(unroutable::watch(outbox.clone(), known, clock));
         watchers.spawn(idle_targets::watch(outbox.clone(), health.clone(), clock));
-        watchers.spawn(hidden_rows::watch(outbox.clone(), is_hidden, clock));
+        if !accepts_row_security {
+            watchers.spawn(hidden_rows::watch(outbox.clone(), health.clone(), clock));
+        }
         watchers.spawn(edi::watch(
             store.clone(),
             setup.partners,

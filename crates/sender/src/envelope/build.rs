@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::id::{CorrelationId, MessageId};
@@ -10,6 +10,7 @@ use storybus_protocol::time::{Millis, is_date_time};
 use uuid::Uuid;
 
 use super::{MAX_BUS_MESSAGE, for_bus};
+use crate::keys::story_correlation_id;
 use crate::message::{Invalid, Message, Target};
 use crate::ports::{Clock, Random};
 
@@ -136,7 +137,8 @@ impl Draft {
         self
     }
 
-    /// The story's `correlation_id`, which all messages about it carry. By default that of the cause, or a new UUIDv7.
+    /// The story's `correlation_id`, which all messages about it carry. By default that of the cause, or else one that is
+    /// derived from the payload's `story_id`. A message without either needs it.
     #[must_use]
     pub fn correlation_id(mut self, id: impl ToString) -> Self {
         self.correlation_id = Some(id.to_string());
@@ -202,7 +204,13 @@ impl Draft {
                 .ok_or_else(|| invalid("timestamp", "this machine's clock is past the year 9999"))?,
         };
         let message_id = self.message_id.unwrap_or_else(new_id);
-        let correlation_id = self.correlation_id.unwrap_or_else(new_id);
+        let originating_system = checked_system(self.originating_system)?;
+        let payload = checked_payload(self.payload)?;
+        let extensions = checked_extensions(self.extensions)?;
+        let correlation_id = match self.correlation_id {
+            Some(given) => given,
+            None => derived_correlation_id(&payload)?,
+        };
         let ids = (
             parsed("message_id", &message_id)?,
             parsed("correlation_id", &correlation_id)?,
@@ -217,10 +225,10 @@ impl Draft {
             causation_id: self.causation_id.as_deref(),
             message_type: &self.message_type,
             timestamp: &timestamp,
-            originating_system: checked_system(self.originating_system)?,
+            originating_system,
             topic: &topic,
-            payload: checked_payload(self.payload)?,
-            extensions: checked_extensions(self.extensions)?,
+            payload,
+            extensions,
         };
         let text = serde_json::to_string(&envelope).map_err(|e| invalid("payload", e.to_string()))?;
         // Text from a PDF has these, and a bus takes them only as escapes.
@@ -312,6 +320,22 @@ fn checked_payload(given: Option<Result<Box<RawValue>, String>>) -> Result<Box<R
         Ok(payload)
     } else {
         wrong("payload", "it is an object")
+    }
+}
+
+/// With a new id for each message, a retried snapshot could overtake its story's kill.
+fn derived_correlation_id(payload: &RawValue) -> Result<String, InvalidEnvelope> {
+    #[derive(Deserialize)]
+    struct OfStory {
+        story_id: String,
+    }
+    match serde_json::from_str(payload.get()) {
+        Ok(OfStory { story_id }) => Ok(story_correlation_id(&story_id)),
+        Err(_) => wrong(
+            "correlation_id",
+            "the payload has no story_id, so give the story's correlation_id or a cause: consumers get \
+             messages in order only if that id is the same",
+        ),
     }
 }
 

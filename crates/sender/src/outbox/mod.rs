@@ -341,6 +341,18 @@ impl Outbox {
         Ok(())
     }
 
+    /// Refuses a pending message that cannot have arrived. Returns whether it was still such a message.
+    #[cfg(feature = "relay")]
+    pub(crate) async fn refuse_unsent(
+        &self,
+        target: &Target,
+        key: &Key,
+        rule: &str,
+        detail: &str,
+    ) -> Result<bool, OperatorError> {
+        at_desk!(self, conn => operator::refuse_unsent(conn, (target, key), rule, detail, self.offset()))
+    }
+
     /// Refuses a message in the operator's name: a parked one, or a pending one that no relay is sending. Its key stays known, and its group goes on.
     pub async fn drop(&self, target: &Target, key: &Key) -> Result<(), OperatorError> {
         at_desk!(self, conn => operator::drop(conn, target, key, self.offset()))?;

@@ -335,6 +335,35 @@ pub(crate) async fn drop(
     commit_change(conn, image, Some("dropped it"), found.now).await
 }
 
+#[cfg(feature = "relay")]
+pub(crate) async fn refuse_unsent(
+    mut conn: Conn<'_>,
+    (target, key): (&Target, &Key),
+    rule: &str,
+    detail: &str,
+    offset: i64,
+) -> Result<bool, OperatorError> {
+    lock::begin(&mut conn, Lock::Lines).await?;
+    let found = find(&mut conn, target, key, offset).await?;
+    if found.entry.state != State::Pending || found.entry.unsure_since.is_some() {
+        conn.roll_back().await?;
+        return Ok(false);
+    }
+    let image = Image {
+        state: State::Refused,
+        turn: None,
+        last: Last {
+            status: None,
+            outcome: Some(crate::answer::Outcome::Refused.as_str().to_owned()),
+            rule: Some(rule.to_owned()),
+            detail: Some(detail.to_owned()),
+        },
+        ..found.image()
+    };
+    commit_change(conn, image, None, found.now).await?;
+    Ok(true)
+}
+
 pub(crate) async fn confirm(
     mut conn: Conn<'_>,
     target: &Target,

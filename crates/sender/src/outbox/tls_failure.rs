@@ -41,7 +41,8 @@ const ADVICE: [(&str, &str); 12] = [
     ),
     (
         "does not support TLS",
-        "sslmode demands TLS, and the server offers none: set ssl = on there",
+        "the server offers no TLS, which sslmode demands, by default for every other machine: set ssl = on \
+         there, or add sslmode=disable to the address if you trust the network",
     ),
     (
         ", no encryption",
@@ -53,6 +54,7 @@ const ADVICE: [(&str, &str); 12] = [
 ];
 const AUTHORITY: &str = "no trusted authority has issued the server's certificate: add sslrootcert=FILE to \
                          the address, with the certificate of that authority";
+const UNVERIFIED: &str = "If you trust the network, sslmode=require encrypts without verifying the server";
 const CLIENT_CERTIFICATE: &str = "the server has refused the TLS connection: check that sslcert and sslkey \
                                   name a certificate that it trusts, and read its log";
 const SETTINGS: &str =
@@ -75,6 +77,9 @@ pub(super) fn explain(error: &sqlx::Error, files: &[(String, PathBuf)]) -> Optio
         other => other.to_string(),
     };
     match (ADVICE.iter().find(|(part, _)| text.contains(part)), error) {
+        (Some((_, advice)), _) if text.contains("invalid peer certificate") => {
+            Some(format!("{advice}. {UNVERIFIED} ({text})"))
+        }
         (Some((_, advice)), _) => Some(format!("{advice} ({text})")),
         (None, sqlx::Error::Tls(_) | sqlx::Error::Configuration(_)) => Some(format!("{SETTINGS} ({text})")),
         (None, _) => None,

@@ -233,6 +233,14 @@ impl Relay {
             }
             verdict => verdict,
         };
+        let frees_group = verdict == Verdict::Refused || (verdict == Verdict::Parked && !policy.parked_holds);
+        if frees_group
+            && answer.rule.as_deref() == Some(rule::SEQUENCE_NUMBER_NOT_INCREASING)
+            && let Some(bus) = transport.bus()
+        {
+            let within = lease_over.saturating_sub(self.clock.elapsed() + GRACE);
+            self.refuse_stale_saves(&claim, bus, within).await;
+        }
         let delay = match verdict {
             Verdict::Again { after, .. } => Some(after),
             Verdict::Delivered | Verdict::Refused | Verdict::Parked | Verdict::Kept => None,

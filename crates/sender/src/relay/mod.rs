@@ -17,6 +17,7 @@ mod pause;
 mod policy;
 mod probe;
 mod resend;
+mod stale_saves;
 mod traffic;
 mod window;
 mod work;

@@ -31,6 +31,8 @@ use serde_json::Value;
 use storybus_protocol::rule;
 
 pub use error::SaveError;
+#[cfg(feature = "relay")]
+pub(crate) use state::watched_entries;
 pub use state::{SaveOptions, snapshot_from_state};
 pub use status::{ProblemKind, SaveStatus, StoryProblem};
 #[cfg(feature = "validate")]
@@ -44,6 +46,11 @@ use rows::{EVENT_ROW, SaveOutcome, SavedSnapshot, SnapshotOrigin, StoryRows};
 use state::{
     HIGHEST_NUMBER, ParsedSnapshot, SNAPSHOT_TYPE, StoryState, Validator, is_illegal_in_attribute, quoted,
 };
+
+#[cfg(feature = "validate")]
+const DEFAULT_VALIDATOR: Option<Validator> = Some(validate);
+#[cfg(not(feature = "validate"))]
+const DEFAULT_VALIDATOR: Option<Validator> = None;
 
 /// Turns a story's present state into its next snapshot, in the program's own transaction.
 ///
@@ -59,16 +66,25 @@ pub struct StoryOutbox {
 
 impl StoryOutbox {
     /// `system` is the `originating_system` of each message, with `system_id` and `system_type`.
+    ///
+    /// With the default feature `validate`, it refuses a snapshot or an event that a bus would refuse.
     #[must_use]
     pub fn new(target: Target, system: Value) -> Self {
         Self {
             target,
             system,
-            validator: None,
+            validator: DEFAULT_VALIDATOR,
         }
     }
 
-    /// Checks each snapshot and event with [`validate()`] before it is enqueued.
+    /// Enqueues snapshots and events that a bus may refuse.
+    #[must_use]
+    pub fn without_validation(mut self) -> Self {
+        self.validator = None;
+        self
+    }
+
+    /// Checks each snapshot and event with [`validate()`] before it is enqueued, as it does by default.
     #[cfg(feature = "validate")]
     #[must_use]
     pub fn with_validation(mut self) -> Self {

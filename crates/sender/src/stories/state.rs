@@ -4,6 +4,7 @@
 //! could refuse, and is acceptable whether or not the bus takes the last one.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,17 +12,15 @@ use serde_json::{Map, Value, json};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 use storybus_protocol::time::{Millis, ceil_millis};
-use uuid::Uuid;
 
 use super::error::{SaveError, invalid};
 use crate::envelope::{Built, Cause, Draft};
+use crate::keys::story_correlation_id;
 use crate::ports::{Clock, Random};
 
 pub(super) const SNAPSHOT_TYPE: &str = "story.context";
 /// JavaScript's largest exact integer: all libraries share the table.
 pub(super) const HIGHEST_NUMBER: i64 = (1 << 53) - 1;
-/// The namespace of the correlation ids that all libraries derive from story ids.
-const STORIES: Uuid = Uuid::from_u128(0x5c0b_7f6e_3f0a_4d5b_9a57_7374_6f72_7921);
 /// A later `updated_at` is a typing error, and the bus lets the next snapshot go back from it.
 const FAR_FUTURE: Duration = Duration::from_secs(366 * 86_400);
 const STAMPS: [&str; 2] = ["sequence_number", "updated_at"];
@@ -87,7 +86,14 @@ pub fn snapshot_from_state(
 ) -> Result<Option<Built>, SaveError> {
     let last = last.map(ParsedSnapshot::parse).transpose()?;
     let state = StoryState::from_serializable(state)?;
-    let next = state.into_snapshot(last.as_ref(), system, options, None, clock, random)?;
+    let next = state.into_snapshot(
+        last.as_ref(),
+        system,
+        options,
+        super::DEFAULT_VALIDATOR,
+        clock,
+        random,
+    )?;
     match last {
         Some(last) if last.has_state_of(&next)? => Ok(None),
         _ => Ok(Some(next)),
@@ -174,16 +180,10 @@ impl StoryState {
 
     /// Names the gates, flags and assets of a snapshot that this state lacks.
     pub(super) fn removed_from(&self, last: &ParsedSnapshot) -> Vec<String> {
-        let mut removed = Vec::new();
-        for (kind, list, id) in WATCHED_LISTS {
-            let kept: HashSet<_> = entries(&self.0, list).filter_map(|it| it[id].as_str()).collect();
-            let valid = entries(&last.payload, list).filter(|it| it["status"] != "INVALIDATED");
-            let lost = valid
-                .filter_map(|it| it[id].as_str())
-                .filter(|it| !kept.contains(it));
-            removed.extend(lost.map(|it| format!("the {kind} {}", quoted(it))));
-        }
-        removed
+        let kept: HashSet<_> = watched_entries(&self.0).map(|it| (it.kind, it.id)).collect();
+        let lost =
+            watched_entries(&last.payload).filter(|it| it.is_valid && !kept.contains(&(it.kind, it.id)));
+        lost.map(|it| it.to_string()).collect()
     }
 
     pub(super) fn into_snapshot(
@@ -211,7 +211,14 @@ impl StoryState {
             self.follow(&last.payload)?;
         }
         let built = self.build(last, system, options, clock, random)?;
-        if let Some(validate) = validator {
+        // An unchanged state is usually not sent, and then its size does not count.
+        let is_spared = match last {
+            Some(last) if built.bytes.len() > crate::envelope::MAX_BUS_MESSAGE => {
+                last.has_state_of(&built)?
+            }
+            _ => false,
+        };
+        if let Some(validate) = validator.filter(|_| !is_spared) {
             validate(&built.bytes)?;
         }
         Ok(built)
@@ -239,7 +246,7 @@ impl StoryState {
             draft = draft.som_version(&last.som_version);
             draft = draft.correlation_id(&last.correlation_id).topic(&last.topic);
         } else {
-            let derived = || Uuid::new_v5(&STORIES, self.story_id().as_bytes()).to_string();
+            let derived = || story_correlation_id(self.story_id());
             draft = draft.correlation_id(options.correlation_id.clone().unwrap_or_else(derived));
             if let Some(topic) = &options.topic {
                 draft = draft.topic(topic);
@@ -339,6 +346,31 @@ impl StoryState {
         }
         Ok(())
     }
+}
+
+/// A gate, a flag or an asset of a story.
+pub(crate) struct WatchedEntry<'a> {
+    pub(crate) kind: &'static str,
+    pub(crate) id: &'a str,
+    pub(crate) is_valid: bool,
+}
+
+impl fmt::Display for WatchedEntry<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the {} {}", self.kind, quoted(self.id))
+    }
+}
+
+pub(crate) fn watched_entries(payload: &Members) -> impl Iterator<Item = WatchedEntry<'_>> {
+    WATCHED_LISTS.into_iter().flat_map(move |(kind, list, id)| {
+        entries(payload, list).filter_map(move |entry| {
+            Some(WatchedEntry {
+                kind,
+                id: entry[id].as_str()?,
+                is_valid: entry["status"] != "INVALIDATED",
+            })
+        })
+    })
 }
 
 /// The entries for the assets of the story that the state has lost.

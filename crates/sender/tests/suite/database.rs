@@ -218,11 +218,13 @@ fn settings_without_effect_are_refused_or_told_of() {
         "postgres://me@[::1]:5432/app",
         "postgres://me@db.example/app?sslmode=verify-full&sslrootcert=ca.pem",
         "postgres://me@db.example/app?sslrootcert=system",
+        "postgres://me@db.example/app",
+        "postgres:///app?hostaddr=192.0.2.7",
     ] {
         assert_eq!(warnings(verified), "", "{verified}");
     }
     for (mode, risk) in [
-        ("", "may be unencrypted"),
+        ("?sslmode=prefer", "may be unencrypted"),
         ("?sslmode=disable", "is not encrypted"),
         ("?sslmode=require", "its certificate is not verified"),
         ("?sslmode=verify-ca", "may be another host's"),
@@ -234,7 +236,7 @@ fn settings_without_effect_are_refused_or_told_of() {
         );
         assert!(!told.contains("s3cret"), "{told}");
     }
-    let told = warnings("postgres:///app?hostaddr=192.0.2.7");
+    let told = warnings("postgres:///app?hostaddr=192.0.2.7&sslmode=require");
     assert!(told.contains("192.0.2.7"), "{told}");
 }
 

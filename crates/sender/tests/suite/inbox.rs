@@ -29,7 +29,7 @@ macro_rules! connected {
 
 macro_rules! handle {
     ($conn:ident, $envelope:expr, $sql:expr) => {
-        Inbox::default()
+        Inbox::new("default")
             .handle(&mut $conn, &$envelope, async |tx| {
                 sqlx::query($sql).persistent(false).execute(tx).await
             })
@@ -51,7 +51,7 @@ async fn a_role_that_cannot_create_uses_the_tables_of_a_migration() {
     let Caller::Postgres(mut conn) = caller else {
         unreachable!()
     };
-    Inbox::default()
+    Inbox::new("default")
         .create_table(&mut conn)
         .await
         .expect("tables that exist");
@@ -65,7 +65,7 @@ async fn a_role_that_cannot_create_uses_the_tables_of_a_migration() {
 on_both! {
     async fn a_story_id_of_more_than_256_bytes_has_the_key_that_all_libraries_give_it(db) {
         connected!(db, |conn| {
-            Inbox::default().create_table(&mut conn).await.expect("tables");
+            Inbox::new("default").create_table(&mut conn).await.expect("tables");
             for (number, end) in [(1, ""), (2, "a")] {
                 let envelope = snapshot(number).replace("s'1", &("é".repeat(128) + end));
                 assert_eq!(handle!(conn, envelope, "SELECT 1").ok(), Some(Handled));
@@ -79,7 +79,7 @@ on_both! {
     async fn duplicates_and_older_snapshots_have_no_effect_until_a_reset(db) {
         db.caller().await.run("CREATE TABLE effects (n INTEGER)").await;
         connected!(db, |conn| {
-            let inbox = Inbox::default();
+            let inbox = Inbox::new("default");
             inbox.create_table(&mut conn).await.expect("tables");
             let shouted = snapshot(2).replace("a1c4", "A1C4");
             for (envelope, outcome) in [(snapshot(2), Handled), (shouted, Duplicate), (snapshot(1), Outdated)] {
@@ -97,7 +97,7 @@ on_both! {
 
     async fn a_reset_is_followed_and_what_came_before_it_stays_outdated(db) {
         connected!(db, |conn| {
-            let (inbox, other) = (Inbox::default(), Inbox::new("other"));
+            let (inbox, other) = (Inbox::new("default"), Inbox::new("other"));
             inbox.create_table(&mut conn).await.expect("tables");
             let (first, second) = (Some(1_790_000_000_000), Some(1_790_000_000_001));
             for (inbox, number, epoch, outcome) in [
@@ -123,7 +123,7 @@ on_both! {
         db.caller().await.run("CREATE TABLE effects (n INTEGER)").await;
         let is_postgres = db.is_postgres();
         connected!(db, |conn| {
-            let (inbox, envelope) = (Inbox::default(), snapshot(1));
+            let (inbox, envelope) = (Inbox::new("default"), snapshot(1));
             inbox.create_table(&mut conn).await.expect("tables");
             assert!(handle!(conn, envelope, "SELECT * FROM missing").is_err());
             if is_postgres {
@@ -160,7 +160,7 @@ async fn a_pool_that_checks_its_connections_leaves_a_former_primary() {
     });
     let pool = pool.max_connections(1).connect(&db.url).await.expect("a pool");
     let mut conn = pool.acquire().await.expect("a connection");
-    Inbox::default()
+    Inbox::new("default")
         .create_table(&mut *conn)
         .await
         .expect("the tables");
@@ -170,6 +170,8 @@ async fn a_pool_that_checks_its_connections_leaves_a_former_primary() {
 
     let mut conn = pool.acquire().await.expect("a connection");
     let handler = async |_: &mut sqlx::PgConnection| Ok::<_, sqlx::Error>(());
-    let outcome = Inbox::default().handle(&mut *conn, &snapshot(1), handler).await;
+    let outcome = Inbox::new("default")
+        .handle(&mut *conn, &snapshot(1), handler)
+        .await;
     assert_eq!(outcome.expect("stored"), Handled);
 }

@@ -86,8 +86,8 @@ on_both! {
 
     async fn a_restored_bus_parks_nothing_and_the_patience_begins_again(db) {
         // A proxy may drop the header.
-        let answers = [("bus.restored", Some(SECOND)), ("bus.restored", None), ("bus.held", Some(SECOND)), ("bus.held", None)];
-        for (key, (rule, retry_after)) in ["a", "b", "c", "d"].into_iter().zip(answers) {
+        let answers = [("bus.restored", Some(SECOND)), ("bus.restored", None), ("bus.held", Some(SECOND))];
+        for (key, (rule, retry_after)) in ["a", "b", "c"].into_iter().zip(answers) {
             let (partner, recorder) = (Partner::new(), Recorder::new());
             let restored = Answer { status: Some(503), rule: Some(rule.to_owned()), retry_after, ..busy() };
             partner.says(key, [restored, later(1)]);

@@ -93,8 +93,8 @@ impl Scenario<'_> {
             .pop()
             .filter(|_| step["held"] == true);
         let mut stories = self.stories.clone();
-        if step["validate"] == true {
-            stories = stories.with_validation();
+        if step["validate"] != true {
+            stories = stories.without_validation();
         }
         let conn = self.caller.conn();
         if let Some(members) = step.get("save") {
@@ -281,7 +281,7 @@ on_both! {
 
     async fn the_example_keeps_the_parts_of_another_system(db) {
         let cases = cases();
-        let stories = StoryOutbox::new(target(), system()).with_validation();
+        let stories = StoryOutbox::new(target(), system());
         let asset = |id| json!({"asset_id": id, "asset_type": "STILL", "status": "READY"});
         let theirs = json!({
             "editorial_gates": [{"gate_id": "legal-1", "gate_type": "LEGAL", "status": "PENDING"}],

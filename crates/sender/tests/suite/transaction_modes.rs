@@ -44,7 +44,7 @@ async fn committed(db: &Db) -> Vec<i64> {
 
 macro_rules! check_modes {
     ($db:ident, $conn:ident, $modes:expr) => {{
-        let inbox = Inbox::default();
+        let inbox = Inbox::new("default");
         inbox.create_table(&mut $conn).await.expect("the inbox's tables");
         stories()
             .create_table(&mut $conn)

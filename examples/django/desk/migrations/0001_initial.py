@@ -12,5 +12,5 @@ class Migration(migrations.Migration):
                 ("headline", models.TextField()),
             ],
         ),
-        migrations.RunPython(lambda _, editor: Inbox().create_table(editor.connection)),
+        migrations.RunPython(lambda _, editor: Inbox("any").create_table(editor.connection)),
     ]

@@ -6,7 +6,14 @@ from typing import Any
 from uuid import UUID
 
 from .._errors import ConfigError
-from .._keys import report_outdated, report_skipped_replay, snapshot_version, story_key, uuid_key
+from .._keys import (
+    inbox_name,
+    report_outdated,
+    report_skipped_replay,
+    snapshot_version,
+    story_key,
+    uuid_key,
+)
 from .._message import Message
 from ._table import CONDITION_FAILED, Item, Table, Write, cancellation_codes, expiry, key, number
 
@@ -22,20 +29,20 @@ _IS_NEWER_WITHOUT_RESET = (
 
 
 class DynamoInbox:
-    """Gives each message one effect. Consumers that share a table need a `name` each."""
+    """Gives each message one effect. `name` is required, and differs for each consumer."""
 
     def __init__(
         self,
         table: str,
         *,
-        name: str = "default",
+        name: str = "",
         keep: timedelta = timedelta(days=60),
         client: Any = None,
     ) -> None:
         if keep <= timedelta():
             raise ConfigError("keep must be above 0")
+        self._consumer = "inbox#" + inbox_name(name, 'DynamoInbox(table, name="default")')
         self._table = Table(table, client)
-        self._consumer = f"inbox#{name}"
         self._keep = keep
 
     def items(self, message: Message) -> list[Item]:

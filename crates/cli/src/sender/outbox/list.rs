@@ -7,6 +7,7 @@ use storybus_edi::Rejection;
 use storybus_sender::Key;
 use storybus_sender::outbox::{ArrivalStatus, Entry, Filter, MAY_REPEAT, Outbox, State};
 
+use super::documents;
 use super::unmatched::{self, UnmatchedFilter};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
@@ -168,9 +169,14 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
         Some(StateName::Rejected) => select_rejected(args, outbox, &rejections).await?,
         _ => selected,
     };
+    let needs_clerk = |entry: &&Entry| entry.state == State::Parked || is_rejected(entry);
+    let numbers = documents::document_numbers(outbox, entries.iter().filter(needs_clerk)).await?;
     if json {
-        let marked = |entry| {
+        let marked = |entry: &Entry| {
             let mut document = document(entry);
+            if let Some(numbers) = numbers.get(&entry.id) {
+                document["document_numbers"] = json!(numbers);
+            }
             if is_rejected(entry) {
                 document["rejected"] = true.into();
             }
@@ -180,7 +186,7 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
         output::value(&json!({"messages": messages, "more": more}))?;
         return Ok(exit::DONE);
     }
-    let mut table = Table::new(&[
+    let mut columns = vec![
         "KEY",
         "TARGET",
         "STATE",
@@ -188,9 +194,15 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
         "ATTEMPTS",
         "ENQUEUED",
         "LAST ANSWER",
-    ]);
+    ];
+    let mut open = entries.iter().filter(needs_clerk);
+    let names_documents = !numbers.is_empty() || open.any(|entry| documents::file_name(entry).is_some());
+    if names_documents {
+        columns.extend(["DOCUMENT", "FILE"]);
+    }
+    let mut table = Table::new(&columns);
     for entry in &entries {
-        table.row(vec![
+        let mut row = vec![
             Cell::new(&entry.key),
             Cell::new(&entry.target),
             match is_rejected(entry) {
@@ -201,7 +213,18 @@ pub(super) async fn run(args: &ListArgs, outbox: &Outbox, carried: &str, json: b
             Cell::new(entry.attempts.to_string()),
             Cell::new(time(entry.enqueued_at)),
             Cell::new(last_answer(entry)),
-        ]);
+        ];
+        if names_documents {
+            row.push(Cell::new(match numbers.get(&entry.id).map(Vec::as_slice) {
+                Some([only]) => only.clone(),
+                Some([first, others @ ..]) => format!("{first} and {} more", others.len()),
+                _ => "-".to_owned(),
+            }));
+            row.push(Cell::new(
+                documents::file_name(entry).unwrap_or_else(|| "-".to_owned()),
+            ));
+        }
+        table.row(row);
     }
     table.print(&nothing(args))?;
     if more {
@@ -273,6 +296,9 @@ pub(super) fn document(entry: &Entry) -> Value {
     let mut document = json!(entry);
     if entry.awaits_receipt() {
         document["awaiting_receipt"] = true.into();
+    }
+    if let Some(name) = documents::file_name(entry) {
+        document["file_name"] = name.into();
     }
     if let Some(cause) = entry.cause() {
         document["cause"] = cause.into();

@@ -2,6 +2,7 @@
 
 mod answers;
 mod change;
+mod documents;
 mod evidence;
 mod exchange;
 mod list;
@@ -10,6 +11,7 @@ mod receipt;
 mod references;
 mod republish;
 mod resend;
+mod search;
 mod show;
 mod unmatched;
 mod upkeep;
@@ -49,7 +51,9 @@ pub(crate) enum OutboxVerb {
     #[command(after_help = "Examples:\n  storybus outbox list\n  storybus outbox list --state parked")]
     List(list::ListArgs),
     /// Show one message: its state, attempts and last answer, and what it waits for
-    #[command(after_help = "Example:\n  storybus outbox show 0199b3d0-7a2e-7b31-8c55-4d2f9e6a1b07")]
+    #[command(
+        after_help = "Examples:\n  storybus outbox show 0199b3d0-7a2e-7b31-8c55-4d2f9e6a1b07\n  storybus outbox show INV-1002 --target acme"
+    )]
     Show(show::ShowArgs),
     /// Resend parked messages with the same bytes and keys, or delivered ones to a restored bus
     #[command(after_help = RESEND_HELP)]

@@ -9,6 +9,7 @@ use storybus_edi::{Partner, ResendId, Store};
 use storybus_sender::outbox::{Entry, Filter, GatewayOutage, Outbox, State};
 
 use crate::exit::Failure;
+use crate::sender::settings::Purpose;
 use crate::sender::settings::failed;
 use crate::sender::{edi, partners};
 
@@ -27,11 +28,11 @@ impl RelaySettingsArgs {
     pub(super) fn edi_partner(&self, target: &str) -> Result<Option<Arc<Partner>>, Failure> {
         let all = match &self.partners {
             Some(path) => {
-                let all = partners::read(path)?;
+                let all = partners::read(path, Purpose::Receive)?;
                 all.require(path, |name| name.as_str() == target)?;
                 all
             }
-            None => partners::read(Path::new(partners::DEFAULT_FILE)).unwrap_or_default(),
+            None => partners::read(Path::new(partners::DEFAULT_FILE), Purpose::Receive).unwrap_or_default(),
         };
         Ok(all.edi.into_iter().find(|it| it.target().as_str() == target))
     }

@@ -14,6 +14,7 @@ use storybus_sender::relay::Policy;
 
 use crate::exit::{self, Failure};
 use crate::output::{self, json::plain};
+use crate::sender::settings::Purpose;
 use crate::sender::{edi, partners, settings};
 
 #[derive(Debug, Args)]
@@ -52,7 +53,7 @@ pub(super) async fn run(args: &ReceiptArgs, outbox: &Outbox, json: bool) -> Resu
             .await
             .map_err(|error| edi::failed(&name, &error))?
     } else {
-        let partners = partners::read(&args.partners)?;
+        let partners = partners::read(&args.partners, Purpose::Receive)?;
         partners.require(&args.partners, |name| {
             partners.edi.is_empty() || Some(name) == target.as_ref()
         })?;

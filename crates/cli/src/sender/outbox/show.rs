@@ -15,7 +15,7 @@ use storybus_sender::ports::SystemClock;
 use super::exchange::Exchange;
 use super::list::{advice, document, flag, last_answer, state, time};
 use super::outlook::{self, RelaySettingsArgs};
-use super::{TargetArgs, answers};
+use super::{TargetArgs, answers, documents, search};
 use crate::exit::{self, Failure};
 use crate::output::quoted;
 use crate::output::{self, Cell};
@@ -25,7 +25,7 @@ use crate::sender::{edi, rules};
 
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// Show the message with this key; for a bus its message_id
+    /// Show the message with this key; for a bus its message_id. For EDI, also a document's number, a control number or a file's name
     key: String,
     /// Print the exact bytes of the message and nothing else
     #[arg(long)]
@@ -64,32 +64,42 @@ fn print_payload(bytes: &[u8], entry: &Entry) -> Result<u8, Failure> {
     }
 }
 
-pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
+/// The message with this key, or else with this number or name.
+async fn find(args: &ShowArgs, outbox: &Outbox, carried: &str) -> Result<Entry, Failure> {
     let target = settings::target(&args.target.target)?;
-    let key = key(&args.key, &target)?;
-    let wrong = async |error| {
-        if matches!(error, OperatorError::NotFound { .. })
-            && let Ok(targets) = targets(outbox).await
-            && let Some(hint) = elsewhere(&with_key(outbox, &targets, &args.key).await, "show")
-        {
-            return Failure::new(exit::REFUSED, anyhow!("{error}{hint}"));
-        }
-        not_done(outbox, &error)
+    let not_found = match key(&args.key, &target) {
+        Err(invalid) => invalid,
+        Ok(key) => match outbox.show(&target, &key).await {
+            Ok(entry) => return Ok(entry),
+            Err(error @ OperatorError::NotFound { .. }) => {
+                let targets = targets(outbox).await.unwrap_or_default();
+                match elsewhere(&with_key(outbox, &targets, &args.key).await, "show") {
+                    Some(hint) if target.as_str() == settings::BUS => {
+                        return Err(Failure::new(exit::REFUSED, anyhow!("{error}{hint}")));
+                    }
+                    Some(hint) => Failure::new(exit::REFUSED, anyhow!("{error}{hint}")),
+                    None => not_done(outbox, &error),
+                }
+            }
+            Err(error) => return Err(not_done(outbox, &error)),
+        },
     };
+    search::find(outbox, &target, &args.key, carried)
+        .await?
+        .ok_or(not_found)
+}
+
+pub(super) async fn run(args: &ShowArgs, outbox: &Outbox, carried: &str, json: bool) -> Result<u8, Failure> {
     if args.payload && json {
         return Err(Failure::unusable(
             "--payload prints the message's bytes and nothing else: leave out --json",
         ));
     }
-    let entry = match outbox.show(&target, &key).await {
-        Ok(entry) => entry,
-        Err(error) => return Err(wrong(error).await),
-    };
+    let entry = find(args, outbox, carried).await?;
     if args.payload {
-        return match outbox.payload(&target, &key).await {
-            Ok(bytes) => print_payload(&bytes, &entry),
-            Err(error) => Err(wrong(error).await),
-        };
+        let target = settings::target(&entry.target)?;
+        let bytes = outbox.payload(&target, &key(&entry.key, &target)?).await;
+        return print_payload(&bytes.map_err(|error| not_done(outbox, &error))?, &entry);
     }
     let mut exchange = Exchange::of(outbox, &entry).await?;
     if let Some(exchange) = exchange.as_mut().filter(|_| entry.state == State::Parked) {
@@ -271,6 +281,7 @@ fn fields(entry: &Entry, waits: bool) -> Vec<(&'static str, Cell)> {
             fields.push((name, Cell::new(time(ms))));
         }
     }
+    fields.extend(documents::file_name(entry).map(|name| ("file", Cell::new(name))));
     fields.extend(entry.cause().map(|cause| ("cause", Cell::new(cause))));
     let answer = last_answer(entry);
     if !answer.is_empty() {

@@ -64,7 +64,7 @@ pub(super) async fn migrate(
             migrated = Migrated::Updated;
         }
         if !store.has_latest_index().await.map_err(unusable)? {
-            missing.push("edi_evidence_rejected".to_owned());
+            missing.push("edi_references_recipient".to_owned());
             flags.push("--edi");
         }
     }

@@ -212,6 +212,7 @@ fn section(args: &AddArgs, ours: &str, theirs: &Path) -> String {
             ("as2", "Message-ID", as2_settings(&name, &receipt))
         }
     };
+    let unless_as4 = if args.as4().is_some() { "" } else { "# " };
     let memory = match args.memory.map(|span| span.duration().as_secs()) {
         None | Some(0) => "dedupes = false".to_owned(),
         Some(seconds) => {
@@ -232,8 +233,10 @@ concurrency = 8
 # Documents go out under their own names. Remove this if the partner overwrites equal names.
 keep_file_names = true
 # The receiver holds an XML, CSV or other file whose bytes come again under a new id within this
-# time. Remove this if the partner repeats files on purpose.
+# time. Write "0s" if the partner repeats files on purpose.
 hold_copies = "7d"
+# With this, XML, CSV and other files may be sent too, and not only EDIFACT and X12.
+{unless_as4}any_file = true
 # Whether the partner recognises a repeated {id}. If it does, also set `memory` to how
 # long. If not, a message that may have arrived is parked.
 {memory}
@@ -254,7 +257,7 @@ fn as2_settings(name: &str, receipt: &str) -> String {
 # If the partner sends with an old algorithm, as OpenAS2 does by default:
 # accept = ["3des"]
 
-# Verifies EDIFACT and X12. Remove this table to send other formats.
+# Verifies EDIFACT and X12: it refuses damaged files and used invoice numbers.
 [partners.{name}.edi]
 # key = "invoice-{{BGM.1004}}-{{UNB.0020}}"
 # ack = {{ within = "24h" }}
@@ -270,8 +273,8 @@ action = {action}
 # from_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
 # to_type = "urn:oasis:names:tc:ebcore:partyid-type:unregistered"
 
-# For EDIFACT and X12, add this table. It refuses damaged files and used invoice numbers:
-# [partners.{name}.edi]
+# Verifies EDIFACT and X12: it refuses damaged files and used invoice numbers.
+[partners.{name}.edi]
 "#
     )
 }

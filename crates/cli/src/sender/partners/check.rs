@@ -10,6 +10,7 @@ use storybus_sender::ports::SystemClock;
 use super::file::{self, DEFAULT_FILE};
 use crate::exit::{self, Failure};
 use crate::output::{self, json::plain};
+use crate::sender::settings::{Purpose, REST_TIMEOUT};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -35,7 +36,12 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) async fn run(args: &CheckArgs) -> Result<u8, Failure> {
-    let (partners, faults) = file::read_each(&args.file)?;
+    let (partners, faults) = file::read_each(
+        &args.file,
+        Purpose::Send {
+            rest_timeout: REST_TIMEOUT,
+        },
+    )?;
     let mut is_valid = faults.is_empty() && partners.unusable.is_empty();
     let mut failures = Vec::new();
     for (target, transport) in &partners.rest {

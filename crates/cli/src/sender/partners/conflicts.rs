@@ -6,6 +6,7 @@ use toml::{Table, Value};
 
 use super::file;
 use crate::exit::Failure;
+use crate::sender::settings::Purpose;
 use crate::text_file;
 
 /// What the default domain of each protocol derives from.
@@ -22,7 +23,7 @@ const AS4_ADDRESS: [&str; 7] = [
 
 /// Sentences for people.
 pub(super) fn of_new_partner(path: &Path, name: &str) -> Vec<String> {
-    let faults = match file::read_each(path) {
+    let faults = match file::read_each(path, Purpose::Receive) {
         Ok((_, faults)) => Vec::from_iter(faults.into_iter().map(Failure::from)),
         Err(failure) => vec![failure],
     };

@@ -12,13 +12,14 @@ use storybus_edi::{ConnectionConfig, Partner, PartnerConfig};
 use storybus_host::signals::Reload;
 use storybus_sender::message::Target;
 use storybus_sender::ports::SystemClock;
-use storybus_sender::transport::{RestConfig, RestTransport, Transport as _};
+use storybus_sender::transport::connection::NO_MEMORY;
+use storybus_sender::transport::{RestConfig, RestConfigError, RestTransport};
 use tokio::sync::mpsc;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::exit::{self, Failure};
-use crate::sender::settings::BUS;
+use crate::sender::settings::{BUS, Purpose};
 use crate::text_file;
 
 /// The file when a command needs one and none is named.
@@ -42,13 +43,13 @@ pub(crate) struct Partners {
     pub(crate) edi: Vec<Arc<Partner>>,
     /// Those whose settings, keys, certificates or secrets cannot be used, and why. The others go on.
     pub(crate) unusable: Vec<(Target, String)>,
-    /// The REST partners that deduplicate, and whose entry does not say for how long.
-    without_memory: Vec<Target>,
+    /// Each EDI entry with its [`PartnerConfig::recipient_owner`], including the unusable ones.
+    recipient_owners: Vec<(Target, String)>,
 }
 
 /// Fails if the file as a whole is invalid.
-pub(crate) fn read(path: &Path) -> Result<Partners, Failure> {
-    let (partners, faults) = read_each(path)?;
+pub(crate) fn read(path: &Path, purpose: Purpose) -> Result<Partners, Failure> {
+    let (partners, faults) = read_each(path, purpose)?;
     faults
         .into_iter()
         .next()
@@ -56,10 +57,9 @@ pub(crate) fn read(path: &Path) -> Result<Partners, Failure> {
 }
 
 /// What `make` makes of the file now, and again at each SIGHUP. A later fault is only logged.
-/// `consequence` tells the log what happens to a partner whose settings cannot be used.
 pub(crate) fn watch<T: Send + 'static>(
     path: Option<&Path>,
-    consequence: &'static str,
+    purpose: Purpose,
     make: impl Fn(Partners) -> Result<T, Failure> + Send + 'static,
 ) -> Result<(T, mpsc::Receiver<T>), Failure> {
     let (sender, reloads) = mpsc::channel(1);
@@ -67,14 +67,18 @@ pub(crate) fn watch<T: Send + 'static>(
         return Ok((make(Partners::default())?, reloads));
     };
     let mut reload = Reload::listen().context("cannot listen for signals")?;
-    let mut current = read(&path)?;
+    let consequence = match purpose {
+        Purpose::Send { .. } => "its messages wait",
+        Purpose::Receive => "its requests are refused with 403",
+    };
+    let mut current = read(&path, purpose)?;
     let first = make(current.clone())?;
     current.keep_earlier(&Partners::default(), consequence);
     tokio::spawn(async move {
         loop {
             reload.requested().await;
             let path = path.clone();
-            let Ok(partners) = tokio::task::spawn_blocking(move || read(&path)).await else {
+            let Ok(partners) = tokio::task::spawn_blocking(move || read(&path, purpose)).await else {
                 continue;
             };
             let made = partners.and_then(|mut partners| {
@@ -93,9 +97,9 @@ pub(crate) fn watch<T: Send + 'static>(
 }
 
 /// The partners, and the faults that make the whole file invalid.
-pub(super) fn read_each(path: &Path) -> Result<(Partners, Vec<anyhow::Error>), Failure> {
+pub(super) fn read_each(path: &Path, purpose: Purpose) -> Result<(Partners, Vec<anyhow::Error>), Failure> {
     let file = text_file::read(path, LONGEST).map_err(|error| unusable(path, error.into()))?;
-    parse(&file.text, directory(path)).map_err(|error| unusable(path, error))
+    parse(&file.text, directory(path), purpose).map_err(|error| unusable(path, error))
 }
 
 pub(super) fn unusable(path: &Path, error: anyhow::Error) -> Failure {
@@ -122,7 +126,7 @@ pub(super) fn target(name: &str) -> Result<Target> {
     Ok(Target::new(name)?)
 }
 
-fn parse(text: &str, directory: &Path) -> Result<(Partners, Vec<anyhow::Error>)> {
+fn parse(text: &str, directory: &Path, purpose: Purpose) -> Result<(Partners, Vec<anyhow::Error>)> {
     if names(text)?.is_empty() {
         bail!("it names none: give each a table [partners.NAME] with its url");
     }
@@ -134,8 +138,11 @@ fn parse(text: &str, directory: &Path) -> Result<(Partners, Vec<anyhow::Error>)>
     let (mut partners, mut faults) = (Partners::default(), Vec::new());
     for (name, table) in tables.flatten() {
         let name = name.get_ref();
-        let added = partners.add(name, table.clone(), text, directory);
+        let added = partners.add(name, table.clone(), text, directory, purpose);
         faults.extend(added.with_context(|| format!("[partners.{name}]")).err());
+    }
+    for partner in partners.edi.iter_mut().filter_map(Arc::get_mut) {
+        partner.protect_recipients(&partners.recipient_owners);
     }
     Ok((partners, faults))
 }
@@ -152,19 +159,12 @@ impl Partners {
         let rest = self.rest.iter().filter(|(_, it)| it.risks_copies());
         let edi = self.edi.iter().filter(|it| it.risks_copies());
         let targets = rest.map(|(target, _)| target).chain(edi.map(|it| it.target()));
-        let trusting = targets.map(|target| {
+        targets.map(|target| {
             format!(
                 "{target}: trust_retry_after can deliver a message twice, because a proxy may answer its own \
                  timeout with 503 and Retry-After; remove the setting"
             )
-        });
-        let forgetting = self.without_memory.iter().map(|target| {
-            format!(
-                "{target}: memory is not set, so retries go on for 24 hours. A partner that forgets its keys \
-                 sooner acts twice; ask it, and set memory: {REAL_PARTNER_GUIDE}"
-            )
-        });
-        trusting.chain(forgetting)
+        })
     }
 
     /// Logs each unusable partner, and gives it its earlier settings if it has any.
@@ -202,6 +202,7 @@ impl Partners {
         mut table: Spanned<DeValue<'_>>,
         text: &str,
         directory: &Path,
+        purpose: Purpose,
     ) -> Result<()> {
         let (target, clock) = (target(name)?, Arc::new(SystemClock));
         let invalid = |error| located(text, &error);
@@ -210,7 +211,13 @@ impl Partners {
             .any(|name| table.get_ref().get(*name).is_some())
         {
             let config = PartnerConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
+            let owner = config.recipient_owner().map(|it| (target.clone(), it.to_owned()));
+            self.recipient_owners.extend(owner);
             let partner = match Partner::new(target.clone(), config, directory, clock) {
+                Ok(partner) if purpose != Purpose::Receive && !partner.states_memory() => {
+                    self.set_aside(target, anyhow!(NO_MEMORY));
+                    return Ok(());
+                }
                 Ok(partner) => partner,
                 Err(error) => {
                     self.set_aside(target, error);
@@ -241,20 +248,20 @@ impl Partners {
                 );
             }
             let shared = Spanned::new(table.span(), DeValue::Table(shared));
-            let has_memory = table.get_ref().get("memory").is_some();
             let config = RestConfig::deserialize(table.into_deserializer()).map_err(invalid)?;
             let connection = ConnectionConfig::deserialize(shared.into_deserializer()).map_err(invalid)?;
             let transport = || -> Result<_> {
-                let connection = connection.read(&config.url, directory, clock.clone())?;
+                let mut connection = connection.read(&config.url, directory, clock.clone())?;
+                if let Purpose::Send { rest_timeout } = purpose {
+                    connection.timeout.get_or_insert(rest_timeout);
+                }
                 Ok(RestTransport::with_connection(config, connection, clock)?)
             };
             match transport() {
-                Ok(transport) => {
-                    if !has_memory && !transport.memory().is_zero() {
-                        self.without_memory.push(target.clone());
-                    }
-                    self.rest.push((target, Arc::new(transport)));
-                }
+                Ok(transport) => self.rest.push((target, Arc::new(transport))),
+                Err(error)
+                    if purpose == Purpose::Receive
+                        && error.downcast_ref() == Some(&RestConfigError::NoMemory) => {}
                 Err(error) => self.set_aside(target, error),
             }
         }
@@ -274,8 +281,12 @@ fn located(text: &str, error: &toml::de::Error) -> anyhow::Error {
 mod tests {
     use super::*;
 
+    const SEND: Purpose = Purpose::Send {
+        rest_timeout: crate::sender::settings::REST_TIMEOUT,
+    };
+
     fn wrong(text: &str) -> String {
-        match parse(text, Path::new("")) {
+        match parse(text, Path::new(""), SEND) {
             Ok((partners, faults)) => {
                 let unusable = partners.unusable.into_iter().map(|(_, why)| why);
                 faults
@@ -291,12 +302,40 @@ mod tests {
     #[test]
     fn a_file_names_partners() {
         let (partners, _) = parse(
-            "[partners.acme]\nurl = 'https://acme.example/orders'\nmemory = '48h'\n[partners.acme.headers]\nX-Team = 'news'\n[partners.b]\nurl = 'http://127.0.0.1:1/'\n",
+            "[partners.acme]\nurl = 'https://acme.example/orders'\nmemory = '48h'\n[partners.acme.headers]\nX-Team = 'news'\n[partners.b]\nurl = 'http://127.0.0.1:1/'\ndedupes = false\n",
             Path::new(""),
+            SEND,
         )
         .unwrap();
         let names: Vec<&str> = partners.rest.iter().map(|(target, _)| target.as_str()).collect();
         assert_eq!(names, ["acme", "b"]);
+    }
+
+    #[test]
+    fn only_sending_needs_to_know_whether_a_partner_recognises_a_retry() {
+        for settings in ["", "dedupes = true"] {
+            let text = format!("[partners.a]\nurl = 'http://h/'\n{settings}");
+            let told = wrong(&text);
+            assert!(
+                told.contains("memory = ") && told.contains("dedupes = false"),
+                "{told}"
+            );
+            let (partners, faults) = parse(&text, Path::new(""), Purpose::Receive).unwrap();
+            assert!(partners.unusable.is_empty() && faults.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_rest_partner_has_the_commands_time_limit_unless_it_has_its_own() {
+        use storybus_sender::transport::Transport as _;
+        for (settings, seconds) in [("", 30), ("timeout = '3s'", 3)] {
+            let text = format!("[partners.a]\nurl = 'http://h/'\ndedupes = false\n{settings}");
+            let (partners, _) = parse(&text, Path::new(""), SEND).unwrap();
+            assert_eq!(
+                partners.rest[0].1.attempt_timeout(),
+                Some(Duration::from_secs(seconds))
+            );
+        }
     }
 
     #[test]

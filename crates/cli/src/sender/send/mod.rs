@@ -97,6 +97,9 @@ asking to wait, or asks for a long wait, the command exits with 4, and the messa
 When the bus rejects the credentials, no message is refused or parked. They stay pending for the next
 send or relay.
 
+Partners: name the outbox with --outbox or STORYBUS_OUTBOX, and always use the same one. Only the
+outbox remembers what a partner has got.
+
 AS2 and AS4: a file holds one document, sent unchanged; EDIFACT and X12 are verified. The time limit
 is the partner's own. A message that awaits an asynchronous MDN is still pending.
 
@@ -110,8 +113,8 @@ Exit codes:
 Examples:
   storybus send story.json
   storybus send --json - < messages.ndjson
-  storybus send --target acme --partners partners.toml --key order-1042 order.json
-  storybus send --target acme invoice.edi";
+  storybus send --outbox /srv/outbox.db --target acme --partners partners.toml --key order-1042 order.json
+  storybus send --outbox /srv/outbox.db --target acme invoice.edi";
 
 /// A message that is in the outbox and to be sent.
 #[derive(Debug)]
@@ -160,6 +163,9 @@ async fn send_all(args: &SendArgs, printer: &Printer, stop: Stop) -> Result<u8, 
         .observer(watch.clone())
         .transport(target.clone(), transport);
     let mut input = Input::open(args, Maker::new(args, &target, edi.clone())?, printer)?;
+    if target.as_str() != BUS {
+        args.outbox.refuse_new_default(&outbox)?;
+    }
     if args.outbox.prepare(&outbox, Missing::Made).await? {
         printer.note(&format!("created a new outbox: {}", outbox.address()));
     }
@@ -274,6 +280,12 @@ impl Sending {
                 Err((_, EnqueueError::Conflict(_))) if tries < TRIES => tries += 1,
                 Err((place, EnqueueError::KeyReused { kept, .. })) if portion.mend(place, kept) => {}
                 Err((place, error)) => {
+                    let checks = self.edi.as_ref().and_then(|partner| partner.checks());
+                    if matches!(error, EnqueueError::KeyReused { .. })
+                        && let Some(advice) = checks.and_then(|it| it.key_advice(&portion.messages()[place]))
+                    {
+                        return Err(unusable(portion.name(place), format_args!("{error}. {advice}")));
+                    }
                     return Err(not_enqueued(&self.outbox, portion.name(place), &error));
                 }
             }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use storybus_edi::{As2Transport, Partner, Store};
+use storybus_edi::{EdiTransport, Partner, Store};
 use storybus_sender::message::Target;
 use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::Transport;
@@ -37,7 +37,8 @@ impl Route {
         }
         let default = Some(Path::new(DEFAULT_FILE)).filter(|file| file.exists());
         let file = args.partners.as_deref().or(default);
-        let partners = file.map(partners::read).transpose()?.unwrap_or_default();
+        let partners = file.map(|file| partners::read(file, args.call.purpose()));
+        let partners = partners.transpose()?.unwrap_or_default();
         if let Some(file) = file {
             partners.require(file, |name| name == target)?;
         }
@@ -64,7 +65,7 @@ impl Route {
             printer.note(&format!("{target}: {warning}"));
         }
         Ok(Self {
-            transport: Arc::new(As2Transport::new(partner.clone(), store.clone())),
+            transport: Arc::new(EdiTransport::new(partner.clone(), store.clone())),
             edi: Some(partner),
         })
     }

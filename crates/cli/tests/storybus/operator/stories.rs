@@ -338,7 +338,7 @@ async fn an_inbox_that_is_given_only_the_envelope_follows_a_reset() {
     let login = ["/base_url", "/consumer/client_id", "/consumer/client_secret"].map(|it| bus.text(it));
     let config = storybus_client::BusConfig::new(login[0], login[1], storybus_client::Secret::new(login[2]));
     let consumer = storybus_client::Consumer::new(config).unwrap();
-    let (inbox, mut outcomes) = (storybus_sender::Inbox::default(), Vec::new());
+    let (inbox, mut outcomes) = (storybus_sender::Inbox::new("site"), Vec::new());
     let mut db = sqlx::SqliteConnection::connect("sqlite::memory:").await.unwrap();
     inbox.create_table(&mut db).await.unwrap();
     for number in [200, 201] {

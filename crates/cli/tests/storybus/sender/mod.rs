@@ -11,6 +11,7 @@ mod restored_bus;
 mod send;
 mod settings;
 mod spool;
+mod stale_saves;
 mod tls;
 mod unread;
 

@@ -40,10 +40,11 @@ fn partner(statuses: &'static [u16]) -> (String, Requests) {
 fn home(url: &str) -> Home {
     let home = Home::new();
     let file = format!(
-        "[partners.acme]\nurl = '{url}'\n[partners.acme.headers]\nAuthorization = {{ env = 'ACME_TOKEN', prefix = 'Bearer ' }}\n"
+        "[partners.acme]\nurl = '{url}'\nmemory = '24h'\n[partners.acme.headers]\nAuthorization = {{ env = 'ACME_TOKEN', prefix = 'Bearer ' }}\n"
     );
     std::fs::write(home.path("partners.toml"), file).unwrap();
     std::fs::write(home.path("order"), "any bytes, hunter2").unwrap();
+    assert_eq!(told(&bare(&home, &["outbox", "migrate"]).output().unwrap()).0, 0);
     home
 }
 
@@ -174,19 +175,35 @@ fn a_partner_that_deduplicates_is_asked_for_its_memory() {
         "--until-empty",
         "--partners=partners.toml",
     ];
-    for (setting, warns) in [("", true), ("memory = '24h'", false), ("dedupes = false", false)] {
+    for (setting, is_refused) in [("", true), ("memory = '24h'", false), ("dedupes = false", false)] {
         let file = format!("[partners.acme]\nurl = 'http://127.0.0.1:1/'\n{setting}");
         std::fs::write(home.path("partners.toml"), file).unwrap();
         for words in [&["partners", "check"][..], &relay] {
             let (code, out, err) = told(&bare(&home, words).output().unwrap());
             let said = out + &err;
             assert_eq!(
-                (code, said.contains("acme: memory is not set")),
-                (0, warns),
+                (code != 0, said.contains("dedupes = false")),
+                (is_refused, is_refused),
                 "{said}"
             );
         }
     }
+}
+
+#[test]
+fn send_to_a_partner_creates_only_an_outbox_that_was_named() {
+    let (url, asked) = partner(&[201, 201]);
+    let home = home(&url);
+    std::fs::remove_file(home.path("storybus-outbox.db")).unwrap();
+    let send = |more: &[&str]| {
+        let mut command = bare(&home, &["send", "order", "--target=acme", "--key=k"]);
+        told(&command.args(more).env("ACME_TOKEN", "t").output().unwrap())
+    };
+    let (code, _, err) = send(&[]);
+    assert!(code == 2 && err.contains("--outbox"), "{err}");
+    assert!(asked.lock().unwrap().is_empty() && !home.path("storybus-outbox.db").exists());
+    assert_eq!(send(&["--outbox=named.db"]).0, 0);
+    assert_eq!(asked.lock().unwrap().len(), 1);
 }
 
 #[test]
@@ -216,12 +233,12 @@ fn show_points_to_the_guide_while_a_partner_keeps_answering_409() {
 
 #[test]
 fn messages_that_the_log_calls_waiting_reach_their_partner_once_after_the_correction() {
-    let broken = "[partners.acme]\nurl = 'URL'\nheaders.Authorization.env = 'UNSET'";
+    let broken = "[partners.acme]\nurl = 'URL'\nmemory = '1h'\nheaders.Authorization.env = 'UNSET'";
     for (entry, logged) in [(broken, "its messages wait"), ("", "does not serve")] {
         let (url, asked) = partner(&[201, 201, 201]);
         let home = Home::new();
         let configure = |entry: &str| {
-            let file = format!("[partners.other]\nurl = 'URL'\n{entry}").replace("URL", &url);
+            let file = format!("[partners.other]\nurl = 'URL'\nmemory = '1h'\n{entry}").replace("URL", &url);
             std::fs::write(home.path("partners.toml"), file).unwrap();
         };
         configure(entry);
@@ -235,7 +252,7 @@ fn messages_that_the_log_calls_waiting_reach_their_partner_once_after_the_correc
             (home.read("log").contains(logged) && states(&home) == ["pending", "delivered"]).then_some(())
         });
         assert_eq!(asked.lock().unwrap().len(), 1);
-        configure("[partners.acme]\nurl = 'URL'");
+        configure("[partners.acme]\nurl = 'URL'\nmemory = '1h'");
         relay.signal(Signal::HUP);
         wait_for("the delivery", || {
             (states(&home) == ["delivered"; 2]).then_some(())

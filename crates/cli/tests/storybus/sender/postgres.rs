@@ -200,6 +200,21 @@ fn messages_that_row_level_security_hides_are_sent_after_its_warning_is_followed
             told(&command.output().unwrap()).2
         })
     };
+    let as_hidden = |flags: &[&str]| {
+        let mut command = as_producer(&home, &[&["relay"], flags].concat());
+        command.env("STORYBUS_OUTBOX", url.replace("storybus@", "hidden@"));
+        command
+    };
+    let code = |flags: &[&str]| {
+        let mut command = as_hidden(&[&["--no-listen", "--until-empty"], flags].concat());
+        told(&command.output().unwrap()).0
+    };
+    assert_eq!((code(&[]), code(&["--accept-row-security"])), (4, 0));
+    let relay = Running::start(&home, as_hidden(&["--listen", "127.0.0.1:0"]));
+    wait_for("the fault", || {
+        (get(&home, "/healthz").body["reasons"][0]["reason"] == "row_security").then_some(())
+    });
+    drop(relay);
     let warnings = run_both();
     assert!(
         warnings.iter().all(|err| err.contains("row-level security")),
@@ -209,6 +224,37 @@ fn messages_that_row_level_security_hides_are_sent_after_its_warning_is_followed
     let warnings = run_both();
     assert!(!warnings.concat().contains("row-level security"), "{warnings:?}");
     assert_eq!(consumed(&home, &bus), [id(&envelope)]);
+    assert_eq!(code(&[]), 0);
+}
+
+#[test]
+fn another_machine_gets_the_password_only_over_tls_unless_told_otherwise() {
+    let home = Home::new();
+    // The resolver takes `127.1` for 127.0.0.1, and storybus takes it for another machine.
+    for (host, query, variable, demands_tls) in [
+        ("127.1", "", None, true),
+        ("127.1", "", Some("misspelt"), true),
+        ("127.1", "", Some("prefer"), false),
+        ("127.1", "?sslmode=prefer", None, false),
+        ("127.0.0.1", "", None, false),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let address = format!("postgres://relay@{host}:{port}/desk{query}");
+        let mut command = bare(&home, &["outbox", "list", "--outbox", &address]);
+        command.envs(variable.map(|it| ("PGSSLMODE", it)));
+        let mut program = Running::start(&home, command);
+        // The server declines the request for TLS.
+        let (mut client, _) = listener.accept().unwrap();
+        client.read_exact(&mut [0; 8]).unwrap();
+        client.write_all(b"N").unwrap();
+        let goes_on = client.read_exact(&mut [0]).is_ok();
+        assert_eq!(goes_on, !demands_tls, "{address} {variable:?}");
+        if demands_tls {
+            drop(listener);
+            assert!(program.end() != 0 && home.read("log").contains("sslmode=disable"));
+        }
+    }
 }
 
 /// Asks a client for its password in clear text, as PostgreSQL can, and then ends the connection.

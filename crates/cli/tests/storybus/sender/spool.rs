@@ -98,6 +98,7 @@ fn a_file_ends_in_done_or_failed_with_its_answer() {
     put(&home, "first.json", first.to_string());
     let again = answer(&home, &format!("in/done/first.{}.json", id(&first)));
     assert_eq!(again["attempts"], 1, "it was not sent again");
+    assert!(again["repeated"] == true && done["repeated"].is_null(), "{again}");
     let mut other = first.clone();
     other["payload"]["headline"] = "Another".into();
     put(&home, "other.json", other.to_string());
@@ -372,4 +373,69 @@ fn killed_again_and_again_it_loses_and_doubles_nothing() {
         let came: Vec<String> = got.iter().filter(|id| of_story.contains(id)).cloned().collect();
         assert_eq!(came, of_story, "in their order");
     }
+}
+
+fn append(home: &Home, path: &str, bytes: &[u8]) {
+    let mut file = fs::File::options().append(true).open(home.path(path)).unwrap();
+    std::io::Write::write_all(&mut file, bytes).unwrap();
+}
+
+#[test]
+fn a_slow_copy_waits_and_holds_back_no_other_file() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    spool(&home);
+    let slow = snapshot("slow", 1).to_string().into_bytes();
+    put(&home, "slow.json", &slow[..90]);
+    put(&home, "junk.json", "{not JSON");
+    put(&home, "whole.json", snapshot("whole", 1).to_string());
+    let _relay = relay(&home, &[]);
+    assert_eq!(
+        answer(&home, "in/failed/junk.json")["rule"],
+        "spool.not_an_envelope"
+    );
+    answer(&home, "in/done/whole.json");
+    append(&home, "in/slow.json", &slow[90..]);
+    assert_eq!(answer(&home, "in/done/slow.json")["state"], "delivered");
+}
+
+#[test]
+fn a_finished_file_fails_if_it_gets_more_than_white_space() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    spool(&home);
+    let names = ["spaced", "replaced", "grown"];
+    for name in names {
+        put(&home, name, snapshot(name, 1).to_string());
+    }
+    let _relay = relay(&home, &[]);
+    for name in names {
+        answer(&home, &format!("in/done/{name}"));
+    }
+    append(&home, "in/done/spaced", b"\r\n \n");
+    fs::write(home.path("other"), "another file").unwrap();
+    fs::rename(home.path("other"), home.path("in/done/replaced")).unwrap();
+    append(
+        &home,
+        "in/done/grown",
+        snapshot("grown", 2).to_string().as_bytes(),
+    );
+    assert_eq!(answer(&home, "in/failed/grown")["rule"], "spool.changed");
+    // Each file is looked at every two seconds.
+    crate::bus::pause(2_500);
+    assert_eq!(there(&home, "in/failed"), ["grown", "grown.answer.json"]);
+}
+
+#[test]
+fn a_file_that_cannot_reach_its_end_is_a_fault_of_health() {
+    let (home, _bus) = with_bus(&["--demo"]);
+    spool(&home);
+    // Its answer cannot be written, as on a full disk.
+    let obstacle = home.path("in/done/.a.json.answer.json.tmp");
+    fs::create_dir_all(obstacle.join("x")).unwrap();
+    put(&home, "a.json", snapshot("s", 1).to_string());
+    let _relay = relay(&home, &[]);
+    let health = || super::relay::get(&home, "/healthz").body;
+    wait_long("fault", || health()["reasons"][0]["reason"] == "spool");
+    fs::remove_dir_all(obstacle).unwrap();
+    wait_long("recovery", || health()["status"] == "ok");
+    answer(&home, "in/done/a.json");
 }

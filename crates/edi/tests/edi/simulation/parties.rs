@@ -10,7 +10,7 @@ use storybus_sender::Target;
 use storybus_sender::ports::{Clock, SystemClock};
 use storybus_sender::transport::RestTransport;
 
-use super::scenario::{Protocol, Scenario, Settings};
+use super::scenario::{Dice, Protocol, Scenario, Settings};
 use crate::support::acme;
 
 const AS4_PURPOSE: &str = "as4.service = 'urn:example:billing'\nas4.action = 'invoice'\n";
@@ -27,11 +27,16 @@ pub(crate) fn write_keys(directory: &Path) {
 }
 
 fn table(scenario: &Scenario, settings: &Settings, url: &str) -> String {
-    let mut text = format!(
-        "url = '{url}'\ndedupes = {}\nmemory = '{}s'\n",
-        scenario.dedupes,
-        scenario.memory.as_secs()
-    );
+    let mut text = format!("url = '{url}'\ndedupes = {}\n", scenario.dedupes);
+    // These have their own dice, so that each seed keeps its events.
+    let dice = Dice::new(scenario.seed.rotate_left(32));
+    if dice.one_in(2) || scenario.dedupes {
+        text += &format!("memory = '{}s'\n", scenario.memory.as_secs());
+    }
+    if scenario.protocol != Protocol::Rest {
+        let (any_file, any_recipient) = (dice.one_in(3), dice.one_in(3));
+        text += &format!("any_file = {any_file}\nany_recipient = {any_recipient}\n");
+    }
     for (name, value) in settings {
         if !matches!(*value, "" | "renewed") {
             text += &format!("{name} = {value}\n");
@@ -86,7 +91,12 @@ pub(super) fn edi_partner(
         &format!("encryption_certificate = '{theirs}.crt'"),
     ];
     let text = table(scenario, settings, url) + &names_and_keys(scenario.protocol, &lines);
-    Arc::new(Partner::new(acme(), toml::from_str(&text).unwrap(), directory, clock).unwrap())
+    let mut partner = Partner::new(acme(), toml::from_str(&text).unwrap(), directory, clock).unwrap();
+    partner.protect_recipients(&[(
+        storybus_sender::Target::new("globex").unwrap(),
+        "globex".to_owned(),
+    )]);
+    Arc::new(partner)
 }
 
 /// It takes whatever the hub may be set to send.

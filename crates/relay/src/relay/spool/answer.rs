@@ -46,6 +46,9 @@ pub(super) struct Answer {
     pub(super) first_attempt_at: Option<String>,
     pub(super) last_attempt_at: Option<String>,
     pub(super) finished_at: Option<String>,
+    /// Whether the message was delivered before this file came.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) repeated: bool,
 }
 
 impl Answer {
@@ -66,6 +69,16 @@ impl Answer {
             first_attempt_at: entry.first_attempt_at.map(time),
             last_attempt_at: entry.last_attempt_at.map(time),
             finished_at: entry.finished_at.map(time),
+            repeated: false,
+        }
+    }
+
+    /// Of a file whose message was delivered before.
+    pub(super) fn of_repetition(entry: &Entry) -> Self {
+        Self {
+            detail: Some("not sent again: a file with the same content was delivered before".to_owned()),
+            repeated: true,
+            ..Self::of(entry)
         }
     }
 

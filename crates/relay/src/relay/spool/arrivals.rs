@@ -9,10 +9,10 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
-/// A whole interchange is taken after so long without a change.
+/// A whole interchange or XML document is taken after so long without a change.
 const QUIET: Duration = Duration::from_secs(2);
-/// Any other file is taken, and fails, after so long without a change.
-const ABANDONED: Duration = Duration::from_mins(1);
+/// Any other file is taken after so long without a change.
+pub(super) const ABANDONED: Duration = Duration::from_mins(1);
 
 /// What differs after a file was written to, replaced, or given other permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,7 +36,7 @@ impl FileVersion {
 enum Finding {
     Unread,
     NotWhole,
-    /// It could not be moved.
+    /// It could not be moved, or its writer does not close it.
     Stuck,
 }
 

@@ -49,6 +49,8 @@ const OF_WINDOWS: [&str; 2] = ["thumbs.db", "desktop.ini"];
 /// How many files are taken at once, and how many are looked for.
 const BATCH: usize = 500;
 const FOUND: usize = 2_000;
+/// How many entries of a subfolder are counted. That happens at each look.
+const ENTRIES_COUNTED: usize = 100;
 /// How many names of ignored files are remembered, so that each is logged once.
 pub(super) const REMEMBERED: usize = 1_000;
 
@@ -162,8 +164,8 @@ impl Folder {
     }
 
     /// The files that are taken and not enqueued: those that an earlier run has left, or the next ones of the directory, in the order of their times,
-    /// then of their names.
-    pub(super) fn take(&mut self) -> Result<Vec<OsString>> {
+    /// then of their names. One that is not ready holds back no other.
+    pub(super) fn take(&mut self, mut is_ready: impl FnMut(&Path) -> bool) -> Result<Vec<OsString>> {
         let left = self.left_in_taking()?;
         if !left.is_empty() {
             return Ok(left);
@@ -177,6 +179,9 @@ impl Folder {
             let Some(name) = self.found.pop() else {
                 break;
             };
+            if !is_ready(&self.root().join(&name)) {
+                continue;
+            }
             match self.take_file(&name) {
                 Ok(TakeOutcome::Yes) => taken.push(name),
                 Ok(TakeOutcome::Gone) => {}
@@ -244,7 +249,7 @@ impl Folder {
             Kind::Message => true,
             Kind::Ours => false,
             Kind::Odd(why) => {
-                odd_files += usize::from(!entry.file_type().is_ok_and(|kind| kind.is_dir()));
+                odd_files += count_files(entry, &mut { ENTRIES_COUNTED });
                 if odd.len() < REMEMBERED {
                     odd.push((entry.file_name(), why));
                 }
@@ -348,8 +353,8 @@ impl Folder {
     }
 }
 
-/// At most `limit` bytes of a regular file.
-pub(super) fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+/// Opens a regular file for reading.
+pub(super) fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = OpenOptions::new()
         .read(true)
@@ -358,8 +363,14 @@ pub(super) fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("it is no regular file"));
     }
+    Ok(file)
+}
+
+/// At most `limit` bytes of a regular file.
+pub(super) fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(u64::try_from(limit).unwrap_or(u64::MAX))
+    open(path)?
+        .take(u64::try_from(limit).unwrap_or(u64::MAX))
         .read_to_end(&mut bytes)?;
     Ok(bytes)
 }
@@ -436,6 +447,24 @@ pub(super) fn is_unfinished(entry: &DirEntry) -> bool {
         || Path::new(&control_file).exists()
 }
 
+/// The entry itself, or the finished files below it. It looks at no more than `budget` entries.
+fn count_files(entry: &DirEntry, budget: &mut usize) -> usize {
+    if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+        return 1;
+    }
+    let mut files = 0;
+    for entry in fs::read_dir(entry.path()).into_iter().flatten().flatten() {
+        if *budget == 0 {
+            break;
+        }
+        *budget -= 1;
+        if !is_unfinished(&entry) {
+            files += count_files(&entry, budget);
+        }
+    }
+    files
+}
+
 fn what_is(entry: &DirEntry) -> Kind {
     let name = entry.file_name();
     let bytes = name.as_bytes();
@@ -447,7 +476,7 @@ fn what_is(entry: &DirEntry) -> Kind {
     }
     match entry.file_type() {
         Ok(kind) if kind.is_symlink() => Kind::Odd("it is a link: rename the file itself"),
-        Ok(kind) if kind.is_dir() => Kind::Odd("it is a directory"),
+        Ok(kind) if kind.is_dir() => Kind::Odd("it is a directory, and files in it are not sent"),
         Ok(kind) if !kind.is_file() => Kind::Odd("it is no regular file"),
         // It has gone meanwhile.
         Err(_) => Kind::Ours,

@@ -10,6 +10,7 @@ use storybus_edi::Error;
 use storybus_sender::envelope::{MAX_BUS_MESSAGE, for_bus};
 use storybus_sender::message::{Key, Message};
 use storybus_sender::outbox::{EnqueueError, Enqueued, OperatorError, State};
+use storybus_sender::ports::Clock as _;
 
 use super::Spool;
 use super::answer::{Answer, Fault, is_about};
@@ -22,8 +23,19 @@ const NOT_AN_ENVELOPE: &str = "spool.not_an_envelope";
 const KEY_REUSED: &str = "outbox.key_reused";
 /// How many bytes are enqueued together, unless one file has more. The next batch has the rest.
 const BYTES: u64 = 4 * 1024 * 1024;
+/// One byte more than a message may have tells that it has too many; UTF-16 has twice as many, and a mark.
+pub(super) const ENVELOPE_LIMIT: usize = MAX_BUS_MESSAGE * 2 + 3;
 /// How often a batch is tried when another transaction comes in between.
 const TRIES: usize = 5;
+
+/// A file whose message the outbox had already.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Known {
+    /// It is in `sending`, with this key.
+    Other(Key),
+    /// It is still in `taking`, under this name.
+    Delivered(OsString, Key),
+}
 
 impl Spool {
     /// Takes the next files and enqueues them. Whether there were any.
@@ -35,19 +47,26 @@ impl Spool {
                 self.metrics.spool.set_strays(self.target.as_str(), left_alone);
                 names
             }
-            None => self.folder.take()?,
+            None => {
+                let now = self.clock.elapsed();
+                self.unfinished.forget_old(now);
+                self.folder.take(|path| !self.unfinished.waits(path, now))?
+            }
         };
         if names.is_empty() {
             return Ok(false);
         }
-        for key in self.enqueue_first(names).await? {
-            self.settle(key.as_str()).await?;
+        for known in self.enqueue_first(names).await? {
+            match known {
+                Known::Delivered(name, key) => self.finish_repetition(&name, &key).await?,
+                Known::Other(key) => self.settle(key.as_str()).await?,
+            }
         }
         Ok(true)
     }
 
-    /// Enqueues as many of these files as fit into a batch. Returns the keys that the outbox knew already.
-    async fn enqueue_first(&self, mut names: Vec<OsString>) -> Result<BTreeSet<Key>> {
+    /// Enqueues as many of these files as fit into a batch. Returns those that the outbox knew already.
+    async fn enqueue_first(&self, mut names: Vec<OsString>) -> Result<BTreeSet<Known>> {
         let (mut count, mut bytes) = (0, 0);
         for name in &names {
             let size = fs::symlink_metadata(self.folder.taking().join(name)).map_or(0, |file| file.len());
@@ -82,8 +101,7 @@ impl Spool {
 
     /// The outbox gets plain UTF-8, however the file was saved.
     fn envelope(&self, path: &Path) -> Result<Message, Fault> {
-        // One byte more than a message may have tells that it has too many; UTF-16 has twice as many, and a mark.
-        let bytes = folder::read(path, MAX_BUS_MESSAGE * 2 + 3).map_err(|error| Fault::unreadable(&error))?;
+        let bytes = folder::read(path, ENVELOPE_LIMIT).map_err(|error| Fault::unreadable(&error))?;
         let file =
             text_file::decode(bytes).map_err(|error| Fault::new(NOT_AN_ENVELOPE, error.to_string()))?;
         for_bus(self.target.clone(), file.text.into_bytes())
@@ -91,8 +109,8 @@ impl Spool {
     }
 
     /// Enqueues them in their order, and a refused one fails alone. Those before it are committed first, because
-    /// one of them may be the reason. Returns the keys that the outbox knew already.
-    async fn enqueue(&self, names: &[OsString], messages: &mut [Message]) -> Result<BTreeSet<Key>> {
+    /// one of them may be the reason. Returns those that the outbox knew already.
+    async fn enqueue(&self, names: &[OsString], messages: &mut [Message]) -> Result<BTreeSet<Known>> {
         let (mut start, mut end, mut tries) = (0, messages.len(), 0);
         let mut known = BTreeSet::new();
         while start < messages.len() {
@@ -100,8 +118,18 @@ impl Spool {
                 Ok(enqueued) => {
                     for (at, enqueued) in (start..end).zip(enqueued) {
                         let key = &messages[at].key;
+                        if let Enqueued::Known {
+                            state: State::Delivered,
+                            ..
+                        } = enqueued
+                        {
+                            known.insert(Known::Delivered(names[at].clone(), key.clone()));
+                            continue;
+                        }
                         self.enqueued(&names[at], key, &enqueued).await?;
-                        known.extend(matches!(enqueued, Enqueued::Known { .. }).then(|| key.clone()));
+                        known.extend(
+                            matches!(enqueued, Enqueued::Known { .. }).then(|| Known::Other(key.clone())),
+                        );
                     }
                     (start, end) = (end, messages.len());
                     continue;
@@ -124,7 +152,14 @@ impl Spool {
                     continue;
                 }
                 Error::Enqueue(error @ (EnqueueError::KeyReused { .. } | EnqueueError::Invalid(_))) => {
-                    Fault::new(KEY_REUSED, error.to_string())
+                    let advice = self
+                        .partner
+                        .as_ref()
+                        .and_then(|it| it.checks().key_advice(message));
+                    Fault::new(
+                        KEY_REUSED,
+                        advice.map_or(error.to_string(), |it| format!("{error}. {it}")),
+                    )
                 }
                 Error::Refused { rule, detail } => Fault::new(rule, detail),
                 error => return Err(error.into()),
@@ -165,6 +200,13 @@ impl Spool {
             return Err(error.into());
         }
         Ok(())
+    }
+
+    async fn finish_repetition(&mut self, name: &OsStr, key: &Key) -> Result<()> {
+        let entry = self.outbox.show(&self.target, key).await?;
+        let path = self.folder.taking().join(name);
+        self.finish(&path, name, &entry, Answer::of_repetition(&entry))
+            .await
     }
 
     /// Moves a file that was taken to `failed`.

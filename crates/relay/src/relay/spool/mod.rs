@@ -19,11 +19,15 @@
 //! - `folder`: names, scans, moves. `key_folder`: a key as a folder's name. `answer`: the file with the answer.
 //! - `intake`: from the directory into the outbox. `settle`: from the outbox to the end.
 //! - `partner`: what differs for a partner. `arrivals`: when its files are finished. `strays`: the files of no partner.
+//! - `unfinished`: the bus's files that wait for more bytes. `formats`, `writers`: the signs of that.
+//! - `changes`: files that are written to after they were taken.
 //! - `threads`: starts a [`Spool`] for each target.
 
 mod answer;
 mod arrivals;
+mod changes;
 mod folder;
+mod formats;
 mod intake;
 mod key_folder;
 mod partner;
@@ -32,6 +36,8 @@ mod strays;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod unfinished;
+mod writers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,11 +49,13 @@ use storybus_sender::ports::{Clock, SystemClock};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use self::changes::DoneFiles;
 use self::folder::Folder;
 use self::partner::PartnerSource;
 use self::settle::Sweep;
 pub use self::threads::has_partner_folders;
 pub(super) use self::threads::{EndedKeys, SpoolContext, Spools};
+use self::unfinished::UnfinishedFiles;
 use super::health::Health;
 use super::metrics::Metrics;
 use storybus_host::signals::Stop;
@@ -76,6 +84,9 @@ struct Spool {
     metrics: Arc<Metrics>,
     health: Arc<Health>,
     sweep: Sweep,
+    /// Only the bus has these.
+    unfinished: UnfinishedFiles,
+    done: DoneFiles,
     /// When the log has last warned, unless a whole round has gone well since.
     warned_at: Option<Duration>,
 }
@@ -132,7 +143,10 @@ impl Spool {
         let began = self.clock.elapsed();
         match runner.run(self.take()) {
             Ok(has_taken) => {
-                self.health.spool_worked(self.target.as_str());
+                match &self.sweep.disk_fault {
+                    Some(fault) => self.health.spool_failed(self.target.as_str(), fault, began),
+                    None => self.health.spool_worked(self.target.as_str()),
+                }
                 if has_taken {
                     pause = Duration::ZERO;
                 }
@@ -152,7 +166,11 @@ impl Spool {
         if runner.stop.is_requested() {
             return Duration::ZERO;
         }
-        match runner.run(self.sweep()) {
+        let swept = runner.run(async {
+            let has_more = self.sweep().await?;
+            self.fail_changed_files().await.map(|()| has_more)
+        });
+        match swept {
             Ok(true) => pause = Duration::ZERO,
             Ok(false) => {}
             Err(error) => {
@@ -172,7 +190,7 @@ impl Spool {
     }
 
     /// Whether it went well.
-    fn settle_logged(&self, runner: &Runner<'_>, key: &str) -> bool {
+    fn settle_logged(&mut self, runner: &Runner<'_>, key: &str) -> bool {
         let settled = runner.run(self.settle(key));
         if let Err(error) = &settled {
             self.stays(key, error);

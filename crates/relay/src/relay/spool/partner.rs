@@ -6,25 +6,25 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, bail};
 use storybus_edi::interchange::Interchange;
 use storybus_edi::{Checks, Partner, Store, rule};
-use storybus_sender::message::{MAX_BODY, Message, PayloadHash, with_each_line_end};
-use storybus_sender::outbox::{Enqueued, Entry};
+use storybus_sender::message::{MAX_BODY, Message};
+use storybus_sender::outbox::Enqueued;
 use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::answer::Fault;
-use super::arrivals::{ArrivingFiles, FileVersion};
+use super::arrivals::{ArrivingFiles, FileVersion, QuietFile};
 use super::folder::{self, Folder, TakeOutcome};
+use super::formats::{self, Ending};
+use super::writers::has_writer;
 use crate::root_folder::{RootFolder, SHARED, failed_to};
 
 /// The rule of a file that is larger than a message may be.
 const TOO_LARGE: &str = "spool.too_large";
-/// The rule of a file that its program has changed after it was enqueued.
-const CHANGED: &str = "spool.changed";
 /// How many files are read at once. The other partners and the relay wait for their transaction.
 const BATCH: usize = 100;
 /// How many bytes of files all partners together have in memory.
@@ -55,6 +55,16 @@ impl PartnerDirectory {
     fn identities(&self) -> MutexGuard<'_, BTreeMap<String, (u64, u64)>> {
         self.identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether a quiet file is taken now.
+enum Readiness {
+    /// It is taken, to be sent or to fail.
+    Ready,
+    /// It waits for a change, or for a quiet minute.
+    NotWhole,
+    /// It waits for its writer to close it.
+    Open,
 }
 
 /// The state of one partner's spool.
@@ -127,14 +137,20 @@ impl PartnerSource {
             && let Some(file) = self.arrivals.next_quiet()
         {
             let path = folder.root().join(&file.name);
-            if !file.is_abandoned && !self.is_whole(&path, file.version.size).await? {
-                self.arrivals.not_whole(&file.name);
-                continue;
-            }
-            if version_of(&path) != Some(file.version) {
-                continue;
-            }
-            match folder.take_file(&file.name)? {
+            let outcome = match self.readiness(&path, &file).await? {
+                Readiness::NotWhole => {
+                    self.arrivals.not_whole(&file.name);
+                    continue;
+                }
+                Readiness::Open if file.is_abandoned => {
+                    TakeOutcome::Stuck("its program has it open, and it may be incomplete".to_owned())
+                }
+                Readiness::Ready if version_of(&path) == Some(file.version) => {
+                    folder.take_file(&file.name)?
+                }
+                Readiness::Open | Readiness::Ready => continue,
+            };
+            match outcome {
                 TakeOutcome::Yes => {
                     self.arrivals.taken(&file.name);
                     taken.push(file.name);
@@ -181,10 +197,33 @@ impl PartnerSource {
         }
     }
 
-    /// A file that cannot be read yet, as during some uploads, is not whole.
-    async fn is_whole(&self, path: &Path, size: u64) -> Result<bool> {
-        let _memory = self.reserve_memory(size).await?;
-        Ok(folder::read(path, READ_LIMIT).is_ok_and(|bytes| Interchange::parse(&bytes).is_ok()))
+    pub(super) fn checks(&self) -> &Checks {
+        static DEFAULT: LazyLock<Checks> = LazyLock::new(Checks::default);
+        self.partner.checks().unwrap_or(&DEFAULT)
+    }
+
+    async fn readiness(&self, path: &Path, file: &QuietFile) -> Result<Readiness> {
+        if file.version.size > u64::try_from(MAX_BODY)? {
+            return Ok(Readiness::Ready);
+        }
+        match (has_writer(path), file.is_abandoned) {
+            (true, false) => return Ok(Readiness::Open),
+            (false, true) => return Ok(Readiness::Ready),
+            _ => {}
+        }
+        let _memory = self.reserve_memory(file.version.size).await?;
+        // A file that cannot be read yet, as during some uploads, is not whole.
+        let ending = match folder::read(path, READ_LIMIT) {
+            Ok(bytes) if self.checks().is_other_format(&bytes) => formats::ending(&bytes),
+            Ok(bytes) if Interchange::parse(&bytes).is_ok() => Ending::Closed,
+            _ => Ending::Cut,
+        };
+        Ok(match (ending, file.is_abandoned) {
+            // Nothing but its writer shows the end of such a file.
+            (Ending::Unknown, true) => Readiness::Open,
+            (Ending::Closed, _) | (Ending::Cut, true) => Readiness::Ready,
+            (Ending::Cut | Ending::Unknown, false) => Readiness::NotWhole,
+        })
     }
 
     /// The message that `storybus send` makes of a file.
@@ -194,9 +233,14 @@ impl PartnerSource {
             return Err(Fault::new(rule::MALFORMED, "it is empty"));
         }
         if bytes.len() > MAX_BODY {
-            let detail =
-                format!("it has more than {MAX_BODY} bytes; split it into several smaller interchanges");
+            let detail = format!("it has more than {MAX_BODY} bytes; split it into several smaller files");
             return Err(Fault::new(TOO_LARGE, detail));
+        }
+        if self.checks().is_other_format(&bytes) && formats::ending(&bytes) == Ending::Cut {
+            return Err(Fault::new(
+                rule::MALFORMED,
+                "the XML is truncated: its root element is not closed",
+            ));
         }
         let made = self.partner.message(None, bytes).and_then(|mut message| {
             self.partner.name_message(&mut message, &name.to_string_lossy())?;
@@ -213,39 +257,8 @@ impl PartnerSource {
         &self,
         messages: &[Message],
     ) -> Result<Vec<Enqueued>, (usize, storybus_edi::Error)> {
-        let default = Checks::default();
-        let checks = self.partner.checks().unwrap_or(&default);
         let store = self.directory.store.lock().await;
-        store.enqueue_together(checks, messages).await
-    }
-
-    /// Compares a file with its finished message. A program that still has the file open writes to it after each rename.
-    pub(super) async fn find_change(&self, path: &Path, entry: &Entry) -> Result<Option<Fault>> {
-        // A row that another program has inserted gets its hash with its first attempt.
-        let Some(hash) = &entry.payload_hash else {
-            return Ok(None);
-        };
-        let _memory = self.reserve_memory(entry.size).await?;
-        // A line end may have been added, and one more byte tells that the file is longer.
-        let what = match folder::read(path, usize::try_from(entry.size)? + 3) {
-            Ok(bytes) => {
-                let is_sent = |bytes: &[u8]| PayloadHash::of(bytes).to_string() == *hash;
-                if is_sent(&bytes) || with_each_line_end(&bytes).any(|bytes| is_sent(&bytes)) {
-                    return Ok(None);
-                }
-                "has changed"
-            }
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => "has become unreadable",
-            Err(error) => return Err(failed_to("read", path)(error).into()),
-        };
-        let detail = format!(
-            "the file {what} since it was taken. Only its earlier {} bytes (SHA-256 {hash}) became the message, which is {}. \
-             `storybus outbox show --payload` with this key and --target {} prints them; anything else in the file was not sent",
-            entry.size,
-            entry.state.as_str(),
-            entry.target,
-        );
-        Ok(Some(Fault::new(CHANGED, detail)))
+        store.enqueue_together(self.checks(), messages).await
     }
 }
 

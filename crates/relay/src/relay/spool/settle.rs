@@ -2,7 +2,8 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, ReadDir};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,6 +12,7 @@ use storybus_sender::outbox::{Entry, OperatorError, State};
 use storybus_sender::ports::Clock;
 
 use super::answer::{Answer, Fault, is_about};
+use super::changes::{DoneFile, Stamp};
 use super::folder::{End, answer_of, put};
 use super::{Spool, key_folder};
 
@@ -33,11 +35,18 @@ pub(super) struct Sweep {
     next_at: Duration,
     /// The last one could not be settled.
     failing: bool,
+    /// Why a file could not be moved to its end, such as a full disk. It lasts until a whole look has had no such fault.
+    pub(super) disk_fault: Option<String>,
+    has_disk_fault_in_look: bool,
 }
 
 impl Spool {
     /// Tells of a file that could not be settled.
-    pub(super) fn stays(&self, key: &str, error: &anyhow::Error) {
+    pub(super) fn stays(&mut self, key: &str, error: &anyhow::Error) {
+        if error.is::<io::Error>() {
+            self.sweep.disk_fault = Some(format!("{error:#}"));
+            self.sweep.has_disk_fault_in_look = true;
+        }
         tracing::warn!(
             target_name = self.target.as_str(),
             key,
@@ -62,6 +71,9 @@ impl Spool {
             let Some(entry) = entries.next() else {
                 self.sweep.next_at = self.clock.elapsed() + REST.max(*took * RESTS);
                 self.sweep.under_way = None;
+                if !std::mem::take(&mut self.sweep.has_disk_fault_in_look) {
+                    self.sweep.disk_fault = None;
+                }
                 return Ok(false);
             };
             let name = match entry {
@@ -96,12 +108,12 @@ impl Spool {
     }
 
     /// Moves the files of this key to their end, if the outbox has one.
-    pub(super) async fn settle(&self, key: &str) -> Result<()> {
+    pub(super) async fn settle(&mut self, key: &str) -> Result<()> {
         self.settle_folder(&key_folder::name(key)).await
     }
 
     /// The same for a folder in `sending`.
-    async fn settle_folder(&self, place: &str) -> Result<()> {
+    async fn settle_folder(&mut self, place: &str) -> Result<()> {
         self.beat();
         let names = self.folder.waiting(place)?;
         if names.is_empty() {
@@ -128,7 +140,11 @@ impl Spool {
                 .try_for_each(|name| self.update_answer(place, name, entry));
         }
         for name in names {
-            self.finish(place, &name, key.as_str(), entry.as_ref()).await?;
+            let path = self.folder.sending().join(place).join(&name);
+            match &entry {
+                Some(entry) => self.finish(&path, &name, entry, Answer::of(entry)).await?,
+                None => self.fail_forgotten(&path, &name, key.as_str())?,
+            }
         }
         Ok(self.folder.clear(place)?)
     }
@@ -150,45 +166,76 @@ impl Spool {
         Ok(())
     }
 
-    /// The last move of a file whose message is delivered, refused, or unknown to the outbox.
-    async fn finish(&self, place: &str, name: &OsStr, key: &str, entry: Option<&Entry>) -> Result<()> {
+    /// The last move of a file whose message is delivered or refused.
+    pub(super) async fn finish(
+        &mut self,
+        path: &Path,
+        name: &OsStr,
+        entry: &Entry,
+        answer: Answer,
+    ) -> Result<()> {
         self.beat();
-        let path = self.folder.sending().join(place).join(name);
-        let (answer, fault) = match (entry, &self.partner) {
-            (Some(entry), None) => (Answer::of(entry), None),
-            (Some(entry), Some(partner)) => {
-                let mut answer = Answer::of(entry);
-                let change = partner.find_change(&path, entry).await?;
-                if let Some(change) = &change {
-                    answer.rule = Some(change.rule.to_owned());
-                    answer.detail = Some(change.detail.clone());
-                }
-                (answer, change)
-            }
-            (None, _) => {
-                let fault = self.forgotten();
-                let now = storybus_edi::now(&self.clock);
-                (Answer::not_enqueued(Some(key), &fault, now), Some(fault))
-            }
+        let stamp = Stamp::of(path);
+        if let Some(change) = self.find_change(path, entry).await? {
+            return self.fail_changed(path, name, entry, &change);
+        }
+        if entry.state != State::Delivered {
+            return self
+                .move_to(End::Failed, path, name, &entry.key, &answer)
+                .map(drop);
+        }
+        let moved = self.move_to(End::Done, path, name, &entry.key, &answer)?;
+        if let Some(stamp) = stamp {
+            self.done.watch(DoneFile {
+                path: moved,
+                name: name.to_owned(),
+                entry: entry.clone(),
+                stamp,
+                done_at: self.clock.elapsed(),
+            });
+        }
+        Ok(())
+    }
+
+    pub(super) fn fail_changed(
+        &self,
+        path: &Path,
+        name: &OsStr,
+        entry: &Entry,
+        change: &Fault,
+    ) -> Result<()> {
+        let answer = Answer {
+            rule: Some(change.rule.to_owned()),
+            detail: Some(change.detail.clone()),
+            ..Answer::of(entry)
         };
-        let is_delivered = fault.is_none() && entry.is_some_and(|entry| entry.state == State::Delivered);
-        let end = if is_delivered { End::Done } else { End::Failed };
-        self.folder.finish(
-            &path,
+        self.move_to(End::Failed, path, name, &entry.key, &answer)?;
+        let what = "a file of the spool differs from its message";
+        self.report_unsent(name, Some(&entry.key), change, what);
+        Ok(())
+    }
+
+    fn fail_forgotten(&self, path: &Path, name: &OsStr, key: &str) -> Result<()> {
+        self.beat();
+        let fault = self.forgotten();
+        let answer = Answer::not_enqueued(Some(key), &fault, storybus_edi::now(&self.clock));
+        self.move_to(End::Failed, path, name, key, &answer)?;
+        let what = "a file of the spool whose message the outbox does not know";
+        self.report_unsent(name, Some(key), &fault, what);
+        Ok(())
+    }
+
+    /// Returns the file's new path.
+    fn move_to(&self, end: End, path: &Path, name: &OsStr, key: &str, answer: &Answer) -> Result<PathBuf> {
+        let moved = self.folder.finish(
+            path,
             end,
-            place,
+            &key_folder::name(key),
             |_| answer.text(name),
             |text| is_about(text, Some(key)),
         )?;
         self.metrics.spool.count(end.name());
-        if let Some(fault) = fault {
-            let what = match entry {
-                Some(_) => "a file of the spool differs from its message",
-                None => "a file of the spool whose message the outbox does not know",
-            };
-            self.report_unsent(name, Some(key), &fault, what);
-        }
-        Ok(())
+        Ok(self.folder.root().join(end.name()).join(moved))
     }
 
     fn forgotten(&self) -> Fault {

@@ -71,7 +71,7 @@ fn report(entries: impl Iterator<Item = DirEntry>, logged: &mut BTreeSet<OsStrin
                 tracing::warn!(
                     path = %entry.path().display(),
                     files,
-                    "files are not sent, because they are not in the folder of a partner with a table edi; move them, or add the partner and send SIGHUP"
+                    "files are not sent, because they are not in the folder of a partner with a table edi or any_file; move them, or add the partner and send SIGHUP"
                 );
             }
         }

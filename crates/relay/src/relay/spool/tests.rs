@@ -38,17 +38,17 @@ fn files_are_taken_by_time_then_by_name_and_others_are_left_alone() {
     fs::create_dir(root.join("folder")).unwrap();
     symlink(root.join("c.json"), root.join("link")).unwrap();
     let mut folder = Folder::open(root).unwrap();
-    let taken = folder.take().unwrap();
+    let taken = folder.take(|_| true).unwrap();
     assert_eq!(names(&taken), ["c.json", "a.json", "b.json"]);
     assert_eq!(
-        names(&folder.take().unwrap()),
+        names(&folder.take(|_| true).unwrap()),
         ["c.json", "a.json", "b.json"],
         "what was taken is not enqueued yet, so it comes again"
     );
     for name in &taken {
         fs::remove_file(folder.taking().join(name)).unwrap();
     }
-    assert!(folder.take().unwrap().is_empty());
+    assert!(folder.take(|_| true).unwrap().is_empty());
     for name in [
         ".hidden",
         "d.tmp",
@@ -83,11 +83,11 @@ fn unfinished_files_wait_in_any_case_until_they_have_their_name() {
         put(root, name, 0);
     }
     let mut folder = Folder::open(root).unwrap();
-    assert_eq!(names(&folder.take().unwrap()), ["tmp.part.json"]);
+    assert_eq!(names(&folder.take(|_| true).unwrap()), ["tmp.part.json"]);
     fs::remove_file(folder.taking().join("tmp.part.json")).unwrap();
     fs::remove_file(root.join("b.json.aria2")).unwrap();
     fs::rename(root.join("UPLOAD.TMP"), root.join("UPLOAD.JSON")).unwrap();
-    assert_eq!(names(&folder.take().unwrap()), ["UPLOAD.JSON", "b.json"]);
+    assert_eq!(names(&folder.take(|_| true).unwrap()), ["UPLOAD.JSON", "b.json"]);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn many_files_are_taken_in_their_order() {
     let mut folder = Folder::open(root.path()).unwrap();
     let mut all = Vec::new();
     loop {
-        let taken = folder.take().unwrap();
+        let taken = folder.take(|_| true).unwrap();
         if taken.is_empty() {
             break;
         }
@@ -174,7 +174,7 @@ fn no_file_is_taken_before_one_that_was_renamed_earlier() {
         // Two looks after the last rename find everything, and more of them what one batch does not hold.
         while looks_after < 20 {
             looks_after += usize::from(program.is_finished());
-            let taken = folder.take().unwrap();
+            let taken = folder.take(|_| true).unwrap();
             for name in &taken {
                 fs::remove_file(folder.taking().join(name)).unwrap();
             }
@@ -252,7 +252,7 @@ fn each_folder_comes_back_when_it_is_needed() {
     for (name, end) in [("a", End::Done), ("b", End::Failed)] {
         put(root, name, 1);
         clean();
-        assert_eq!(names(&folder.take().unwrap()), [name]);
+        assert_eq!(names(&folder.take(|_| true).unwrap()), [name]);
         clean();
         folder.to_sending(OsStr::new(name), "k").unwrap();
         clean();
@@ -275,16 +275,16 @@ fn nothing_is_created_in_place_of_a_lost_share() {
     symlink(&share, &root).unwrap();
     let mut folder = Folder::open(&root).unwrap();
     fs::remove_file(&root).unwrap();
-    let told = folder.take().unwrap_err().to_string();
+    let told = folder.take(|_| true).unwrap_err().to_string();
     assert!(told.contains("spool/taking") && !root.exists(), "{told}");
     assert!(told.contains("spool is missing"), "{told}");
     // It is a file system of its own on Linux and on macOS.
     symlink("/dev", &root).unwrap();
-    let told = folder.take().unwrap_err().to_string();
+    let told = folder.take(|_| true).unwrap_err().to_string();
     assert!(told.contains("on another device"), "{told}");
     fs::remove_file(&root).unwrap();
     symlink(&share, &root).unwrap();
-    assert!(folder.take().unwrap().is_empty());
+    assert!(folder.take(|_| true).unwrap().is_empty());
 }
 
 #[test]

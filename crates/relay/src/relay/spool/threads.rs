@@ -15,9 +15,11 @@ use storybus_sender::ports::{Clock as _, SystemClock};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
+use super::changes::DoneFiles;
 use super::folder::{self, Folder, LOCK};
 use super::partner::{PartnerDirectory, PartnerSource};
 use super::settle::Sweep;
+use super::unfinished::UnfinishedFiles;
 use super::{STOP_TIME, Spool, strays};
 use crate::relay::BUS;
 use crate::relay::health::Health;
@@ -151,7 +153,7 @@ impl Spools {
         tracing::info!(
             folder = %partners.directory.root.path().display(),
             partners = served.len(),
-            "watching for the files of partners that have a table edi"
+            "watching for the files of partners that have a table edi or any_file"
         );
         let names = served
             .keys()
@@ -195,6 +197,8 @@ impl SpoolContext {
             metrics: self.metrics.clone(),
             health: self.health.clone(),
             sweep: Sweep::default(),
+            unfinished: UnfinishedFiles::default(),
+            done: DoneFiles::default(),
             warned_at: None,
         };
         let (ended, keys) = mpsc::channel(ENDED);

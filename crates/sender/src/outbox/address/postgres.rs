@@ -54,8 +54,9 @@ const SERVER: [(&[&str], &str); 4] = [
     (&["host"], "PGHOST"),
     (&["hostaddr"], "PGHOSTADDR"),
     (&["port"], "PGPORT"),
-    (&["sslmode", "ssl-mode"], "PGSSLMODE"),
+    (SSL_MODE, "PGSSLMODE"),
 ];
+const SSL_MODE: &[&str] = &["sslmode", "ssl-mode"];
 /// The variables in which a line end counts. A role or a database that was created from the same
 /// Kubernetes secret has it too.
 const VERBATIM: [&str; 4] = ["PGUSER", "PGPASSWORD", "PGDATABASE", "PGPASSFILE"];
@@ -127,7 +128,7 @@ pub(in crate::outbox) fn parse(address: &str) -> Result<Settings, OutboxError> {
     let root = passed.iter().any(|(name, _)| ROOT.contains(&name.as_str()));
     let of_environment = std::env::var_os("PGSSLROOTCERT").filter(|_| !root && !system_roots);
     system_roots |= of_environment.as_ref().is_some_and(|root| root == "system");
-    if system_roots {
+    if system_roots || !(is_local(&options) || names_ssl_mode(&passed)) {
         options = options.ssl_mode(PgSslMode::VerifyFull);
     }
     let verified = matches!(
@@ -264,18 +265,29 @@ fn is_encoded(rest: &str) -> bool {
     more.is_none() && !rest.contains('#') && (host.is_none() || !user.contains(['/', '?']))
 }
 
-/// What is to be said of a connection over a network whose other end is not verified.
-fn unverified(options: &PgConnectOptions) -> Option<String> {
+/// Whether the URL or the environment chooses a mode. sqlx takes `prefer` otherwise, with which a false
+/// server gets the password.
+fn names_ssl_mode(settings: &[(String, String)]) -> bool {
+    settings.iter().any(|(name, _)| SSL_MODE.contains(&name.as_str()))
+        || std::env::var("PGSSLMODE").is_ok_and(|mode| PgSslMode::from_str(&mode).is_ok())
+}
+
+fn is_local(options: &PgConnectOptions) -> bool {
     let host = options.get_host();
-    let is_local = options.get_socket().is_some()
+    options.get_socket().is_some()
         || host.starts_with('/')
-        || host == "localhost"
+        || host.eq_ignore_ascii_case("localhost")
         || host
             .trim_matches(['[', ']'])
             .parse::<IpAddr>()
-            .is_ok_and(|ip| ip.is_loopback());
+            .is_ok_and(|ip| ip.is_loopback())
+}
+
+/// What is to be said of a connection over a network whose other end is not verified.
+fn unverified(options: &PgConnectOptions) -> Option<String> {
+    let host = options.get_host();
     let risk = match options.get_ssl_mode() {
-        _ if is_local => return None,
+        _ if is_local(options) => return None,
         PgSslMode::VerifyFull => return None,
         PgSslMode::Disable | PgSslMode::Allow => "is not encrypted",
         PgSslMode::Prefer => "may be unencrypted, and its certificate is not verified",
@@ -283,7 +295,7 @@ fn unverified(options: &PgConnectOptions) -> Option<String> {
         PgSslMode::VerifyCa => "is encrypted, but its certificate may be another host's",
     };
     Some(format!(
-        "the connection to the outbox's database on {host} {risk}: add sslmode=verify-full to its address, and sslrootcert=FILE if its certificate is \
+        "the connection to the outbox's database on {host} {risk}: use sslmode=verify-full, and sslrootcert=FILE if its certificate is \
          of your own authority"
     ))
 }

@@ -9,14 +9,17 @@ mod probe;
 use std::time::Duration;
 
 pub use credentials::{CredentialHeaders, PartnerCredentials};
-#[expect(deprecated, reason = "programs of release 0.4.0 use it")]
-pub use doubt::DoubtGuard;
 pub use doubt::prevent_retry;
 pub use oauth2::{OAuth2Client, OAuth2Config};
 pub(crate) use probe::is_gateway_failure;
 pub use probe::probe_result;
 use storybus_client::http::Reply;
 pub use storybus_client::http::Tls;
+
+/// Why nothing is sent to a partner whose settings have neither `memory` nor `dedupes = false`.
+pub const NO_MEMORY: &str = "memory: the entry must say whether the partner recognises a retry, or a lost answer \
+    could make it act twice. Ask the partner how long it remembers a key, and write that, such as memory = \"24h\". \
+    If it does not, or you do not know, write dedupes = false";
 
 /// Whether a reply announces maintenance or a rate limit: 503 or 429 with `Retry-After`.
 #[must_use]

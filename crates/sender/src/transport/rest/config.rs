@@ -14,7 +14,7 @@ use super::answers::{RestAnswers, Status, Table};
 use super::{HeaderText, KEY, RestTransport, Span};
 use crate::ports::Clock;
 use crate::transport::NoSecret;
-use crate::transport::connection::{ConnectionSettings, PartnerCredentials};
+use crate::transport::connection::{ConnectionSettings, NO_MEMORY, PartnerCredentials};
 
 /// A REST partner. In a TOML file:
 ///
@@ -49,10 +49,9 @@ pub struct RestConfig {
     /// Which statuses mean something else than by default.
     #[serde(default)]
     pub answers: RestAnswers,
-    /// How long the partner remembers a key: ask it. 24 hours by default, which is what most promise. A message that may have arrived is not
-    /// sent again later than that without a person's word.
-    #[serde(default = "day")]
-    pub memory: Span,
+    /// How long the partner remembers a key: ask it. A message that may have arrived is not sent again later than that without
+    /// an operator's confirmation. It is required unless the partner does not [deduplicate](ConnectionSettings::dedupes).
+    pub memory: Option<Span>,
     /// How long a connection may take to be there: 5 s. What takes longer was surely not sent.
     #[serde(default = "connect")]
     pub connect_timeout: Span,
@@ -102,6 +101,9 @@ pub enum RestConfigError {
         "key_header: it may be empty only where the URL holds {{key}}: without the key the partner cannot tell a repetition"
     )]
     NoKey,
+    /// It is unknown whether a retry would make the partner act twice.
+    #[error("{NO_MEMORY}")]
+    NoMemory,
     /// A status is in two lists.
     #[error("the status {status} is both in answers.{} and in answers.{}; it can mean one thing only", .lists[0], .lists[1])]
     Ambiguous {
@@ -127,16 +129,12 @@ fn idempotency_key() -> String {
     "Idempotency-Key".to_owned()
 }
 
-fn day() -> Span {
-    Span(Duration::from_secs(86_400))
-}
-
 fn connect() -> Span {
     Span(Options::default().connect_timeout)
 }
 
 impl RestConfig {
-    /// `POST` to this URL, and everything else by default.
+    /// `POST` to this URL, without a [`memory`](Self::memory), and everything else by default.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
@@ -146,7 +144,7 @@ impl RestConfig {
             key_header: idempotency_key(),
             key_form: KeyForm::default(),
             answers: RestAnswers::default(),
-            memory: day(),
+            memory: None,
             connect_timeout: connect(),
         }
     }
@@ -193,10 +191,9 @@ impl RestConfig {
             key_form: self.key_form,
             content_type: self.content_type,
             table: Table::new(&self.answers)?,
-            memory: if connection.dedupes {
-                self.memory.0
-            } else {
-                Duration::ZERO
+            memory: match connection.dedupes {
+                true => self.memory.ok_or(RestConfigError::NoMemory)?.0,
+                false => Duration::ZERO,
             },
             timeout: connection.timeout,
             concurrency: connection.concurrency,

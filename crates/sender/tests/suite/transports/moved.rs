@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use storybus_sender::answer::Outcome;
 use storybus_sender::transport::connection::{OAuth2Client, PartnerCredentials, Tls};
-use storybus_sender::transport::{RestConfig, RestTransport, Transport};
+use storybus_sender::transport::{RestTransport, Transport};
 
-use super::support::{Reaction, Server, accepted, answer, attempt, token, transport};
+use super::support::{Reaction, Server, accepted, answer, attempt, rest_config, token, transport};
 use crate::support::clock::SkippingClock;
 
 /// The first connection leads to the old gateway, which still gives out a bus's tokens.
@@ -22,7 +22,7 @@ async fn moved(status: u16, at_new_place: Reaction) -> Server {
 }
 
 fn rest(server: &Server) -> RestTransport {
-    RestTransport::new(RestConfig::new(server.url("/orders")), server.clock()).unwrap()
+    RestTransport::new(rest_config(server.url("/orders")), server.clock()).unwrap()
 }
 
 /// The first request finds the failure, and the second one closes the connection.

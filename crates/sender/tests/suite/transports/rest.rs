@@ -7,7 +7,7 @@ use storybus_sender::answer::{About, Left, Outcome, Retry};
 use storybus_sender::ports::SystemClock;
 use storybus_sender::transport::{Outgoing, RestConfig, RestConfigError, RestTransport, Transport};
 
-use super::support::{AMPLE, Reaction, Server, answer, answer_with, closed_port, hasty};
+use super::support::{AMPLE, Reaction, Server, answer, answer_with, closed_port, hasty, rest_config};
 
 const PASSWORD: &str = "correct-horse-battery-staple";
 
@@ -16,7 +16,8 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn made(toml: &str) -> Result<RestTransport, RestConfigError> {
-    let config: RestConfig = toml::from_str(toml).unwrap();
+    let mut config: RestConfig = toml::from_str(toml).unwrap();
+    config.memory = config.memory.or(rest_config("").memory);
     RestTransport::with_variables(config, Arc::new(SystemClock), &variable)
 }
 
@@ -30,7 +31,7 @@ fn order() -> Outgoing<'static> {
 
 async fn partner(reaction: Reaction) -> (Server, RestTransport) {
     let server = Server::start(move |_| reaction.clone()).await;
-    let config = RestConfig::new(server.url("/orders"));
+    let config = rest_config(server.url("/orders"));
     let transport = RestTransport::new(config, server.clock()).unwrap();
     (server, transport)
 }
@@ -401,7 +402,7 @@ async fn no_answer_is_a_network_error() {
     }
     let closed = closed_port();
     let url = format!("http://{}/", closed.local_addr().unwrap());
-    let transport = RestTransport::new(RestConfig::new(url), Arc::new(SystemClock)).unwrap();
+    let transport = RestTransport::new(rest_config(url), Arc::new(SystemClock)).unwrap();
     let answer = transport.attempt(order(), AMPLE).await;
     assert_eq!(
         (answer.outcome, answer.left),
@@ -519,5 +520,14 @@ fn settings_do_not_show_their_values() {
     let config: RestConfig =
         toml::from_str("url = \"https://a.example/\"\n[headers]\nX-A = \"hunter2\"").unwrap();
     assert!(!format!("{config:?}").contains("hunter2"));
-    assert_eq!(config.memory.0, Duration::from_secs(86_400));
+}
+
+#[test]
+fn a_partner_of_which_nothing_is_known_is_refused() {
+    let made = |setting: &str| {
+        let config = toml::from_str(&format!("url = 'https://a.example/'\n{setting}")).unwrap();
+        RestTransport::new(config, Arc::new(SystemClock)).map(drop)
+    };
+    assert_eq!(made(""), Err(RestConfigError::NoMemory));
+    assert_eq!(made("memory = '24h'"), Ok(()));
 }

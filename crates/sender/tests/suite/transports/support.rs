@@ -347,3 +347,8 @@ pub(crate) fn hasty(millis: u64) -> Attempt {
 pub(crate) async fn attempt(transport: &dyn Transport) -> Answer {
     transport.attempt(outgoing(), AMPLE).await
 }
+
+/// A partner that remembers a key for a day.
+pub(crate) fn rest_config(url: impl Into<String>) -> storybus_sender::RestConfig {
+    toml::from_str(&format!("url = '{}'\nmemory = '24h'", url.into())).unwrap()
+}

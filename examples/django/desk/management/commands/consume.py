@@ -15,6 +15,6 @@ class Command(BaseCommand):
     help = "Keep the headline of each story, until Ctrl-C or SIGTERM"
 
     def handle(self, *args: object, **options: object) -> None:
-        inbox = Inbox()
         with Consumer() as consumer:
+            inbox = Inbox(consumer.client_id)
             consumer.run(lambda message: inbox.handle(connection, message, store), concurrency=4)

@@ -56,7 +56,16 @@ fn envelopes() {
         let clock = HandClock::at(moment(text(&file.top["clock"])));
         let mut ran = 0;
         for case in file.cases() {
-            let built = draft(case).build(&clock, &Ones);
+            let mut draft = draft(case);
+            // The public SDK invents a `correlation_id`, which breaks a story's order.
+            let is_invented = matches!(
+                id(case),
+                "minimal-story-context" | "explicit-timestamp-and-extensions"
+            );
+            if is_invented {
+                draft = draft.correlation_id("01a09158-0560-7000-8000-000000000001");
+            }
+            let built = draft.build(&clock, &Ones);
             let envelope = built.as_ref().map(|built| {
                 let envelope: Value = serde_json::from_slice(&built.bytes).unwrap();
                 assert_eq!(

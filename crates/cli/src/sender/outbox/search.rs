@@ -1,0 +1,55 @@
+//! Finds a message by a document's number or a file's name.
+
+use anyhow::anyhow;
+use storybus_edi::{Error, Store};
+use storybus_sender::outbox::{Entry, Outbox};
+use storybus_sender::{Key, Target};
+
+use super::list::{flag, time};
+use crate::exit::{self, Failure};
+use crate::output::quoted;
+use crate::sender::edi;
+use crate::sender::settings::{self, BUS, not_done};
+
+/// How many of several matching messages are named.
+const NAMED: usize = 20;
+
+/// The one message with this number or file name. The default target, the bus, stands for every partner.
+pub(super) async fn find(
+    outbox: &Outbox,
+    target: &Target,
+    text: &str,
+    carried: &str,
+) -> Result<Option<Entry>, Failure> {
+    let mut found = match Store::new(outbox.clone()).search(text).await {
+        Err(Error::NoTables) => Vec::new(),
+        found => found.map_err(|error| edi::failed(&outbox.address(), &error))?,
+    };
+    found.retain(|(partner, _)| [BUS, partner.as_str()].contains(&target.as_str()));
+    let mut entries = Vec::new();
+    for (partner, key) in found.iter().rev().take(NAMED) {
+        let (partner, key) = (
+            settings::target(partner)?,
+            Key::new(key).map_err(Failure::unusable)?,
+        );
+        let entry = outbox.show(&partner, &key).await;
+        entries.push(entry.map_err(|error| not_done(outbox, &error))?);
+    }
+    if entries.len() <= 1 {
+        return Ok(entries.pop());
+    }
+    let commands = entries.iter().map(|entry| {
+        let (key, target) = (quoted(&entry.key), flag(&entry.target));
+        let (state, enqueued) = (entry.state, time(entry.enqueued_at));
+        format!("\n  storybus outbox show {key}{target}{carried}  # {state}, enqueued {enqueued}")
+    });
+    let commands: String = commands.collect();
+    let count = found.len();
+    Err(Failure::new(
+        exit::REFUSED,
+        anyhow!(
+            "{count} messages have the number or name {}; the newest come first:{commands}",
+            quoted(text)
+        ),
+    ))
+}

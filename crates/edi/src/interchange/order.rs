@@ -1,0 +1,43 @@
+//! Recognises an X12 purchase order that was built twice.
+//!
+//! Its number alone cannot tell: releases, replacements and the parts of a split order repeat it.
+
+use super::Reference;
+use super::correction::CHECKSUM;
+use super::segment::Segment;
+
+/// The name of the reference with an order's number. Its series has a checksum of the order's content.
+pub(crate) const ORDER: &str = "BEG03+content";
+/// The type of an order's transaction set.
+pub(super) const ORDER_SET: &str = "850";
+
+/// The segments between `ST` and `SE`.
+pub(super) struct OrderContent {
+    number: String,
+    checksum: crc::Digest<'static, u64>,
+}
+
+impl OrderContent {
+    pub(super) fn new() -> Self {
+        Self {
+            number: String::new(),
+            checksum: CHECKSUM.digest(),
+        }
+    }
+
+    pub(super) fn add(&mut self, tag: &str, segment: &Segment<'_>) {
+        if tag == "BEG" {
+            self.number = segment.element(3);
+        }
+        self.checksum.update(segment.bytes());
+        self.checksum.update(b"\n");
+    }
+
+    pub(super) fn reference(self) -> Option<Reference> {
+        (!self.number.is_empty()).then(|| Reference {
+            name: ORDER.to_owned(),
+            value: self.number,
+            series: format!("{ORDER_SET} {:x}", self.checksum.finalize()),
+        })
+    }
+}
