@@ -106,16 +106,16 @@ def check_reader_accounts(stack: Stack) -> None:
     policy = stack.aws("sqs").get_queue_attributes(**queue)["Attributes"]["Policy"]
     check(role in policy, f"the queue's policy lacks the vendor's role: {policy}")
     url, token = stack.base_url(), workspace.operator.token
-    for path, member, arn in [
-        (f"admin/tenants/{workspace.id}/consumers", "reader_role_arn", role.replace("044", "144")),
-        ("admin/operators", "role_arn", role),
+    for path, members in [
+        (f"admin/tenants/{workspace.id}/consumers", {"reader_role_arn": role.replace("044", "144")}),
+        ("admin/operators", {"role": "viewer", "role_arn": role}),
     ]:
         try:
-            local.call(url, path, token, body={"name": "other", member: arn})
+            local.call(url, path, token, body={"name": "other", **members})
             refusal = ""
         except urllib.error.HTTPError as error:
             refusal = error.read().decode()
-        check("must lie in the account" in refusal, f"{path} took {arn}: {refusal}")
+        check("must lie in the account" in refusal, f"{path} took {members}: {refusal}")
 
 
 def fail_then_succeed(shell: Shell, source: Stack, stack: Stack) -> str:

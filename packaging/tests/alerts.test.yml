@@ -18,7 +18,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="StorybusConsumerStalled",name="web"}', value: 1}
           - {labels: '{alertname="StorybusConsumerLeftOff",name="radio"}', value: 1}
-  # So does an endpoint that takes nothing, if messages wait for it.
+  # A held bus has one alert, however long its messages wait.
+  - interval: 1m
+    input_series:
+      - {series: 'storybus_held{job="storybus"}', values: 1+0x20}
+      - {series: 'storybus_queue_oldest_seconds{job="storybus",consumer="c1"}', values: 0+60x20}
+      - {series: 'storybus_consumer_info{job="storybus",consumer="c1",name="web"}', values: 1+0x20}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="StorybusHeld"}', value: 1}
+  # An endpoint that takes nothing has an alert, if messages wait for it.
   - interval: 1m
     input_series:
       - {series: 'storybus_push_endpoint_state{consumer="c1",state="paused"}', values: 1+0x5}

@@ -94,3 +94,33 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
             assert [q for q in queries if not has_data(Template(q).substitute(values))] == []
             health = [rule["health"] for rule in api("rules")["groups"][0]["rules"]]
             assert health == ["ok"] * RULES.read_text().count("- alert:")
+
+
+def test_prometheus_logs_in_as_the_manual_says(storybus, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+
+    def health_by_job():
+        with urlopen(f"http://{address}/api/v1/targets", timeout=60) as answer:
+            targets = json.load(answer)["data"]["activeTargets"]
+        return {it["labels"]["job"]: it["health"] for it in targets}
+
+    with storybus.server() as bus, (tmp_path / "log").open("w") as log:
+        secret = tmp_path / "storybus.secret"
+        words = ["create", "prometheus", "--role", "viewer", "--secret-file", str(secret), "--json"]
+        viewer = json.loads(bus.operator.run("operators", *words))
+        login = blocks("monitoring.md", "yaml")[1].replace("OPERATOR_ID", viewer["client_id"])
+        login = login.replace("/etc/prometheus", str(tmp_path))
+        login = login.replace("https://bus.example.org/v1/", bus.url)
+        # With this header, the request counts as one from another machine.
+        job = (
+            "  - job_name: {}\n    scrape_interval: 1s\n"
+            "    http_headers: {{X-Forwarded-For: {{values: [192.0.2.1]}}}}\n"
+            f"    static_configs: [targets: ['{bus.url.split('/')[2]}']]\n"
+        )
+        config = "scrape_configs:\n" + job.format("stranger") + job.format("viewer") + login
+        (tmp_path / "prometheus.yml").write_text(config)
+        flags = ["--config.file=prometheus.yml", f"--web.listen-address={address}"]
+        with running("prometheus", *flags, cwd=tmp_path, stderr=log):
+            wait_for(lambda: "ready to receive" in (tmp_path / "log").read_text())
+            wait_for(lambda: health_by_job() == {"stranger": "down", "viewer": "up"})

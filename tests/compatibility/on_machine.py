@@ -75,7 +75,7 @@ class Machine:
         self.program.run("backup", DATA, "scenario-backup")
         self.running.close()
         shutil.rmtree(self.program.folder / DATA)
-        self.program.run("restore", "scenario-backup", DATA)
+        self.program.run("restore", "scenario-backup", DATA, "--resume")
         self.start()
 
     def interrupt(self, room: Newsroom, message: str) -> None:

@@ -155,12 +155,19 @@ test("so are the pages of an open restore", async (t) => {
   renameSync(data, image);
   execFileSync(process.env.STORYBUS_TESTED, ["restore", image, data]);
   await restored.start();
+  const person = await Person.at(browser, t);
+  await person.signIn(restored.console, restored.credentials.operator);
+  for (const [name, words] of [["overview", /is held/], ["restore-resume", /erase/i]]) {
+    await person.page.goto(room.page(name));
+    assert.match(await person.page.locator("main").innerText(), words);
+    assert.deepEqual(await accessibilityFaults(person.page, `held-${name}`), []);
+  }
+  await person.page.locator("main form button").click();
+  await person.page.waitForURL(/overview/);
   const event = () => ({ ...room.message("telling-started"), message_id: randomUUID(), timestamp: "2001-01-01T00:00:00Z" });
   assert((await restored.call(legal, "jwt/messages", { ...event(), originating_system: { system_id: "legal", system_type: "ncs" } })).accepted);
   assert((await room.publish(event())).accepted);
 
-  const person = await Person.at(browser, t);
-  await person.signIn(restored.console, restored.credentials.operator);
   for (const [name, words] of [["overview", /may have swapped/], ["restore-close", /out of order/]]) {
     await person.page.goto(room.page(name));
     assert.match(await person.page.locator("main").innerText(), words);

@@ -46,7 +46,7 @@ WEIGHTS = {
     operating.show: 4, operating.lists: 2, operating.top_lists: 1, operating.bad_queries: 2, operating.rename: 2, operating.rename_workspace: 0.5,
     operating.rights: 1, operating.secrets: 2, operating.operators: 0.7, operating.not_empty: 0.5, operating.no_right: 2,
     operating.queue: 2, operating.dead_letters: 2, operating.redrive: 2, operating.replay: 2, operating.mark: 1, operating.jobs: 2, operating.activity: 1,
-    operating.stories: 2, operating.way: 2, operating.audit: 1, operating.purge: 0.4,
+    operating.stories: 2, operating.way: 2, operating.audit: 1, repairs.purge: 0.4,
     others.token: 2, others.token_by_form: 2, others.token_wrong: 0.7, others.token_both_ways: 0.7, others.documents: 0.5, others.no_route: 3, others.no_method: 2,
     batches.batch: 2, batches.batch_by_token: 1, batches.wrong_batch: 1, clients.life_cycle: 0.2,
     repairs.mistaken_id: 0.3, repairs.mistaken_id_at_once: 0.2, repairs.mistaken_id_in_a_batch: 0.3, repairs.failing_copy: 0.2, repairs.own_jobs: 0.3,

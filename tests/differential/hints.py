@@ -45,6 +45,7 @@ def no_restore(w):
     at = f"{operating.tenant(workspace)}/restore"
     w.run.request("a restore", "GET", at, None, "O0")
     w.run.request("closed", "POST", f"{at}/close", None, "O0")
+    w.run.request("resumed", "POST", "/admin/restore/resume", None, "O0")
     body = {"known_restore": w.rng.choice([0, 0, 7])}
     w.run.request("a check", "POST", "/jwt/restore-check", body, producer.symbol)
 

@@ -237,7 +237,7 @@ def secrets(w):
 def operators(w):
     if len(w.operators) < 2:
         symbol = w.symbol("O")
-        if w.run.made("an operator", "/admin/operators", {"name": f"operator {symbol}"},
+        if w.run.made("an operator", "/admin/operators", {"name": f"operator {symbol}", "role": "admin"},
                       {"client_id": symbol, "client_secret": symbol + ".secret", "secret_id": symbol + ".s1"}):
             w.operators.append(symbol)
             w.run.request("by the new one", "GET", f"/admin/operators/<<{symbol}>>", None, symbol)
@@ -415,13 +415,3 @@ def audit(w):
             before = "&before=" + urllib.parse.quote(answer.body["next"], safe="")
         return side.value(entries[:wanted], None, set())
     w.run.check("audit", *w.run.both(own))
-
-
-def purge(w):
-    workspace, consumer = w.any_consumer()
-    if not consumer.purged:
-        consumer.purged = True
-        w.run.request("purged", "POST", f"{tenant(workspace)}/consumers/<<{consumer.symbol}>>/purge", None, "O0", drop=("purged",))
-        consumer.held.clear()
-        consumer.spent.clear()
-        consumer.rejected.clear()

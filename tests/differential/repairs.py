@@ -153,3 +153,11 @@ def outdated_letters(w):
             d.ask("another filter", "PATCH", queue, {"message_types": types}, drop=("settled_by",))
             d.ask("deleted", "POST", f"{queue}/dead-letter-deletions", body)
             d.dead_letters()
+
+
+def purge(w):
+    """In a workspace of its own, because on AWS a replay follows it."""
+    with desk(w) as d:
+        d.archived(d.note(d.story()))
+        d.ask("purged", "POST", f"/admin{d.queue}/purge", drop=("purged",))
+        d.ask("what is left", "GET", f"{d.queue}/messages?wait=0", None, d.consumer.symbol)

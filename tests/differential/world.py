@@ -20,7 +20,6 @@ class Consumer:
     spent: list = dataclasses.field(default_factory=list)
     rejected: list = dataclasses.field(default_factory=list)
     max_receives: int = 5
-    purged: bool = False
     secrets: list = dataclasses.field(default_factory=list)
 
 

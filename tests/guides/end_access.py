@@ -55,6 +55,10 @@ class Newsroom:
     def create(self, kind, *words, by=None):
         return json.loads(self.run(kind, "create", *words, "--json", by=by))
 
+    def admin(self, name, by=None):
+        """It reaches all workspaces, although the shell names one."""
+        return self.create("operators", name, "--role", "admin", by=by)
+
     def producer(self, name):
         return self.create("producers", name, "--system-id", str(uuid.uuid4()), "--type", "story.*")
 
@@ -170,11 +174,11 @@ def vendor_leaves(room, endpoint, before=lambda: None):
 
 def admin_leaves(room, endpoint):
     """Eve has set the bus up with the first operator's file. Her successor follows the guide."""
-    eve = room.create("operators", "eve")
-    script = room.create("operators", "eves-script", by=eve)
+    eve = room.admin("eve")
+    script = room.admin("eves-script", by=eve)
     agency = room.producer("agency")
     room.create("consumers", "cms", "--push", hook(endpoint))
-    room.variables |= room.login(room.create("operators", "successor"))
+    room.variables |= room.login(room.admin("successor"))
     ended = [Access(room, client) for client in (eve, script, room.operator)]
     follow_prose(
         "An admin leaves",
@@ -201,7 +205,7 @@ def rotate_secrets(room, agency):
 
     old_push = room.secret_id("cms", "--push")
     room.follow(printed("end-rotate"), agency["secret_id"], old_push, after_each=check_vendor)
-    assert old.working() == {"token"}, f"the rotated secret gives {old.working()}"
+    assert not old.working(), f"the rotated secret gives {old.working()}"
     assert room.secret_id("cms", "--push") != old_push
 
 
@@ -213,7 +217,7 @@ def replace_secret(room, operator, name):
 
 
 def secret_leaks(room):
-    duty = room.create("operators", "duty")
+    duty = room.admin("duty")
     ended = Access(room, duty)
     replace_secret(room, duty, "duty")
     return [ended]
@@ -221,7 +225,8 @@ def secret_leaks(room):
 
 def definitions(has_secret):
     secret = f'secret = "{FIXED["client_secret"]}"' if has_secret else ""
-    return f'{NO_CLIENTS}\n[[operators]]\nname = "night"\nid = "{FIXED["client_id"]}"\n{secret}'
+    operator = f'name = "night"\nrole = "admin"\nid = "{FIXED["client_id"]}"\n{secret}'
+    return f"{NO_CLIENTS}\n[[operators]]\n{operator}"
 
 
 def fixed_secret_leaks(room, file):
@@ -238,7 +243,7 @@ def backup_leaks(program):
     """Nothing in the leaked backup works on a bus that is restored from the new one."""
     with program.serve("leaked", "--no-push", "--push-allow", "127.0.0.1") as bus:
         room = Newsroom(program, bus.credentials)
-        room.variables |= room.login(room.create("operators", "second"))
+        room.variables |= room.login(room.admin("second"))
         room.create("consumers", "cms", "--push", "http://127.0.0.1/unused")
         leaked, old_push = Access(room, room.operator), room.secret_id("cms", "--push")
     stop, remove, start = printed("end-key").splitlines()

@@ -147,25 +147,18 @@ class OneMachine(Deployment):
         (self.where / "copy").rename(self.where / "backup")
 
     def restore(self, during_outage, is_copied):
-        """Returns whether producers are kept out. That depends on the advice of `restore`."""
         self.stop()
         during_outage()
         shutil.rmtree(self.where / "storybus-data")
         if is_copied:
             shutil.copytree(self.where / "backup", self.where / "storybus-data")
-        is_hidden = is_copied or "--addr" in self.command("restore", "backup", "storybus-data")
-        if is_hidden:
-            hidden = f"127.0.0.1:{free_port()}"
-            self.start(f"--addr={hidden}", "--no-push", f"--public-url=http://{self.address}")
-            self.operator["STORYBUS_URL"] = self.url.replace(self.address, hidden)
         else:
-            self.start()
+            self.command("restore", "backup", "storybus-data")
+        self.start()
         self.was_restored = True
-        return is_hidden
 
-    def admit_producers(self):
-        self.operator["STORYBUS_URL"] = self.url
-        self.kill()
+    def resume(self):
+        self.command("restores", "resume", "--yes")
 
 
 class LocalStack(Deployment):
@@ -231,9 +224,8 @@ class LocalStack(Deployment):
         during_outage()
         self.restore_stack("--backup", self.backup, "--yes")
         self.was_restored = True
-        return True
 
-    def admit_producers(self):
+    def resume(self):
         self.once(lambda: self.command("restores", "resume", "--yes"))
         # The stack's GrantsSeconds.
         time.sleep(2)

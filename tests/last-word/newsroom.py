@@ -179,15 +179,11 @@ class Newsroom:
             self.run_job("replay", vendor, "--latest")
 
     def run_job(self, kind, vendor, *flags):
-        # On AWS a replay of the latest holds up the consumer's other jobs until 15 minutes after a
-        # change of its filter. So the only one is the last step of a seed.
-        if self.bus.is_shared and "--latest" in flags:
-            flags = ["--last=1h", "--type=story.context"]
         self.note(f"{kind}s", detail=" ".join([vendor.name, *flags]))
         self.bus.command(kind, vendor.name, *flags, "--wait", codes=DONE_OR_NOTHING)
 
     def redrive(self, _, vendor):
-        self.run_job("redrive", vendor, "--all", *self.dice.choice([[], ["--skip-outdated"]]))
+        self.run_job("redrive", vendor, "--all", *self.dice.choice([["--keep-outdated"], []]))
 
     def replay(self, story, vendor):
         kinds = [["--latest"], ["--latest", "--skip-ended"], ["--last=1h"], ["--last=3s"]]

@@ -63,7 +63,7 @@ class Restores:
             if self.dice.random() < 0.5:
                 newsroom.note("backups of a snapshot")
                 self.bus.back_up_the_snapshot()
-        are_producers_out = self.bus.restore(self.work_at_the_desk, is_copied)
+        self.bus.restore(self.work_at_the_desk, is_copied)
         newsroom.note("restores")
         if is_copied:
             newsroom.note("copied backups")
@@ -73,8 +73,9 @@ class Restores:
         if self.lost_changes:
             time.sleep(READING_SECONDS)
         self.repeat_changes_of_clients()
-        if are_producers_out:
-            self.bus.admit_producers()
+        for story_id in sorted(self.erased_or_freed):
+            self.bus.command("stories", "erase", story_id, "--yes", "--wait")
+        self.bus.resume()
         self.wait_for_the_relay()
         newsroom.compliance.run_relay()
         self.note_reordered_stories()
@@ -163,6 +164,7 @@ class Restores:
                     self.newsroom.reset(story, story_type=story.state["story_type"])
 
     def repeat_erasures(self):
+        """Once more, because resent events without a story_id have passed."""
         for story in self.newsroom.stories:
             if story.id in self.erased_or_freed:
                 is_freed = not story.is_erased

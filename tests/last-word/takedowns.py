@@ -169,8 +169,7 @@ class Takedowns:
 
     def clean_up(self):
         self.note("clean-ups of dead letters")
-        flags = "--all", "--skip-outdated", "--wait"
-        self.bus.command("redrive", "website", *flags, codes=DONE_OR_NOTHING)
+        self.bus.command("redrive", "website", "--all", "--wait", codes=DONE_OR_NOTHING)
         self.bus.command("dead-letters", "delete", "website", "--outdated", "--yes")
 
     def warnings(self):

@@ -67,13 +67,11 @@ def mend(newsroom):
     settle(newsroom)
     require_no_warning(newsroom)
     for vendor in newsroom.vendors:
-        newsroom.bus.command("replay", vendor.name, "--latest")
+        newsroom.run_job("replay", vendor, "--latest")
     settle(newsroom)
     for story, _, fault in wrong_copies(newsroom):
         raise StoryFailed(story, f"{fault}, after a redrive and a replay of everything")
-    # On AWS those jobs run on for 15 minutes, and a page does not vouch for an unfinished replay.
-    if not newsroom.bus.is_shared:
-        require_no_warning(newsroom)
+    require_no_warning(newsroom)
     require_events(newsroom, is_in_order=False)
 
 

@@ -23,7 +23,6 @@ in_bus workspaces create before
 . ./container-backup.sh
 in_bus workspaces create after
 . ./container-restore.sh
-. ./container-admit.sh
 wait_for_bus
 has_only_the_backed_up_workspace bus
 busybox wget -qO- http://127.0.0.1:8787/healthz

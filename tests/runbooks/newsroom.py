@@ -73,11 +73,14 @@ class Newsroom(contextlib.ExitStack):
         (self.folder / "next").replace(self.folder / "offset")
         self.logins = {}
 
-    def restart_after(self, seconds):
+    def restart_after(self, seconds, restores=False):
         self.bus.process.terminate()
         self.bus.process.wait(PATIENCE)
         self.running.close()
         self.move_clock(seconds)
+        if restores:
+            (self.folder / "data").rename(self.folder / "backup")
+            self.program.run("restore", "backup", "data")
         self.bus = self.running.enter_context(self.program.serve("data"))
 
     def run_for(self, minutes):

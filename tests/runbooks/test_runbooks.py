@@ -255,7 +255,7 @@ class Runbooks(unittest.TestCase):
         self.assert_taken_down(alert)
 
     def test_lost_dead_letters_are_replayed_after_a_restore(self):
-        """The commands are those for AWS. A replay of 100 ids outlasts one of the latest."""
+        """The command is that for AWS."""
         room = self.room
         stories = [f"story-{number}" for number in range(100)]
         old = [room.publish(story, 1) for story in stories]
@@ -263,12 +263,19 @@ class Runbooks(unittest.TestCase):
             room.publish(story, 2, "KILLED")
         room.consume()
         runbook = section("docs/aws-recover.md", "restore")
-        commands = commands_in(runbook, "After the erasures, replay", "- The queues")
-        self.assertTrue(all("--wait" in command for command in commands), commands)
-        values = {"web": CONSUMER, "ID,ID": ",".join(old)}
-        room.follow((f"{command} --json" for command in commands), **values)
-        self.before["deliveries"] *= 2
+        (command,) = commands_in(runbook, "replay them by the", "- The queues")
+        room.follow([f"{command} --wait --json"], **{"web": CONSUMER, "ID,ID": ",".join(old)})
         self.assert_ended_without_harm(Alert("StorybusDeadLetters"))
+
+    def test_a_hold_was_forgotten(self):
+        room = self.room
+        self.publish_and_kill()
+        room.restart_after(0, restores=True)
+        alert = self.fires("StorybusHeld")
+        room.publish(STORY, 3, "ARCHIVED", status=503)
+        (resume,) = (it for it in alert.commands() if "resume" in it)
+        room.run_with_suggestions(resume, {}, ["storybus restores close"])
+        self.assert_ended_without_harm(alert)
 
     def test_a_producer_lacks_a_permission(self):
         self.room.add_producer("vendor", "asset.*")

@@ -169,7 +169,7 @@ fn about(status: u16, rule: &str) -> About {
 fn left(status: u16, rule: &str) -> Left {
     match (status, rule) {
         (_, rule::MESSAGE_ID_REUSED | rule::MESSAGE_SUPERSEDED) => Left::Maybe,
-        (503, rule::BUS_UNAVAILABLE | "bus.held" | rule::BUS_RESTORED | rule::BATCH_NOT_ATTEMPTED)
+        (503, rule::BUS_UNAVAILABLE | rule::BUS_HELD | rule::BUS_RESTORED | rule::BATCH_NOT_ATTEMPTED)
         | (429, _) => Left::Nothing,
         (408 | 500..=599, _) => Left::Maybe,
         _ => Left::Nothing,

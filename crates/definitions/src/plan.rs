@@ -160,6 +160,7 @@ pub async fn plan<'a, R: Registry>(
     plan.compare(definitions, &all, &found, registry)
         .await
         .map_err(Failed::Read)?;
+    plan.keep_omitted_snapshot_days();
     faults.extend(
         plan.refusals(definitions, &all, &found, registry)
             .await
@@ -367,9 +368,9 @@ impl Plan<'_> {
         Ok(faults)
     }
 
-    /// Leaves `snapshot_days` as it is where the file omits it, with a warning. For a start, at which
-    /// no one reads the plan: a shorter time deletes last snapshots within seconds.
-    pub fn keep_omitted_snapshot_days(&mut self) {
+    /// Leaves `snapshot_days` as it is where the file omits it, with a warning: a shorter time deletes last snapshots
+    /// within seconds.
+    fn keep_omitted_snapshot_days(&mut self) {
         for change in &mut self.changes {
             let Some(days) = change
                 .settings
@@ -379,8 +380,8 @@ impl Plan<'_> {
                 continue;
             };
             self.warnings.push(format!(
-                "{}: the file omits {SNAPSHOT_DAYS}, so the bus keeps its own value. Add `{SNAPSHOT_DAYS} = {}` to the file: \
-                 storybus apply would reset it, which can delete last snapshots",
+                "{}: the file omits {SNAPSHOT_DAYS}, so the bus keeps its own value. Add `{SNAPSHOT_DAYS} = {}` to the file, \
+                 or reset it with storybus workspaces update --snapshot-days 0, which can delete last snapshots",
                 change.describe(),
                 days.from
             ));

@@ -150,7 +150,6 @@ async fn write(
     base_url: &str,
 ) -> Result<(), Failed<anyhow::Error>> {
     let mut plan = plan(&changes.definitions, local).await?;
-    plan.keep_omitted_snapshot_days();
     for warning in plan.warnings() {
         tracing::warn!(warning, "a definition may not be meant");
     }

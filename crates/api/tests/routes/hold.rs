@@ -87,7 +87,7 @@ fn a_story_that_the_restore_has_lost_is_erased_before_its_resend() {
     };
     assert_eq!(kill["envelope"]["payload"]["story_type"], "KILLED");
     // The consumer may have the lost snapshot 7.
-    assert!(kill["attributes"]["story_epoch"].is_string(), "{kill}");
+    assert!(!kill["story_epoch"].is_null(), "{kill}");
     let health = world.operate("GET", &room.of_tenant("producer-health"), None);
     assert_eq!(health.json["producers"][0]["refusals"], Value::Null);
 }

@@ -112,10 +112,5 @@ fn a_planned_story_outlasts_the_archive_unless_a_time_is_set() {
             world.job(&room, "replays", json!({"latest": true}))["moved"],
             expected
         );
-        let listed = world.operate("GET", &room.of_tenant("stories?order=changed"), None);
-        assert_eq!(
-            listed.is_ok().json["stories"].as_array().map(Vec::len),
-            Some(expected)
-        );
     }
 }

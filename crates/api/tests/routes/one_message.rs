@@ -136,9 +136,9 @@ fn a_story_goes_on_when_its_failing_message_is_given_up() {
         assert_eq!((answer.status, answer.json), (202, json!({"done": done})));
         assert_eq!(give_up(&world, &room, id(&failing)).status, 202);
         assert_eq!(world.drain(&room), std::slice::from_ref(&kill));
-        assert_eq!(world.drain(&bystander), [failing.clone(), kill]);
+        assert_eq!(world.drain(&bystander), [failing.clone(), kill.clone()]);
         assert_eq!(world.job(&room, "redrives", json!({}))["moved"], 1);
-        assert_eq!(world.drain(&room), [failing]);
+        assert_eq!(world.drain(&room), [failing, kill]);
     }
 }
 

@@ -257,7 +257,7 @@ fn a_redrive_names_outdated_snapshots_and_can_leave_them_out() {
     assert_eq!((&job["scanned"], &job["moved"]), (&json!(3), &json!(2)));
     assert_eq!(world.drain(&room), [present, note]);
     own_job(&world, &room, "redrives", json!({}));
-    assert_eq!(world.drain(&room), [old]);
+    assert_eq!(world.drain(&room), [old, snapshot_of(1, 2)]);
 }
 
 #[test]

@@ -54,5 +54,5 @@ async fn the_count_of_dead_letters_stops_after_two_seconds() {
 #[tokio::test]
 async fn a_purge_is_taken_to_last_a_minute() {
     let world = crate::engine::Deployed::new().await.instance().await;
-    assert_eq!(world.ports().capabilities.purge_lasts.as_secs(), 60);
+    assert_eq!(world.ports().capabilities.purge_lasts.as_secs(), 70);
 }

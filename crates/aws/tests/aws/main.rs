@@ -7,6 +7,7 @@ mod conformance;
 mod counts;
 mod engine;
 mod filter_changes;
+mod last_phase;
 mod late_letters;
 mod lossy;
 mod registry;

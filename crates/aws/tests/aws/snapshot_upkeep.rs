@@ -126,7 +126,10 @@ async fn a_planned_story_is_kept_for_400_days_unless_the_workspace_has_its_own_t
     let dynamodb = aws_sdk_dynamodb::Client::new(&engine::shared());
     let table = &aws.config().archive_table;
     let items = dynamodb.scan().table_name(table).send().await.unwrap().items;
-    let mut marker = items.unwrap().into_iter().find(|it| it.contains_key("planned_seconds"));
+    let mut marker = items
+        .unwrap()
+        .into_iter()
+        .find(|it| it.contains_key("planned_seconds"));
     marker.as_mut().unwrap().remove("planned_seconds");
     let put = dynamodb.put_item().table_name(table).set_item(marker);
     put.send().await.unwrap();

@@ -48,7 +48,7 @@ pub(super) enum QueueVerb {
     },
     /// Delete all messages in a consumer's queue, but not its dead letters
     #[command(
-        after_help = "The messages stay in the archive: `storybus replay` delivers them again.\nOn AWS, the purge may also delete what arrives in the next minute: wait a minute, and then replay that.\n\nExample:\n  storybus queue purge rundown --yes"
+        after_help = "The messages stay in the archive: `storybus replay` delivers them again.\nOn AWS a purge takes a minute. The bus then replays what was published meanwhile, and other jobs wait as long.\n\nExample:\n  storybus queue purge rundown --yes"
     )]
     Purge {
         /// Consumer ID or name
@@ -138,11 +138,6 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
     let oldest_at = age
         .filter(|_| !is_sqs)
         .map(|age| output::times::now().minus(Duration::from_secs(age) + AGE_MARGIN));
-    if is_sqs {
-        output::note(
-            "on AWS, a purge may also delete what arrives in the next minute, even by a replay or a redrive: wait a minute, and then replay what was published meanwhile",
-        );
-    }
     if !yes {
         let queue = queue?;
         let messages = output::count(queue.visible + queue.in_flight, "message", "messages");
@@ -152,13 +147,11 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
         )?;
     }
     let check = format!("storybus queue {id}{}", api.carried);
-    let began = output::times::now().to_rfc3339();
     let answer = api.call_once(api.operator.purge(workspace, id), &check)?;
     if is_sqs {
-        output::note(&format!(
-            "in a minute, run: storybus replay {id} --from {began} --wait{}",
-            api.carried
-        ));
+        output::note(
+            "SQS goes on deleting for a minute. The bus then delivers again what was published meanwhile",
+        );
     }
     if is_sqs || answer.purged > 0 {
         lost_kills::advise(api, id, oldest_at);

@@ -4,7 +4,6 @@ use serde_json::value::RawValue;
 use storybus_client::{Document, Error, Named as _, Operator, OwnQueue, Pager};
 use storybus_protocol::admin::{
     Consumer, DeadLetter, DeadLetterOrder, Job, JobState, RedriveMembers, RedrivePreview, ReplayMembers,
-    ReplayPreview,
 };
 use storybus_protocol::health::Health;
 

@@ -15,6 +15,7 @@ mod data;
 mod disk;
 mod example;
 mod files;
+mod held;
 mod https;
 mod jobs;
 mod library;

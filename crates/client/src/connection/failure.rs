@@ -86,7 +86,7 @@ impl Connection {
         // A proxy's answer and an internal error leave open whether the bus has done it.
         let undone = [
             rule::BUS_UNAVAILABLE,
-            "bus.held",
+            rule::BUS_HELD,
             rule::RATE_EXCEEDED,
             rule::BATCH_NOT_ATTEMPTED,
         ];

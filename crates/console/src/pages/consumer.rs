@@ -12,7 +12,7 @@ use crate::reply::{Answer, Content, Page, redirect};
 use crate::text;
 use crate::visit::Visit;
 
-const SLOW_PURGE: &str = "SQS may also delete what arrives in the next minute, even by a replay or a redrive. Wait a minute, and then replay what was published meanwhile.";
+const SLOW_PURGE: &str = "SQS goes on deleting for a minute. The bus then delivers again what was published meanwhile, and other replays and redrives wait as long.";
 
 #[derive(Template)]
 #[template(path = "consumer.html")]

@@ -53,7 +53,7 @@ fn form(
             "Days to keep a story's last snapshot",
             old.and_then(|old| old.snapshot_days),
         )
-        .help("1 to 3,650, counted from its last change. Empty: as long as the archive keeps a message."),
+        .help("1 to 3,650, counted from its last change. Empty: as long as the archive keeps a message, and by default 400 days for a planned story."),
         Field::checkbox(
             "enforce_story_owner",
             "Owners",

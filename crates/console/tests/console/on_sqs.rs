@@ -15,7 +15,7 @@ fn like_sqs() -> World {
 }
 
 #[test]
-fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
+fn a_message_in_the_minute_after_a_purge_is_not_known_until_it_is_replayed() {
     for (world, seconds, expected) in [
         (like_sqs(), 59, "not_known"),
         (like_sqs(), 60, "put_in_the_queue"),
@@ -24,7 +24,10 @@ fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
         let room = world.room("desk");
         let cookie = world.sign_in(&world.admin);
         let form = world.get(&cookie, &room.page("purge"));
-        assert_eq!(form.text().contains("Wait a minute"), expected != "current");
+        assert_eq!(
+            form.text().contains("deleting for a minute"),
+            expected != "current"
+        );
         world.submit(&cookie, &form, &[]);
 
         let state = || {
@@ -34,14 +37,8 @@ fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
             let path = format!("tenants/{}/story-status?story_id=desk", room.id);
             world.manage("GET", &path, json!({}))["consumers"][0]["state"].take()
         };
-        let replay = || {
-            let path = format!("tenants/{}/consumers/{}/replays", room.id, room.consumer.id);
-            world.manage("POST", &path, json!({"latest": true}));
-            world.finish_jobs();
-        };
         world.wait(seconds);
         let id = world.publish(&room, world.snapshot(&room, "kill"))["message_id"].take();
-        replay();
         assert_eq!(state(), expected);
         let page = world.get(
             &cookie,
@@ -51,7 +48,7 @@ fn a_message_or_a_replay_in_the_minute_after_a_purge_is_not_known() {
             page.text().contains("Not known, may be purged"),
             expected == "not_known"
         );
-        replay();
+        world.finish_jobs();
         assert_ne!(state(), "not_known");
     }
 }

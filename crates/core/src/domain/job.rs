@@ -141,13 +141,11 @@ pub struct Latest {
     pub correlation_ids: Vec<CorrelationId>,
     /// Whether killed, spiked and archived stories are left out.
     pub skip_ended: bool,
-    /// Until when the consumer may miss live messages, because its filter is new.
-    pub settled_by: Option<Millis>,
-    /// The walk that is under way.
+    /// Whether it has seen every story.
     pub walk: Walk,
-    /// The last snapshot that this walk has looked at.
+    /// The last snapshot that the walk has looked at.
     pub after: Option<Position>,
-    /// How far the first walk is, in thousandths.
+    /// How far the walk is, in thousandths.
     pub permille: u16,
     /// Where releases up to 0.14 stored [`LastPhase::doubtful`]. The next step moves them there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -158,12 +156,11 @@ pub struct Latest {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Walk {
-    /// Delivers every story.
+    /// It is under way. Releases up to 0.14 had a second walk, whose rest this one covers.
     #[default]
+    #[serde(alias = "missed")]
     All,
-    /// Delivers the stories that changed while the consumer's filter was settling.
-    Missed,
-    /// Both are over.
+    /// It has ended.
     Over,
 }
 

@@ -95,6 +95,12 @@ pub trait QueueControl: Send + Sync {
     /// deleted or stay.
     async fn purge(&self, queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
 
+    /// The time of the audit entry of the queue's last purge. Only an engine whose purges
+    /// [last](super::Capabilities::purge_lasts) must know it.
+    async fn purged_at(&self, _queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        Ok(None)
+    }
+
     /// Makes a message that was received a dead letter, without its handle. The later messages of its
     /// group can then be received at once, even those that were hidden with it. A copy that is
     /// first received later is not affected. Nothing changes unless the audit entry is written.

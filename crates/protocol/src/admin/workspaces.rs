@@ -19,7 +19,7 @@ pub struct Tenant {
     /// Whether message types without a schema are rejected.
     pub strict_message_types: bool,
     /// How many days a story's last snapshot is kept after its last change. `None`: as long as the
-    /// archive keeps a message.
+    /// archive keeps a message, and by default 400 days for a planned story.
     #[serde(default)]
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 3650)))]
     pub snapshot_days: Option<u32>,
@@ -42,7 +42,7 @@ members! {
         #[schema(extend("x-default" = false))]
         strict_message_types: Option<bool> = "nullable",
         /// How many days a story's last snapshot is kept after its last change: 1 to 3,650. The
-        /// default is the archive's time.
+        /// default is the archive's time, and 400 days for a planned story unless the archive is shortened.
         #[schema(range(min = 1, max = 3650))]
         snapshot_days: Option<i64> = "nullable",
         /// Whether only a story's owner may publish its snapshots. The default is `false`.

@@ -75,7 +75,7 @@ impl Target {
             last_at: now.elapsed,
             awaits_retry: false,
         });
-        let is_held = answer.rule.as_deref() == Some("bus.held");
+        let is_held = answer.rule.as_deref() == Some(storybus_protocol::rule::BUS_HELD);
         // A hold usually follows an outage that was reported already, and needs another person's action.
         failing.reported &= failing.is_held || !is_held;
         failing.is_held = is_held;
@@ -282,7 +282,7 @@ mod tests {
         let away = answer(Outcome::NetworkError, About::Moment, Retry::Backoff);
         let held = Answer {
             status: Some(503),
-            rule: Some("bus.held".to_owned()),
+            rule: Some(storybus_protocol::rule::BUS_HELD.to_owned()),
             ..away.clone()
         };
         let reports = |answer, seconds| {

@@ -138,7 +138,7 @@ pub(crate) fn is_later(answer: &Answer) -> bool {
 
 /// Whether a restored bus is held, or wants its lost messages first. It has not looked at this message.
 pub(super) fn awaits_restore(answer: &Answer) -> bool {
-    matches!(answer.rule.as_deref(), Some("bus.held" | rule::BUS_RESTORED))
+    matches!(answer.rule.as_deref(), Some(rule::BUS_HELD | rule::BUS_RESTORED))
 }
 
 /// How long the partner asks to wait, if it does.

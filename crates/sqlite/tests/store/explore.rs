@@ -102,7 +102,7 @@ fn jobs_leave_no_story_outdated() {
             run(async {
                 let clock = FakeClock::automatic();
                 let engine = SqliteFactory.engine(clock.clone()).await;
-                last_phase::check(engine.stores(), clock, stories, seed).await
+                last_phase::check(engine.stores(), clock, stories, seed, async || ()).await
             })
         };
         assert!(

@@ -105,7 +105,7 @@ fn a_viewer_and_clients_and_other_workspaces_are_refused() {
     };
     let reader = operator(json!({"name": "a", "role": "reader", "tenants": [room.tenant]}));
     let viewer = operator(json!({"name": "b", "role": "viewer"}));
-    let elsewhere = operator(json!({"name": "c", "tenants": [other.tenant]}));
+    let elsewhere = operator(json!({"name": "c", "role": "admin", "tenants": [other.tenant]}));
     assert_eq!(status(&reader), 200);
     let refused = [
         &viewer,

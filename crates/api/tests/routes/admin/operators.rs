@@ -85,7 +85,7 @@ fn the_last_one_that_can_log_in_stays() {
         .operate("PATCH", &first, Some(json!({"name": "still here"})))
         .is_ok();
     assert_eq!(world.operate("DELETE", &secret, None).status, 204);
-    assert_eq!(world.operate("DELETE", &first, None).status, 204);
+    assert_eq!(world.operate("GET", &first, None).status, 401);
 }
 
 #[test]

@@ -65,7 +65,13 @@ fn a_deletion_takes_only_the_snapshots_whose_successor_went_to_the_consumer() {
     world.job(&room, "redrives", json!({}));
     assert_eq!(
         world.drain(&room),
-        [snapshot_of(3, 1), snapshot_of(4, 1), snapshot_of(5, 1), note]
+        [
+            snapshot_of(3, 1),
+            snapshot_of(4, 1),
+            snapshot_of(5, 1),
+            note,
+            on_topic("som.news", snapshot_of(3, 2))
+        ]
     );
 }
 

@@ -120,7 +120,7 @@ fn an_untidy_message_waits_for_its_story_and_keeps_its_bytes() {
 #[test]
 fn a_held_bus_pushes_nothing_until_it_is_resumed() {
     for host in HOSTS {
-        let mut pushed = Pushed::new(|_, _| status(204));
+        let pushed = Pushed::new(|_, _| status(204));
         pushed.publish([1, 2, 3]);
         crate::hold::hold(&pushed.world, &pushed.room.tenant);
         pushed.start(host).run(900);

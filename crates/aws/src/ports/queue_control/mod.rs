@@ -29,9 +29,10 @@ use crate::dynamodb::writes::Action;
 use crate::ports::dead_letters::DynamoDeadLetters;
 use crate::ports::{audit, queues};
 
-/// A purge can take this long, and SQS may also delete messages that arrive meanwhile.
+/// A purge can take 60 seconds, and SQS may also delete messages that arrive meanwhile. The rest allows for the
+/// calls before it.
 /// <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/API_PurgeQueue.html>
-pub(crate) const PURGE_LASTS: Duration = Duration::from_secs(60);
+pub(crate) const PURGE_LASTS: Duration = Duration::from_secs(70);
 /// How far back to look for the CloudWatch metric of the oldest message's age. CloudWatch is some
 /// minutes late, but a still older value says nothing about the queue now.
 const AGE_LOOKBACK: Duration = Duration::from_secs(5 * 60);
@@ -149,6 +150,11 @@ impl QueueControl for SqsQueueControl {
             })
             .await?;
         Ok(purged.then_some(visible + in_flight))
+    }
+
+    async fn purged_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        let item = self.aws.item(keys::purged(queue)).await?;
+        item.map(|item| item.need_number("at").map(Millis)).transpose()
     }
 
     async fn trace(

@@ -147,6 +147,10 @@ impl QueueControl for Moved<SqsQueueControl> {
         self.port.dead_letter(queue, message_id, &audit).await
     }
 
+    async fn purged_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        self.port.purged_at(queue).await
+    }
+
     async fn waiting_since(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
         self.port.waiting_since(queue).await
     }

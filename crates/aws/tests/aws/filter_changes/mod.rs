@@ -2,6 +2,7 @@
 
 mod narrowed;
 mod out_of_order;
+mod purged;
 mod seeded;
 mod widened;
 
@@ -61,7 +62,8 @@ impl Newsroom {
     async fn new() -> Self {
         let (aws, clock) = (engine::deployment().await, FakeClock::at(wall::now()));
         let time = Arc::new(wall::Wall(clock.clone()));
-        let ports = aws.ports(time, engine::random(), Arc::new(PlainHasher));
+        let mut ports = aws.ports(time, engine::random(), Arc::new(PlainHasher));
+        ports.capabilities.purge_lasts = purged::PURGE_LASTS;
         let workspace = sample::workspace("w1", clock.now());
         let connection = sample::producer("p1", &workspace.id, &["ncs"], clock.now());
         let audit = sample::audit("create", &[], clock.now());

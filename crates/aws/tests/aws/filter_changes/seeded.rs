@@ -1,5 +1,5 @@
-//! Draws publishes, changes of filters, delays of SNS and a lagging archiver together, and compares
-//! what each consumer gets with what its filter matched.
+//! Draws publishes, changes of filters, delays of SNS, a lagging archiver and purges together, and
+//! compares what each consumer gets with what its filter matched.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,7 @@ const STEPS: usize = 40;
 struct Published {
     number: u64,
     story: usize,
+    desk: &'static str,
     /// `None` for an event.
     story_type: Option<&'static str>,
 }
@@ -34,6 +35,8 @@ struct Consumer {
     /// The messages that its filter matched when they were published.
     matched: BTreeSet<u64>,
     got: Vec<u64>,
+    /// The first message after its purge, if its queue was purged.
+    purged_before: Option<u64>,
 }
 
 struct Run {
@@ -99,6 +102,7 @@ impl Run {
         self.published.push(Published {
             number,
             story,
+            desk,
             story_type,
         });
     }
@@ -111,6 +115,28 @@ impl Run {
         };
         self.log.push(format!("{} gets {got:?}", consumer.id));
         consumer.got.extend(got);
+    }
+
+    async fn purge(&mut self, index: usize) {
+        // The archiver's copy of an earlier message would bring that back, like a late delivery by SNS.
+        self.newsroom.archive_all(10).await;
+        let consumer = &mut self.consumers[index];
+        self.log.push(format!("purge {}", consumer.id));
+        self.newsroom.purge(consumer.id).await;
+        consumer.purged_before = Some(self.published.len() as u64 + 1);
+        consumer.got.clear();
+    }
+
+    /// The jobs run, and SQS may go on deleting.
+    async fn go_on_purging(&mut self) {
+        self.newsroom.step_jobs().await;
+        for consumer in self.consumers.iter().filter(|it| it.purged_before.is_some()) {
+            if self.below(2) == 0 {
+                let deleted = self.newsroom.read(consumer.id).await;
+                self.log
+                    .push(format!("the purge of {} deletes {deleted:?}", consumer.id));
+            }
+        }
     }
 
     async fn step(&mut self) {
@@ -140,6 +166,8 @@ impl Run {
 
     async fn finish(&mut self) {
         self.newsroom.archive_all([1, 3, 10][self.below(3)]).await;
+        self.go_on_purging().await;
+        self.newsroom.outlast_purges().await;
         for index in 0..self.consumers.len() {
             self.receive(index).await;
         }
@@ -147,6 +175,9 @@ impl Run {
 
     /// The rules that a consumer's messages break.
     fn faults(&self, consumer: &Consumer) -> Vec<String> {
+        if let Some(first) = consumer.purged_before {
+            return self.faults_after_purge(consumer, first);
+        }
         let mut faults = Vec::new();
         let times = |number| consumer.got.iter().filter(|it| **it == number).count();
         for message in &self.published {
@@ -164,6 +195,30 @@ impl Run {
         }
         for story in 0..STORIES {
             faults.extend(self.faults_of_story(consumer, story));
+        }
+        faults.iter().map(|it| format!("{} {it}", consumer.id)).collect()
+    }
+
+    /// A replay applies the filter of its own time, and may repeat messages.
+    fn faults_after_purge(&self, consumer: &Consumer, first: u64) -> Vec<String> {
+        let is_wanted = |it: &&Published| it.number >= first && consumer.desks.contains(&it.desk);
+        let purged = consumer.got.iter().filter(|number| **number < first);
+        let mut faults = Vec::from_iter(purged.map(|number| format!("gets the purged message {number}")));
+        for message in self.published.iter().filter(is_wanted) {
+            if !consumer.got.contains(&message.number) {
+                faults.push(format!("misses {}", message.number));
+            }
+        }
+        for story in 0..STORIES {
+            let snapshots = self
+                .published
+                .iter()
+                .filter(|it| it.story == story && it.story_type.is_some());
+            let wanted = Vec::from_iter(snapshots.filter(is_wanted).map(|it| it.number));
+            let last = consumer.got.iter().rfind(|number| wanted.contains(number));
+            if last != wanted.last() {
+                faults.push(format!("ends with {last:?}, not with {:?}", wanted.last()));
+            }
         }
         faults.iter().map(|it| format!("{} {it}", consumer.id)).collect()
     }
@@ -216,11 +271,19 @@ async fn run(seed: u64) -> Option<String> {
     };
     run.add_consumer("cpull", false).await;
     run.add_consumer("creader", true).await;
+    // Half of the runs have no purge.
+    let (purge_at, purged) = (run.below(2 * STEPS), run.below(2));
     for step in 0..STEPS {
+        if step == purge_at {
+            run.purge(purged).await;
+        }
         if step == STEPS / 2 {
             run.add_consumer("clate", false).await;
         }
         run.step().await;
+        if step > purge_at && run.below(4) == 0 {
+            run.go_on_purging().await;
+        }
     }
     run.finish().await;
     let faults = Vec::from_iter(run.consumers.iter().flat_map(|it| run.faults(it)));

@@ -279,6 +279,8 @@ fn located(text: &str, error: &toml::de::Error) -> anyhow::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const SEND: Purpose = Purpose::Send {

@@ -96,7 +96,7 @@ impl Observer for Watch {
             self.answered.store(true, Ordering::Relaxed);
         }
         let answer = attempt.answer;
-        if matches!(answer.rule.as_deref(), Some("bus.held" | rule::BUS_RESTORED)) {
+        if matches!(answer.rule.as_deref(), Some(rule::BUS_HELD | rule::BUS_RESTORED)) {
             self.met_restore.notify_waiters();
         }
         let asks = answer.about == About::Moment && matches!(answer.status, Some(429 | 503));

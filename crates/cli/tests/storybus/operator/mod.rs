@@ -10,6 +10,7 @@ mod hints;
 mod large;
 mod names;
 mod night;
+mod omissions;
 mod one_message;
 mod output;
 mod overlap;

@@ -55,7 +55,8 @@ impl Bus {
     ///
     /// # Errors
     ///
-    /// `404 tenant.not_found`, `404 consumer.not_found`.
+    /// `404 tenant.not_found`, `404 consumer.not_found`; `429 rate.exceeded` if it needs a replay, and too many jobs
+    /// are unfinished.
     pub(crate) async fn consumer_purge(
         &self,
         actor: &Actor,
@@ -73,6 +74,7 @@ impl Bus {
             workspace: connection.workspace.ok_or_else(Refusal::internal)?,
             consumer: connection.id,
         };
+        self.replay_behind_purge(actor, &key, entry.at).await?;
         let purged = self.ports.queue_control.purge(&key, &entry).await;
         purged
             .map_err(|e| refused_by_registry("consumer_purge", &e))?

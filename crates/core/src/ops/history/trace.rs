@@ -378,8 +378,13 @@ impl Bus {
         head: &Head,
         at: Millis,
     ) -> ConsumerTrace {
+        // A job that begins during a purge waits for its end.
+        let purged_at = queues.traces.get(&consumer.id).and_then(|it| it.purged_at);
+        let purge_end = purged_at
+            .filter(|purged_at| *purged_at <= at)
+            .map(|it| it.plus(self.ports.capabilities.purge_lasts));
         let again = Head {
-            published_at: at,
+            published_at: purge_end.map_or(at, |end| end.max(at)),
             ..head.clone()
         };
         self.trace_by_filter(queues, consumer, Some(&again), Duration::ZERO)

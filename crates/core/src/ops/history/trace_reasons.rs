@@ -164,7 +164,7 @@ impl Bus {
             let is_for_one = missed
                 .iter()
                 .any(|(client, _)| job.consumer.as_ref() == Some(&client.id));
-            is_for_one && job.state == JobState::Done && job.created_at >= head.published_at
+            is_for_one && job.state == JobState::Done && job.finished_at >= Some(head.published_at)
         });
         if jobs.is_empty() {
             return Ok(());

@@ -162,11 +162,15 @@ impl Bus {
         // Released clients accept only `replay:` and `redrive:`.
         let mark = format!("replay:{}", job.id);
         let count = erasure.recipients.len().min(CONSUMERS_PER_STEP);
-        for consumer in erasure.recipients.drain(..count) {
+        for consumer in Vec::from_iter(erasure.recipients.drain(..count)) {
             let queue = QueueKey {
                 workspace: job.workspace.clone(),
                 consumer,
             };
+            if self.is_being_purged(&queue).await? {
+                erasure.recipients.push(queue.consumer);
+                continue;
+            }
             match self.append_to_queue(&queue, job, &mark, &message).await? {
                 Redelivered::Done if is_first => erasure.told.push(queue.consumer),
                 Redelivered::Done | Redelivered::NoQueue => {}

@@ -5,8 +5,7 @@
 //!
 //! An engine that stores snapshots with their publication skips such a snapshot at its delivery. On one
 //! that [lags](crate::ports::Snapshots::lags), the job starts when the store has everything that was published
-//! before the job, and [its last phase](super::last_phase) repairs what it has delivered too late. If the consumer's
-//! filter was still settling, a second walk delivers what changed meanwhile.
+//! before the job, and [its last phase](super::last_phase) repairs what it has delivered too late.
 
 use storybus_json::Document;
 use storybus_protocol::id::ConnectionId;
@@ -58,7 +57,7 @@ impl<'a> WantedSnapshots<'a> {
         SnapshotQuery {
             stories: self.selection.stories.clone(),
             after: self.latest.after.clone(),
-            begun_by: self.latest.settled_by.unwrap_or(self.began),
+            begun_by: self.began,
             limit: MAX_REDELIVERIES,
             bytes: STEP_BYTES,
         }
@@ -81,12 +80,11 @@ impl<'a> WantedSnapshots<'a> {
             let document = Document::parse(&snapshot.body);
             document.is_ok_and(|document| document.root().get("payload").is_some_and(has_ended))
         };
-        let is_wanted = match (self.latest.walk, bus.ports.capabilities.snapshots_lag) {
-            (Walk::Missed, _) => head.published_at.plus(SKEW) >= self.began,
+        let is_wanted = match bus.ports.capabilities.snapshots_lag {
             // It came live. (On an engine that lags, a step that was not saved may have delivered its
             // predecessor behind it. So there it is delivered, even if it ends the story.)
-            (_, false) if head.published_at > self.latest.settled_by.unwrap_or(self.began) => false,
-            (_, true) if head.published_at.plus(SKEW) >= self.began => true,
+            false if head.published_at > self.began => false,
+            true if head.published_at.plus(SKEW) >= self.began => true,
             _ => !(self.latest.skip_ended && is_ended()),
         };
         is_wanted
@@ -105,12 +103,11 @@ impl Bus {
     ) -> Result<Option<Progress>, StepFailed> {
         let (mut next, mut progress) = (latest.clone(), Progress::default());
         let lags = self.ports.capabilities.snapshots_lag;
-        let may_walk = match (latest.walk, latest.settled_by) {
-            (Walk::Over, _) => false,
+        let may_walk = match latest.walk {
+            Walk::Over => false,
             _ if job.cancel_requested => lags,
             _ if latest.after.is_some() => true,
-            (Walk::Missed, Some(settled_by)) => self.has_snapshots_until(job, settled_by).await?,
-            _ => self.has_snapshots_until(job, job.created_at).await?,
+            Walk::All => self.has_snapshots_until(job, job.created_at).await?,
         };
         let mut snapshots = match may_walk {
             true => self.walk_on(job, filter, &mut next, &mut progress).await?,
@@ -196,8 +193,7 @@ impl Bus {
         }
         latest.permille = latest.permille.max(part.permille);
         if last.is_none() {
-            let may_have_missed = latest.walk == Walk::All && latest.settled_by.is_some();
-            latest.walk = if may_have_missed { Walk::Missed } else { Walk::Over };
+            latest.walk = Walk::Over;
         }
         latest.after = last;
         Ok(snapshots)

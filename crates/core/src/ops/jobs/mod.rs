@@ -13,6 +13,7 @@ mod latest;
 mod listing;
 mod preview;
 mod progress;
+mod purge;
 mod redrive;
 mod redrive_step;
 mod replay;

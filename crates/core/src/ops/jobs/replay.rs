@@ -10,8 +10,7 @@ use storybus_protocol::id::{CorrelationId, MessageId};
 
 use crate::bus::Bus;
 use crate::domain::archived::TimeRange;
-use crate::domain::connection::{Connection, Role};
-use crate::domain::filter::Filter;
+use crate::domain::connection::Connection;
 use crate::domain::job::{ChosenMessages, Job, Latest, Work};
 use crate::domain::message::MAX_STORY_ID;
 use crate::domain::refusal::Refusal;
@@ -164,7 +163,6 @@ impl Bus {
                 story_ids: members.story_ids.clone().unwrap_or_default(),
                 correlation_ids: correlation_ids(members),
                 skip_ended: members.skip_ended.unwrap_or_default(),
-                settled_by: self.filter_settles_at(&consumer).filter(|at| *at > now),
                 ..Latest::default()
             };
             return Ok((consumer, Work::Latest(latest)));
@@ -268,15 +266,5 @@ impl Bus {
             return Err(Refusal::request_invalid("/story_ids", why));
         }
         Ok(correlations.into_iter().collect())
-    }
-
-    /// From when on the topic applies the consumer's filter to every message. `None` if it always had none.
-    fn filter_settles_at(&self, consumer: &Connection) -> Option<Millis> {
-        let Role::Consumer(role) = &consumer.role else {
-            return None;
-        };
-        let changed_at = role.former_filters.last().map(|former| former.until);
-        let set_at = changed_at.or((role.filter != Filter::default()).then_some(consumer.created_at))?;
-        Some(set_at.plus(self.ports.capabilities.filter_settles_in))
     }
 }

@@ -93,6 +93,10 @@ impl Bus {
         else {
             return Ok(Some(Progress::no_queue(job)));
         };
+        let is_being_purged = self.is_being_purged(&queue).await;
+        if is_being_purged.map_err(failed("queue_control.purged_at"))? {
+            return Ok(Some(Progress::default()));
+        }
         let step = match &job.work {
             _ if job.last_phase.has_turn() => self.last_phase_step(job, consumer).await,
             Work::Redrive {

@@ -172,6 +172,7 @@ faulty!(QueueControl {
     Purge: purge(queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
     Purge: dead_letter(queue: &QueueKey, message_id: MessageId, audit: &AuditEntry)
         -> Result<DeadLettering, StoreError>;
+    Trace: purged_at(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
     Trace: waiting_since(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
     Trace: first_of_group(queue: &QueueKey, group: CorrelationId) -> Result<Option<MessageId>, StoreError>;
     Trace: was_seen_again(queue: &QueueKey, message: MessageId) -> Result<bool, StoreError>;

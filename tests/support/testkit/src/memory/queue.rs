@@ -73,7 +73,7 @@ pub(super) struct Queue {
     delivered: BTreeMap<JobId, u64>,
     /// The positions of the snapshots that were taken from each job.
     pub(super) delivered_snapshots: BTreeSet<(JobId, String)>,
-    purged_at: Option<Millis>,
+    pub(super) purged_at: Option<Millis>,
 }
 
 impl Queue {

@@ -111,6 +111,10 @@ impl QueueControl for Memory {
         Ok(made)
     }
 
+    async fn purged_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+        Ok(self.lock().queues.get(queue).and_then(|queue| queue.purged_at))
+    }
+
     async fn waiting_since(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
         let now = self.clock.now();
         Ok(self

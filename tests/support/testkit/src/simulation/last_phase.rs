@@ -239,7 +239,7 @@ impl Newsroom {
         (job, request)
     }
 
-    async fn finish_jobs(self: &Arc<Self>) {
+    async fn finish_jobs(self: &Arc<Self>, archive: &impl AsyncFn()) {
         let (bus, mut unfinished) = (self.bus(self.clone()), self.script.lock().unwrap().jobs.clone());
         for _ in 0..STEPS {
             let next = self.pick(unfinished.len());
@@ -250,6 +250,7 @@ impl Newsroom {
                 return;
             }
             self.clock.advance(Duration::from_secs(1));
+            archive().await;
         }
         unreachable!("a job does not end");
     }
@@ -303,14 +304,20 @@ impl Director for Newsroom {
 }
 
 /// Runs the schedule of this seed on an empty engine, with so many stories. Returns how many snapshots the jobs
-/// have delivered without counting them as `moved`.
+/// have delivered without counting them as `moved`. Between two steps, `archive` lets an archiver catch up.
 ///
 /// # Panics
 ///
 /// - Unless each story that a job has touched ends with the newest snapshot that the filter passes, and is off air if
 ///   it was killed. After a whole redrive, that holds for every story.
 /// - If an undisturbed replay of a period delivers a snapshot that this does not need.
-pub async fn check(stores: EngineStores, clock: FakeClock, stories: u64, seed: u64) -> u64 {
+pub async fn check(
+    stores: EngineStores,
+    clock: FakeClock,
+    stories: u64,
+    seed: u64,
+    archive: impl AsyncFn(),
+) -> u64 {
     let (now, mut choices) = (clock.now(), Choices::drawn(seed));
     let (workspace, entry) = (sample::workspace("w1", now), sample::audit("create", &[], now));
     let mut filter = Filter::default();
@@ -362,7 +369,7 @@ pub async fn check(stores: EngineStores, clock: FakeClock, stories: u64, seed: u
     for _ in 0..=newsroom.pick(4) / 3 {
         jobs.push(newsroom.start_job(&earlier).await);
     }
-    newsroom.finish_jobs().await;
+    newsroom.finish_jobs(&archive).await;
     handled.extend(newsroom.handle_queue(|| false).await);
     for (job, _) in &mut jobs {
         *job = newsroom.stores.jobs.get(&job.id).await.unwrap().unwrap();

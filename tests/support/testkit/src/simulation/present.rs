@@ -15,7 +15,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::filter::Filter;
-use storybus_core::domain::job::{Job, JobState, Work};
+use storybus_core::domain::job::{Job, JobState};
 use storybus_core::domain::kill_notice::is_kill_notice_id;
 use storybus_core::domain::message::About;
 use storybus_core::domain::time::Millis;
@@ -23,7 +23,6 @@ use storybus_core::ops::Caller;
 use storybus_core::ops::jobs::{ReplayMembers, Stepped};
 use storybus_core::ops::publish::PublishRequest;
 use storybus_core::ports::archive::HeadQuery;
-use storybus_core::ports::ledger::Written;
 use storybus_core::ports::{Connections, Jobs, Queues, Workspaces};
 use storybus_core::{Bus, Settings};
 
@@ -40,8 +39,6 @@ const EVENTS: usize = 12;
 /// Far more steps than any job here needs.
 const STEPS: usize = 500;
 const LAG: Duration = Duration::from_secs(8);
-/// How long a new filter loses live messages.
-const SETTLING: Duration = Duration::from_secs(40);
 
 /// How the engine stores snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,8 +47,6 @@ pub enum Storage {
     AtOnce,
     /// Seconds later, as on AWS.
     Lagging,
-    /// The same, and the consumer misses live messages while its filter settles.
-    Settling,
 }
 
 /// What a schedule came to.
@@ -267,12 +262,7 @@ pub async fn replay_latest(storage: Storage, seed: u64) -> Counts {
         ..ReplayMembers::default()
     };
     let bus = newsroom.bus(Arc::new(Plan::new()));
-    let mut job = bus.as_host().replay_start("w1", "c1", &latest).await.unwrap();
-    let settled_by = (storage == Storage::Settling).then(|| job.created_at.plus(SETTLING));
-    if let Work::Latest(latest) = &mut job.work {
-        (latest.settled_by, job.version) = (settled_by, job.version + 1);
-    }
-    assert_eq!(Jobs::update(memory, &job, None).await.unwrap(), Written::Done);
+    let job = bus.as_host().replay_start("w1", "c1", &latest).await.unwrap();
     newsroom.finish(&job).await;
 
     let (queue, taken) = (job.queue().unwrap(), memory.taken());
@@ -293,10 +283,8 @@ pub async fn replay_latest(storage: Storage, seed: u64) -> Counts {
         }
         memory.acknowledge(&queue, &handles(&received)).await.unwrap();
         for message in received {
-            if message.redelivery.is_some() || Some(message.enqueued_at) >= settled_by {
-                let earlier = last.insert(message.attributes.correlation_id, message.message_id);
-                counts.overtaken += usize::from(earlier > Some(message.message_id));
-            }
+            let earlier = last.insert(message.attributes.correlation_id, message.message_id);
+            counts.overtaken += usize::from(earlier > Some(message.message_id));
         }
     }
     let newest = taken

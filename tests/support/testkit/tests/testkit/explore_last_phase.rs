@@ -15,7 +15,7 @@ fn prompt_engine(clock: &FakeClock) -> EngineStores {
 fn explore(engine: fn(&FakeClock) -> EngineStores, stories: u64, seeds: u64) {
     let schedule = |seed| {
         let clock = FakeClock::automatic();
-        run(check(engine(&clock), clock, stories, seed))
+        run(check(engine(&clock), clock, stories, seed, async || ()))
     };
     assert!(
         (0..seeds).map(schedule).sum::<u64>() > 0,

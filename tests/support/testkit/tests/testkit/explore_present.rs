@@ -29,11 +29,6 @@ fn where_snapshots_lag_the_job_repairs_what_it_delivered_too_late() {
 }
 
 #[test]
-fn what_a_settling_filter_missed_is_delivered() {
-    assert!(overtaken(Storage::Settling) > 0, "no schedule met the race");
-}
-
-#[test]
 fn an_erased_story_stays_erased_whatever_fails_and_is_sent_again() {
     for seed in seeds().take_while(|seed| *seed < seeds().end / 5) {
         run(erase(Storage::AtOnce, seed));

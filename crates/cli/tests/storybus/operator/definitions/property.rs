@@ -82,11 +82,9 @@ impl Generator {
             }
             consumer
         });
-        // A start keeps an omitted time, which a dry run would reset. `restart` tests that.
-        let omitted_days = (self.1 == Way::Start).then_some(30);
         let mut workspaces = ["w0", "w1"]
             .map(|id| self.entry::<TenantMembers>(id, &json!({
-                "strict_message_types": [null, true, false], "snapshot_days": [omitted_days, 1, 400], "enforce_story_owner": [null, true, false],
+                "strict_message_types": [null, true, false], "snapshot_days": [30, 1, 400], "enforce_story_owner": [null, true, false],
             })));
         (workspaces[0]["producers"], workspaces[1]["consumers"]) = (json!(producers), json!(consumers));
         let [first, second] = [0, 1].map(|n| &workspaces[n]["name"]);

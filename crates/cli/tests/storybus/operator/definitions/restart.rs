@@ -281,7 +281,7 @@ fn an_edit_that_conflicts_stops_each_start() {
 }
 
 #[test]
-fn a_start_keeps_snapshot_days_when_their_line_is_removed() {
+fn a_start_and_apply_keep_snapshot_days_when_their_line_is_removed() {
     let home = Home::new();
     let days = || json(&home, &["workspaces", "show", "news"])["snapshot_days"].clone();
     let file = save(&home, FILE.replace("\"news\"", "\"news\"\nsnapshot_days = 365"));
@@ -290,8 +290,8 @@ fn a_start_keeps_snapshot_days_when_their_line_is_removed() {
     let _bus = serve(&home, &["--definitions", &file]);
     assert_eq!(days(), 365);
     assert!(home.read("err").contains("Add `snapshot_days = 365`"));
-    assert!(done(&home, &["apply", &file]).contains("snapshot_days: 365 ->"));
-    assert_eq!(days(), Value::Null);
+    done(&home, &["apply", &file]);
+    assert_eq!(days(), 365);
 }
 
 #[test]
