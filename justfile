@@ -298,7 +298,7 @@ local-aws-rehearsal:
 local-aws-upgrade COMMIT=released:
     rm -rf target/released && mkdir -p target/released && git archive {{ COMMIT }} | tar -xC target/released
     trap "$PWD/local-aws/down" EXIT; local-aws/up && cd target/released && \
-      CARGO_TARGET_DIR=$PWD/.. STORYBUS_CARGO=plain STORYBUS_PROFILE=dev STORYBUS_ARCHITECTURE=$(uname -m | sed s/aarch64/arm64/) \
+      CARGO_TARGET_DIR=$PWD/.. STORYBUS_CARGO=plain STORYBUS_BUILD_PROFILE=dev STORYBUS_ARCHITECTURE=$(uname -m | sed s/aarch64/arm64/) \
       SAM_CLI_TELEMETRY=0 "${STORYBUS_LOCAL_AWS:-../local-aws}/venv-sam/bin/sam" build && "$OLDPWD/local-aws/drill" upgrade --upgrade-from "$PWD"
 
 # The bundle's example for Terraform, with OpenTofu on the emulator; needs micromamba

@@ -1291,7 +1291,7 @@ Resources:
     DeletionPolicy: Retain
     UpdateReplacePolicy: Retain
     DependsOn: [SigningKeys, SetupRole, PushFunction, ReplayFunction, RedriveFunction, ArchiveFunction, DeadLettersFunction, RefusedLines,
-      ArchiveUndeliveredPolicy, SweepRole, PublishMayBeCalled, PullMayBeCalled, TokenMayBeCalled, AdminMayBeCalled, Stage, DefaultRoute,
+      ArchiveUndeliveredPolicy, SweepRole, Stage, DefaultRoute,
       TokenRoute, KeysRoute, ConsumerRoute, AdminRoute, ConsoleRoute, ConsoleSessionRoute, ConsoleSsoRoute, IamRoute, IamTokenRoute,
       ProducerActivityRoute, ProtectKeys, ProtectClients, SnapshotRoute, AdminRefusedLines, JobsStuck, Dashboard,
       PublishRoute, PublishByTokenRoute, BatchRoute, BatchByTokenRoute, ThrottledRequests, ThrottledVendorRequests]
@@ -1551,15 +1551,6 @@ Resources:
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/$closed/*
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
 
-  # Release 0.1 calls the functions without an alias. These permissions stay, because the stage follows an update with a delay.
-  PublishMayBeCalled:
-    Type: AWS::Lambda::Permission
-    Properties:
-      FunctionName: !Ref PublishFunction
-      Action: lambda:InvokeFunction
-      Principal: apigateway.amazonaws.com
-      SourceArn: !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
-
   PullIntegration:
     Type: AWS::ApiGatewayV2::Integration
     DependsOn: PullAliasMayBeCalled
@@ -1581,14 +1572,6 @@ Resources:
         - IsClosed
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/$closed/*
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
-
-  PullMayBeCalled:
-    Type: AWS::Lambda::Permission
-    Properties:
-      FunctionName: !Ref PullFunction
-      Action: lambda:InvokeFunction
-      Principal: apigateway.amazonaws.com
-      SourceArn: !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
 
   TokenIntegration:
     Type: AWS::ApiGatewayV2::Integration
@@ -1612,14 +1595,6 @@ Resources:
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/$closed/*
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
 
-  TokenMayBeCalled:
-    Type: AWS::Lambda::Permission
-    Properties:
-      FunctionName: !Ref TokenFunction
-      Action: lambda:InvokeFunction
-      Principal: apigateway.amazonaws.com
-      SourceArn: !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
-
   AdminIntegration:
     Type: AWS::ApiGatewayV2::Integration
     DependsOn: AdminAliasMayBeCalled
@@ -1641,14 +1616,6 @@ Resources:
         - IsClosed
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/$closed/*
         - !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
-
-  AdminMayBeCalled:
-    Type: AWS::Lambda::Permission
-    Properties:
-      FunctionName: !Ref AdminFunction
-      Action: lambda:InvokeFunction
-      Principal: apigateway.amazonaws.com
-      SourceArn: !Sub arn:${AWS::Partition}:execute-api:${AWS::Region}:${AWS::AccountId}:${Api}/*
 
   TokenRoute:
     Type: AWS::ApiGatewayV2::Route

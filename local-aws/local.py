@@ -25,8 +25,6 @@ sys.path.insert(0, str(ROOT / "tools"))
 from devtools.install import install_requirements  # noqa: E402
 from devtools.settings import remove_user_settings  # noqa: E402
 
-# It names an operator's login, and once named the profile of the build.
-FORMER_BUILD_PROFILE = os.environ.get("STORYBUS_PROFILE")
 remove_user_settings()
 
 

@@ -154,7 +154,6 @@ def sections(document: Json) -> dict[str, str]:
     bodies = [
         part
         for name, schema in sorted(schemas.items())
-        if not schema.get("deprecated")
         for part in [f"### Schema {name}", *described(schema)]
     ]
     settings = []

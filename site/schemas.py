@@ -18,17 +18,16 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
     NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory RefusalsDismissed
     StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder ArchivedMessage
-    DeadLetterOrder FailingMessage"""
+    DeadLetterOrder FailingMessage Health"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {
     **{name: name for name in SAME_NAME.split()},
     **{f"{name}Members": f"{name}Create" for name in [*SETTINGS, "Redrive", "Replay"]},
     "Change": "MemberChange",
     "Consumer": "ConsumerInfo",
-    "ConsumerHealth": "Health",
     "HandoverMembers": "Handover",
     "LastAnswer": "PushAnswer",
-    "TracedMessage": "MessageWay",
+    "MessageTrace": "MessageWay",
     "RateMembers": "RateLimit",
 }
 # Each list with its member and the type of its entries.
@@ -40,7 +39,7 @@ PAGED_LISTS = {
     "DeadLetterGroupList": ("groups", "DeadLetterGroup"),
     "DeadLetterList": ("messages", "DeadLetter"),
     "ErasureList": ("erasures", "Job"),
-    "HealthList": ("consumers", "ConsumerHealth"),
+    "HealthList": ("consumers", "Health"),
     "ProducerHealthList": ("producers", "ProducerHealth"),
     "StoryHistory": ("events", "StoryEvent"),
     "StoryList": ("stories", "Story"),
@@ -54,7 +53,7 @@ WHOLE_LISTS = {
 # Members that were released without the constraints of their types, or whose values may grow.
 UNCONSTRAINED = re.compile(
     r"(Issued)?Consumer\.(max_receives|visibility_seconds|push_concurrency)|\w+\.status"
-    r"|Job\.(message_ids|missing|correlation_ids)|ConsumerHealth\.(tenant|problems)"
+    r"|Job\.(message_ids|missing|correlation_ids)|Health\.(tenant|problems)"
     r"|PushStatus\.state|PushAttempt\.result|LastAnswer\.message_id|DeadLetterGroup\.cause"
     r"|FailingMessage\.pattern"
 )

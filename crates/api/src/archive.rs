@@ -39,7 +39,6 @@ pub(crate) async fn list_page(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
         message_ids: query.list("message_ids"),
         latest: None,
         skip_ended: None,
-        _non_exhaustive: (),
     };
     let (after, limit) = (query.text("after"), query.limit());
     query.finish()?;

@@ -9,7 +9,6 @@ use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::publish::Published;
 use storybus_protocol::answer::{Accepted, Duplicate, Refused};
 use storybus_protocol::batch::{LineResult, Results};
-use storybus_protocol::restore::WithStoryEpoch;
 use storybus_protocol::{Violation, rule};
 
 use crate::answer::{Answer, json};
@@ -24,8 +23,8 @@ const MAX_VIOLATION_BYTES: usize = 16 * 1024;
 #[derive(Serialize)]
 #[serde(untagged)]
 enum LineBody {
-    Accepted(WithStoryEpoch<Accepted>),
-    Duplicate(WithStoryEpoch<Duplicate>),
+    Accepted(Accepted),
+    Duplicate(Duplicate),
     Refused(Refused),
 }
 
@@ -55,7 +54,7 @@ fn counted(published: &Result<Published, Refusal>) -> Option<(StatusCode, Option
 fn line_result(published: Result<Published, Refusal>) -> LineResult<LineBody> {
     let (status, retry_after, body) = match published {
         Ok(Published::Accepted(mut accepted)) => {
-            shorten(&mut accepted.answer.tolerated);
+            shorten(&mut accepted.tolerated);
             (StatusCode::ACCEPTED, None, LineBody::Accepted(accepted))
         }
         Ok(Published::Duplicate(duplicate)) => (StatusCode::OK, None, LineBody::Duplicate(duplicate)),

@@ -3,10 +3,8 @@
 use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::time::{Millis, ceil_millis};
-use storybus_core::ops::history::{self, ActivityQuery, ConsumerWay, MessageWay, WayState, WayStop};
-use storybus_protocol::admin::{
-    Activity, AuditEntry, ConsumerTrace, Delivery, DeliveryState, MessageTrace, TracedMessage,
-};
+use storybus_core::ops::history::{self, ActivityQuery};
+use storybus_protocol::admin::{Activity, AuditEntry, ConsumerTrace, Delivery, DeliveryState, MessageTrace};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
 use crate::answer::{Answer, json, list, raw};
@@ -86,59 +84,62 @@ pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome)
     list("activity", found.entries.into_iter().map(activity), found.next)
 }
 
-fn trace(way: MessageWay) -> TracedMessage {
-    let archived = way.archived.is_some();
-    let (attributes, about) = way.archived.map(|head| (head.attributes, head.about)).unzip();
+fn trace(trace: history::MessageTrace) -> MessageTrace {
+    let archived = trace.archived.is_some();
+    let (attributes, about) = trace.archived.map(|head| (head.attributes, head.about)).unzip();
     let (message_type, correlation_id) = attributes
         .map(|attributes| (attributes.message_type, attributes.correlation_id))
         .unzip();
-    let failing = way.consumers.iter().filter_map(|it| it.failing.clone()).collect();
-    let trace = MessageTrace {
-        message_id: way.message_id,
-        state: way.state,
-        recorded_at: way.recorded_at,
-        published_at: way.published_at,
+    let failing = trace
+        .consumers
+        .iter()
+        .filter_map(|it| it.failing.clone())
+        .collect();
+    MessageTrace {
+        message_id: trace.message_id,
+        state: trace.state,
+        recorded_at: trace.recorded_at,
+        published_at: trace.published_at,
         archived,
         message_type,
         correlation_id,
         story_id: about.and_then(|about| about.story_id),
-        producer_id: way.producer,
-        consumers: way.consumers.into_iter().map(consumer_trace).collect(),
-    };
-    let mut traced = TracedMessage::new(trace, way.is_interrupted);
-    traced.failing = failing;
-    traced
-}
-
-pub(crate) fn consumer_trace(way: ConsumerWay) -> ConsumerTrace {
-    ConsumerTrace {
-        client_id: way.consumer,
-        name: way.name,
-        deliveries: way.deliveries.into_iter().map(delivery).collect(),
+        producer_id: trace.producer,
+        consumers: trace.consumers.into_iter().map(consumer_trace).collect(),
+        interrupted: trace.is_interrupted,
+        failing,
     }
 }
 
-fn delivery(stop: WayStop) -> Delivery {
-    let (state, reason) = match stop.state {
-        WayState::Waiting => (DeliveryState::Waiting, None),
-        WayState::InFlight => (DeliveryState::InFlight, None),
-        WayState::Delivered => (DeliveryState::Delivered, None),
-        WayState::Acknowledged => (DeliveryState::Acknowledged, None),
-        WayState::Gone | WayState::MaybePurged => (DeliveryState::Gone, None),
-        WayState::NotRouted => (DeliveryState::NotRouted, None),
-        WayState::DeadLettered(why) => {
-            let (_, reason) = cause(why, stop.receive_count.unwrap_or_default());
+pub(crate) fn consumer_trace(trace: history::ConsumerTrace) -> ConsumerTrace {
+    ConsumerTrace {
+        client_id: trace.consumer,
+        name: trace.name,
+        deliveries: trace.deliveries.into_iter().map(delivery).collect(),
+    }
+}
+
+fn delivery(seen: history::Delivery) -> Delivery {
+    let (state, reason) = match seen.state {
+        history::DeliveryState::Waiting => (DeliveryState::Waiting, None),
+        history::DeliveryState::InFlight => (DeliveryState::InFlight, None),
+        history::DeliveryState::Delivered => (DeliveryState::Delivered, None),
+        history::DeliveryState::Acknowledged => (DeliveryState::Acknowledged, None),
+        history::DeliveryState::Gone | history::DeliveryState::MaybePurged => (DeliveryState::Gone, None),
+        history::DeliveryState::NotRouted => (DeliveryState::NotRouted, None),
+        history::DeliveryState::DeadLettered(why) => {
+            let (_, reason) = cause(why, seen.receive_count.unwrap_or_default());
             (DeliveryState::DeadLettered, Some(reason))
         }
     };
     Delivery {
         state,
-        receive_count: stop.receive_count,
-        at: stop.at,
-        reason: reason.or(stop.remark.map(|remark| remark.to_string())),
-        redelivery: stop.redelivery,
-        excluded_by: stop.excluded_by.map(|reason| reason.setting().to_owned()),
-        waits_behind: stop.waits_behind,
+        receive_count: seen.receive_count,
+        at: seen.at,
+        reason: reason.or(seen.remark.map(|remark| remark.to_string())),
+        redelivery: seen.redelivery,
+        excluded_by: seen.excluded_by.map(|reason| reason.setting().to_owned()),
+        waits_behind: seen.waits_behind,
     }
 }
 

@@ -83,11 +83,11 @@ async fn send(bus: &Bus, call: &Call, outcome: &mut Outcome, caller: &Caller, ru
 fn answer(published: Published, outcome: &mut Outcome) -> Answer {
     match published {
         Published::Accepted(accepted) => {
-            outcome.message_id = Some(accepted.answer.message_id.clone());
+            outcome.message_id = Some(accepted.message_id.clone());
             json(StatusCode::ACCEPTED, &accepted)
         }
         Published::Duplicate(duplicate) => {
-            outcome.message_id = Some(duplicate.answer.message_id.clone());
+            outcome.message_id = Some(duplicate.message_id.clone());
             json(StatusCode::OK, &duplicate)
         }
     }

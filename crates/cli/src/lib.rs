@@ -37,7 +37,7 @@ pub mod token;
 pub mod validate;
 
 pub use storybus_host::{private_file, text_file};
-pub use storybus_server::bus::ports;
+pub use storybus_server::ports;
 
 use crate::args::Command;
 use crate::exit::Failure;

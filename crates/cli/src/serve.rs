@@ -139,22 +139,11 @@ pub(crate) fn parse_addr(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
-    const UNITS: [&str; 5] = ["", "k", "m", "g", "t"];
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit = unit.strip_suffix('b').unwrap_or(unit).trim();
-    let (unit, base) = unit
-        .strip_suffix('i')
-        .map_or((unit, 1000_u64), |unit| (unit, 1024));
-    let factor = (0..)
-        .zip(UNITS)
-        .find(|(_, known)| *known == unit)
-        .map(|(power, _)| base.pow(power));
+    let size = text.trim().parse::<bytesize::ByteSize>().ok();
     // A forgotten unit must not empty the archive.
-    factor
-        .and_then(|factor| factor.checked_mul(number.parse().ok()?))
+    size.map(|size| size.as_u64())
         .filter(|bytes| *bytes >= 1_000_000)
-        .ok_or("give a whole number with a unit, at least 1MB: such as 500MB or 20GiB")
+        .ok_or("give a number with a unit, at least 1MB: such as 500MB or 20GiB")
 }
 
 fn parse_public_url(text: &str) -> anyhow::Result<String> {

@@ -50,7 +50,7 @@ pub fn token(args: &TokenArgs) -> Result<u8, Failure> {
     let client = match sources.aws_login(args.aws_identity).map_err(unusable)? {
         Some(login) => {
             let signer = crate::aws::signer()?;
-            Operator::with_signer_and_authorities(&login.url, &login.client_id, signer, &authorities)
+            Operator::with_signer(&login.url, &login.client_id, signer, &authorities)
         }
         None => {
             let settings = args.bus.client(args.client, Variables::Use)?;

@@ -26,15 +26,8 @@ impl Producer {
     ///
     /// This is for programs that store their messages and retry by themselves, such as the relay of
     /// `storybus-sender`. Others call [`publish`](Self::publish).
-    pub async fn attempt(&self, message_id: Option<&str>, envelope: &[u8], timeout: Duration) -> Answer {
-        self.attempt_after(None, message_id, envelope, timeout)
-            .await
-            .answer
-    }
-
-    /// The same for a program that [resends](crate::resend) what a restore of the bus has lost. `restore` is the
-    /// newest one after which it has done so.
-    pub async fn attempt_after(
+    /// `restore` is the newest restore of the bus after which the program has [resent](crate::resend) what was lost.
+    pub async fn attempt(
         &self,
         restore: Option<&KnownRestore>,
         message_id: Option<&str>,

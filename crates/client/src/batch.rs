@@ -231,13 +231,7 @@ impl Producer {
 
     /// Sends envelopes with their message ids once, as [`attempt`](Self::attempt) sends one. They must
     /// be [`fitting`]. `None` if they must be sent one by one instead, as when a proxy blocks batches.
-    pub async fn attempt_batch(&self, messages: &[(&str, &[u8])], timeout: Duration) -> Option<Vec<Answer>> {
-        let attempts = self.attempt_batch_after(None, messages, timeout).await?;
-        Some(attempts.into_iter().map(|attempt| attempt.answer).collect())
-    }
-
-    /// The same, as [`attempt_after`](Self::attempt_after) sends one.
-    pub async fn attempt_batch_after(
+    pub async fn attempt_batch(
         &self,
         restore: Option<&KnownRestore>,
         messages: &[(&str, &[u8])],

@@ -52,8 +52,9 @@ pub(crate) struct Connection {
 }
 
 impl crate::Operator {
-    /// The same as [`with_signer`](Self::with_signer), and trusts these authorities for this bus.
-    pub fn with_signer_and_authorities(
+    /// Connects to a bus on AWS as the operator `client_id`, with the AWS role that is its `role_arn`. It also trusts
+    /// these authorities for this bus.
+    pub fn with_signer(
         url: &str,
         client_id: &str,
         signer: Arc<dyn Signer>,

@@ -59,13 +59,11 @@ impl Secret {
             )));
         }
         let bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
-        // A secret has no U+0000: ASCII characters of two bytes have.
-        if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") || bytes.contains(&0) {
-            return Err(failed("it is UTF-16: save it as UTF-8".to_owned()));
+        let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+        if is_damaged || text.contains('\0') {
+            return Err(failed("it is not UTF-8: save it as UTF-8".to_owned()));
         }
-        let text =
-            String::from_utf8(bytes).map_err(|_| failed("it is not UTF-8: save it as UTF-8".to_owned()))?;
-        match text.trim_start_matches('\u{feff}').trim() {
+        match text.trim() {
             "" => Err(NoSecret::Empty(path.display().to_string())),
             secret => Ok(Self::new(secret)),
         }

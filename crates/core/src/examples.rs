@@ -51,15 +51,7 @@ fn message(name: &str, payload: &str, system_id: &str, now: &str, random: &dyn R
 pub fn uuid(random: &dyn Random) -> String {
     let mut bytes = [0; 16];
     random.fill(&mut bytes);
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    let hex = format!("{:032x}", u128::from_be_bytes(bytes));
-    let (parts, mut at) = ([8, 4, 4, 4, 12], 0);
-    let parts = parts.map(|length| {
-        at += length;
-        &hex[at - length..at]
-    });
-    parts.join("-")
+    uuid::Builder::from_random_bytes(bytes).into_uuid().to_string()
 }
 
 /// Type, description and payload; `$uuid` is a new UUID each time, `$now` the current time.

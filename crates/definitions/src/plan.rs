@@ -14,17 +14,6 @@ use super::registry::{Entry, Existing, Kind, Registry, Settings, inventory, name
 
 const SNAPSHOT_DAYS: &str = "snapshot_days";
 
-/// The settings that came with the route for limits, in release 0.3.0.
-const SINCE_LIMITS: [&str; 7] = [
-    SNAPSHOT_DAYS,
-    "enforce_story_owner",
-    "self_service",
-    "registrations",
-    PUSH_HEADERS,
-    "push_concurrency",
-    "push_trust",
-];
-
 /// What happens to a workspace or client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -336,23 +325,7 @@ impl Plan<'_> {
                 ));
             }
         }
-        let Some(limits) = registry.limits().await? else {
-            for (entry, change) in self.entries.iter().zip(&self.changes) {
-                let is_used = |key: &&str| {
-                    entry
-                        .settings
-                        .get(*key)
-                        .is_some_and(|value| !entry.kind.is_default(key, value))
-                };
-                faults.extend(SINCE_LIMITS.into_iter().filter(is_used).map(|key| {
-                    format!(
-                        "{}: {key}: this bus is too old for it; remove it, or upgrade the bus",
-                        change.describe()
-                    )
-                }));
-            }
-            return Ok(faults);
-        };
+        let limits = registry.limits().await?;
         faults.extend(beyond_capacity(definitions, all, found, &limits));
         for (entry, change) in self.entries.iter().zip(&self.changes) {
             let mut written = entry.settings.clone();

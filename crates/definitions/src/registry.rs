@@ -170,8 +170,8 @@ pub trait Registry: Send {
     /// The operator who applies the definitions, unless the bus does it itself.
     fn caller(&self) -> Option<String>;
 
-    /// The limits of the bus. `None` if it is too old to tell.
-    async fn limits(&mut self) -> Result<Option<Limits>, Self::Error>;
+    /// The limits of the bus.
+    async fn limits(&mut self) -> Result<Limits, Self::Error>;
 
     /// Whether a deleted workspace has left messages under this id.
     async fn has_history(&mut self, _workspace: &str) -> Result<bool, Self::Error> {

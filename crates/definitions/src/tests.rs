@@ -16,11 +16,11 @@ impl Registry for Limited {
         None
     }
 
-    async fn limits(&mut self) -> Result<Option<Limits>, ()> {
+    async fn limits(&mut self) -> Result<Limits, ()> {
         let mut limits = Limits::default();
         (limits.max_tenants, limits.max_consumers) = (Some(2), Some(1));
         limits.role_arn_prefix = Some("arn:aws:iam::111122223333:role/".to_owned());
-        Ok(Some(limits))
+        Ok(limits)
     }
 
     async fn list(&mut self, _: Kind, _: Option<&str>) -> Result<Vec<Existing>, ()> {

@@ -213,7 +213,7 @@ pub fn read(path: &Path) -> Result<Option<Credentials>> {
 /// The same, with `None` for an empty file too, such as `mktemp` makes.
 fn load(path: &Path) -> Result<Option<Credentials>> {
     let content = private_file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let text = text_file::decode(content.unwrap_or_default())
+    let text = text_file::decode(&content.unwrap_or_default())
         .with_context(|| format!("cannot read {}", path.display()))?
         .text;
     if text.trim().is_empty() {

@@ -1,9 +1,11 @@
 //! Files that only their owner reads, written whole or not at all.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
 
 /// Only the owner reads and writes.
 const PRIVATE: u32 = 0o600;
@@ -20,13 +22,7 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
         ));
     }
     let path = &target_of(path);
-    let temporary = temporary_of(path);
-    let written = write_new(&temporary, content).and_then(|()| fs::rename(&temporary, path));
-    if let Err(error) = written {
-        // The error that counts is the first one.
-        let _ = fs::remove_file(&temporary);
-        return Err(error);
-    }
+    temporary_beside(path, content)?.persist(path)?;
     File::open(folder_of(path))?.sync_all()
 }
 
@@ -42,9 +38,7 @@ pub fn check(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let probe = temporary_of(&target_of(path));
-    write_new(&probe, b"")?;
-    fs::remove_file(&probe)
+    temporary_beside(&target_of(path), b"")?.close()
 }
 
 /// Whether others than the owner can read a file that is there.
@@ -58,29 +52,15 @@ fn target_of(path: &Path) -> PathBuf {
     fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Where the content of a file is written before it takes the file's place.
-fn temporary_of(path: &Path) -> PathBuf {
-    let mut temporary = std::ffi::OsString::from(".");
-    temporary.push(path.file_name().unwrap_or_default());
-    temporary.push(format!(".{}.tmp", std::process::id()));
-    folder_of(path).join(temporary)
-}
-
-fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
-    // A left-over of a process with the same id may have any mode.
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(PRIVATE)
-        .open(path)?;
-    // The mode above is cut by the umask, which may be even stricter than the owner can live with.
-    file.set_permissions(fs::Permissions::from_mode(PRIVATE))?;
+/// A file with this content that can take the place of `path`. It is removed when it is dropped.
+fn temporary_beside(path: &Path, content: &[u8]) -> io::Result<NamedTempFile> {
+    let mut file = NamedTempFile::new_in(folder_of(path))?;
+    // The mode of a new file is cut by the umask, which may be even stricter than the owner can live with.
+    file.as_file()
+        .set_permissions(fs::Permissions::from_mode(PRIVATE))?;
     file.write_all(content)?;
-    file.sync_all()
+    file.as_file().sync_all()?;
+    Ok(file)
 }
 
 /// Removes a file for good; one that is not there is no error.

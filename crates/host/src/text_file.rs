@@ -1,18 +1,16 @@
 //! Text files of users, as editors, Windows and PowerShell save them: the one place that reads them.
 //!
-//! A byte-order mark is dropped and UTF-16 becomes UTF-8, so that a caller hashes, keeps and sends the same bytes. Text in any
-//! other encoding is refused with its line: a guess could change names and headlines.
+//! A byte-order mark is dropped, and UTF-16 with such a mark becomes UTF-8, so that a caller hashes, keeps and sends the same
+//! bytes. Text in any other encoding is refused with its line: a guess could change names and headlines.
 
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
 use storybus_protocol::pem;
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-/// A text up to this size needs no memory reserved.
-const SMALL: u64 = 1024 * 1024;
 /// Far more than any secret.
 const LONGEST_SECRET: usize = 64 * 1024;
 
@@ -31,25 +29,19 @@ pub enum Recoded {
     /// UTF-8 with a byte-order mark, as Notepad saves it.
     Marked,
     /// UTF-16, as PowerShell's `>` saves it.
-    Utf16 {
-        /// Whether the high byte comes first.
-        big_endian: bool,
-    },
+    Utf16,
 }
 
 impl Recoded {
-    /// How a text is saved that starts with these bytes; four are enough. UTF-16 without a mark shows in the zero bytes of its
-    /// ASCII characters: a secret, JSON and TOML have no U+0000.
+    /// What the byte-order mark says, if a text begins with one.
     #[must_use]
     pub fn of(start: &[u8]) -> Option<Self> {
-        match start {
-            [0xef, 0xbb, 0xbf, ..] => Some(Self::Marked),
-            [0xff, 0xfe, ..] => Some(Self::Utf16 { big_endian: false }),
-            [0xfe, 0xff, ..] => Some(Self::Utf16 { big_endian: true }),
-            [1..=0x7f, 0, ..] => Some(Self::Utf16 { big_endian: false }),
-            [0, 1..=0x7f, ..] => Some(Self::Utf16 { big_endian: true }),
-            _ => None,
-        }
+        let (encoding, _) = Encoding::for_bom(start)?;
+        Some(if encoding == UTF_8 {
+            Self::Marked
+        } else {
+            Self::Utf16
+        })
     }
 }
 
@@ -57,7 +49,7 @@ impl fmt::Display for Recoded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Marked => "read without its byte-order mark",
-            Self::Utf16 { .. } => "converted from UTF-16 to UTF-8",
+            Self::Utf16 => "converted from UTF-16 to UTF-8",
         })
     }
 }
@@ -88,11 +80,14 @@ pub enum TextError {
     /// It begins as UTF-16 and does not go on so.
     #[error("it is damaged UTF-16; save it as UTF-8")]
     Utf16,
+    /// No secret, JSON or TOML has such a byte.
+    #[error("it has zero bytes, as UTF-16 without a byte-order mark has; save it as UTF-8")]
+    Zeros,
 }
 
 impl From<io::Error> for TextError {
     fn from(error: io::Error) -> Self {
-        error.downcast().unwrap_or_else(Self::Io)
+        Self::Io(error)
     }
 }
 
@@ -118,7 +113,7 @@ pub fn read(path: &Path, most: usize) -> Result<Text, TextError> {
     read_sized(file, size, most)
 }
 
-/// The same from a reader, such as the standard input. It holds no more than `most` bytes in memory.
+/// The same from a reader, such as the standard input. It stops reading at the limit.
 ///
 /// # Errors
 ///
@@ -128,90 +123,20 @@ pub fn read_from(reader: impl Read, most: usize) -> Result<Text, TextError> {
 }
 
 /// `size` is 0 if it is unknown.
-fn read_sized(reader: impl Read, size: u64, most: usize) -> Result<Text, TextError> {
-    let mut reader = Utf8Reader::new(reader)?;
-    let (recoded, limit) = (reader.recoded, most as u64);
-    let shortest = match recoded {
-        None => size,
-        Some(Recoded::Marked) => size.saturating_sub(UTF8_MARK.len() as u64),
-        // Two bytes become at least one, except for the mark.
-        Some(Recoded::Utf16 { .. }) => (size / 2).saturating_sub(1),
-    };
-    if shortest > limit {
+fn read_sized(mut reader: impl Read, size: u64, most: usize) -> Result<Text, TextError> {
+    const MARK: u64 = 3;
+    let mut bytes = Vec::new();
+    reader.by_ref().take(MARK).read_to_end(&mut bytes)?;
+    // Two bytes of UTF-16 become at least one.
+    let factor = 1 + u64::from(Recoded::of(&bytes) == Some(Recoded::Utf16));
+    let limit = (most as u64).saturating_mul(factor).saturating_add(MARK);
+    if size > limit || reader.take(limit).read_to_end(&mut bytes)? as u64 > limit - MARK {
         return Err(TextError::TooLarge { most });
     }
-    let (mut bytes, mut reader) = (Vec::new(), reader.by_ref().take(limit.saturating_add(1)));
-    if reader.by_ref().take(SMALL).read_to_end(&mut bytes)? as u64 == SMALL {
-        // A growing buffer is copied, which doubles its memory. Reserved pages cost none until used.
-        let _ = bytes.try_reserve_exact(most);
-        reader.read_to_end(&mut bytes)?;
-    }
-    match bytes.len() {
-        0 => Err(TextError::Empty),
-        length if length > most => Err(TextError::TooLarge { most }),
-        _ => Ok(Text {
-            text: from_utf8(bytes)?,
-            recoded,
-        }),
-    }
-}
-
-/// Drops a byte-order mark and converts UTF-16, piece by piece. Other bytes pass unchecked.
-#[derive(Debug)]
-pub struct Utf8Reader<R> {
-    /// What differs from plain UTF-8.
-    pub recoded: Option<Recoded>,
-    source: io::Chain<io::Cursor<Vec<u8>>, R>,
-    /// UTF-16 that is not a whole character yet.
-    incomplete: Vec<u8>,
-    converted: io::Cursor<String>,
-}
-
-impl<R: Read> Utf8Reader<R> {
-    /// Reads the first bytes, which show the encoding.
-    ///
-    /// # Errors
-    ///
-    /// They cannot be read.
-    pub fn new(mut source: R) -> io::Result<Self> {
-        let mut start = Vec::new();
-        source.by_ref().take(3).read_to_end(&mut start)?;
-        let recoded = Recoded::of(&start);
-        let marks: [&[u8]; 3] = [UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
-        let mark = marks.into_iter().find(|mark| start.starts_with(mark));
-        start.drain(..mark.map_or(0, <[u8]>::len));
-        Ok(Self {
-            recoded,
-            source: io::Cursor::new(start).chain(source),
-            incomplete: Vec::new(),
-            converted: io::Cursor::default(),
-        })
-    }
-}
-
-impl<R: Read> Read for Utf8Reader<R> {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let Some(Recoded::Utf16 { big_endian }) = self.recoded else {
-            return self.source.read(buf);
-        };
-        let damaged = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        while self.converted.position() == self.converted.get_ref().len() as u64 {
-            let mut piece = [0; 8 * 1024];
-            match self.source.read(&mut piece)? {
-                0 if self.incomplete.is_empty() => break,
-                0 => return Err(damaged(TextError::Utf16)),
-                read => self.incomplete.extend_from_slice(&piece[..read]),
-            }
-            let mut whole = self.incomplete.len() / 2 * 2;
-            // The first half of a surrogate pair waits for the second.
-            if whole > 0 && (0xd8..0xdc).contains(&self.incomplete[whole - 1 - usize::from(big_endian)]) {
-                whole -= 2;
-            }
-            let text = from_utf16(&self.incomplete[..whole], big_endian).map_err(damaged)?;
-            self.incomplete.drain(..whole);
-            self.converted = io::Cursor::new(text);
-        }
-        self.converted.read(buf)
+    match decode(&bytes)? {
+        file if file.text.is_empty() => Err(TextError::Empty),
+        file if file.text.len() > most => Err(TextError::TooLarge { most }),
+        file => Ok(file),
     }
 }
 
@@ -261,45 +186,23 @@ pub fn read_pem_from(reader: impl Read, most: usize) -> Result<String, TextError
 /// # Errors
 ///
 /// It is neither UTF-8 nor UTF-16.
-pub fn decode(mut bytes: Vec<u8>) -> Result<Text, TextError> {
-    let recoded = Recoded::of(&bytes);
-    let text = match recoded {
-        Some(Recoded::Utf16 { big_endian }) => {
-            let text = from_utf16(&bytes, big_endian)?;
-            text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text)
-        }
-        Some(Recoded::Marked) => {
-            bytes.drain(..UTF8_MARK.len());
-            from_utf8(bytes)?
-        }
-        None => from_utf8(bytes)?,
-    };
-    Ok(Text { text, recoded })
-}
-
-fn from_utf8(bytes: Vec<u8>) -> Result<String, TextError> {
-    String::from_utf8(bytes).map_err(|error| {
-        let before = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
-        TextError::Encoding {
-            line: before.filter(|byte| **byte == b'\n').count() + 1,
-        }
-    })
-}
-
-fn from_utf16(bytes: &[u8], big_endian: bool) -> Result<String, TextError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let unit = |pair: &[u8; 2]| {
-        if big_endian {
-            u16::from_be_bytes(*pair)
-        } else {
-            u16::from_le_bytes(*pair)
-        }
-    };
-    let units: Vec<u16> = pairs.iter().map(unit).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(TextError::Utf16),
+pub fn decode(bytes: &[u8]) -> Result<Text, TextError> {
+    let (text, encoding, is_damaged) = UTF_8.decode(bytes);
+    if is_damaged && encoding != UTF_8 {
+        return Err(TextError::Utf16);
     }
+    if text.contains('\0') {
+        return Err(TextError::Zeros);
+    }
+    if is_damaged {
+        let valid = &bytes[..Encoding::utf8_valid_up_to(bytes)];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        return Err(TextError::Encoding { line });
+    }
+    Ok(Text {
+        text: text.into_owned(),
+        recoded: Recoded::of(bytes),
+    })
 }
 
 #[cfg(test)]
@@ -307,19 +210,11 @@ mod tests {
     use super::*;
 
     /// "é\r\n" as Notepad and PowerShell save it.
-    const FORMS: [(&[u8], Option<Recoded>); 6] = [
+    const FORMS: [(&[u8], Option<Recoded>); 4] = [
         (b"a\xc3\xa9\r\n", None),
         (b"\xef\xbb\xbfa\xc3\xa9\r\n", Some(Recoded::Marked)),
-        (
-            b"\xff\xfea\0\xe9\0\r\0\n\0",
-            Some(Recoded::Utf16 { big_endian: false }),
-        ),
-        (b"a\0\xe9\0\r\0\n\0", Some(Recoded::Utf16 { big_endian: false })),
-        (
-            b"\xfe\xff\0a\0\xe9\0\r\0\n",
-            Some(Recoded::Utf16 { big_endian: true }),
-        ),
-        (b"\0a\0\xe9\0\r\0\n", Some(Recoded::Utf16 { big_endian: true })),
+        (b"\xff\xfea\0\xe9\0\r\0\n\0", Some(Recoded::Utf16)),
+        (b"\xfe\xff\0a\0\xe9\0\r\0\n", Some(Recoded::Utf16)),
     ];
 
     #[test]
@@ -339,6 +234,7 @@ mod tests {
     fn what_is_not_text_is_refused_with_its_line() {
         let refused = |bytes: &[u8]| read_from(bytes, 100).unwrap_err().to_string();
         assert!(refused(b"a\nb\ncaf\xe9").starts_with("line 3 is not UTF-8"));
+        assert!(refused(b"a\0\xe9\0").contains("UTF-16 without a byte-order mark"));
         assert_eq!(refused(b""), "it is empty");
         assert_eq!(refused(b"\xef\xbb\xbf"), "it is empty");
         for damaged in [&b"\xff\xfea"[..], b"\xff\xfe\0\xd8"] {
@@ -359,7 +255,7 @@ mod tests {
     fn no_more_than_the_limit_is_read_in_any_encoding() {
         for (start, rest, per_byte) in [
             (&b""[..], b'x', 1),
-            (UTF8_MARK, b'x', 1),
+            (b"\xef\xbb\xbf", b'x', 1),
             (b"caf", 0xe9, 1),
             (b"\xff\xfe", 1, 2),
         ] {
@@ -384,22 +280,6 @@ mod tests {
             read(file.path(), 64 << 20),
             Err(TextError::TooLarge { .. })
         ));
-    }
-
-    #[test]
-    fn utf16_may_arrive_in_any_pieces() {
-        let text = "a😀é\u{feff}😀";
-        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            let saved: Vec<u8> = [0xfeff]
-                .into_iter()
-                .chain(text.encode_utf16())
-                .flat_map(to_bytes)
-                .collect();
-            for cut in 0..saved.len() {
-                let (first, second) = saved.split_at(cut);
-                assert_eq!(read_from(first.chain(second), 100).unwrap().text, text);
-            }
-        }
     }
 
     #[test]

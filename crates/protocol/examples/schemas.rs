@@ -5,7 +5,7 @@ use std::io;
 
 use schemars::generate::SchemaSettings;
 use storybus_protocol::admin::*;
-use storybus_protocol::health::{BusHealth, ConsumerHealth, ProducerHealth};
+use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
 use storybus_protocol::pull::Received;
 use storybus_protocol::push::{PushAttempt, PushSecret};
 use storybus_protocol::restore::{NewestRestore, RestoreStatus};
@@ -20,8 +20,8 @@ fn main() -> serde_json::Result<()> {
     // Each brings the types of its members.
     describe! {
         Tenant, TenantMembers, Limits, Ticket, Secret, IssuedSecret, AuditEntry<JsonObject>,
-        Producer, ProducerMembers, Issued<Producer>, Activity, RuleCounts, TracedMessage,
-        Consumer, ConsumerMembers, Issued<Consumer>, ConsumerHealth, PushAttempt, PushSecret,
+        Producer, ProducerMembers, Issued<Producer>, Activity, RuleCounts, MessageTrace,
+        Consumer, ConsumerMembers, Issued<Consumer>, Health, PushAttempt, PushSecret,
         Operator, OperatorMembers, Issued<Operator>,
         Received<JsonObject>, Purged, DeadLetter<JsonObject>, DeadLetterGroup, DeadLettersDeleted,
         Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,

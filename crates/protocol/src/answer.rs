@@ -23,6 +23,10 @@ pub struct Accepted {
     /// `true` on a dry run: nothing was written.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+    /// The epoch of a snapshot, if it has one. Only for a publish with the header
+    /// [`KNOWN_RESTORE`](crate::restore::KNOWN_RESTORE).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story_epoch: Option<u64>,
 }
 
 /// `200`: the message was published before, with the same content.
@@ -34,6 +38,9 @@ pub struct Duplicate {
     pub duplicate: bool,
     /// As sent.
     pub message_id: String,
+    /// As [`Accepted::story_epoch`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story_epoch: Option<u64>,
 }
 
 /// Every refusal but those of `/oauth/token`.

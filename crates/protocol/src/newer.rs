@@ -1,6 +1,6 @@
 //! Reads a kind or state that only a newer bus knows, so that it does not fail a whole list.
 //!
-//! Programs match on the released enums, so those cannot gain a variant for it.
+//! The bus itself never has such a value, so the enums have no variant for it.
 
 use serde::de::{DeserializeOwned, IntoDeserializer as _, value};
 use serde::{Deserialize, Deserializer};

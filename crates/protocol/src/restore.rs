@@ -46,25 +46,6 @@ pub const REORDERED_ADVICE: &str =
 /// What [`OpenRestore::has_unchecked_events`] means.
 pub const UNCHECKED_EVENTS: &str = "more stories may have events out of order: the bus checks further messages each time you look, and lists at most 100 stories";
 
-/// The answer to a publish that has the header [`KNOWN_RESTORE`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct WithStoryEpoch<A> {
-    /// The answer that every producer gets.
-    #[serde(flatten)]
-    pub answer: A,
-    /// The epoch of a snapshot, if it has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub story_epoch: Option<u64>,
-}
-
-impl<A> WithStoryEpoch<A> {
-    /// This answer with this epoch.
-    pub fn new(answer: A, story_epoch: Option<u64>) -> Self {
-        Self { answer, story_epoch }
-    }
-}
-
 /// A producer asks whether the bus has lost its messages, and says how far it has resent them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]

@@ -60,8 +60,6 @@
 #[cfg(not(any(feature = "sqlite", feature = "postgres")))]
 compile_error!("storybus-sender needs a database: turn on the feature `sqlite` or `postgres`");
 
-#[cfg(feature = "relay")]
-pub mod call;
 pub mod envelope;
 pub mod inbox;
 pub mod keys;

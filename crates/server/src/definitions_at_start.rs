@@ -149,7 +149,7 @@ async fn write(
     folder: &Path,
     base_url: &str,
 ) -> Result<(), Failed<anyhow::Error>> {
-    let mut plan = plan(&changes.definitions, local).await?;
+    let plan = plan(&changes.definitions, local).await?;
     for warning in plan.warnings() {
         tracing::warn!(warning, "a definition may not be meant");
     }

@@ -175,8 +175,8 @@ impl Registry for Local<'_> {
         self.caller.as_ref().map(ToString::to_string)
     }
 
-    async fn limits(&mut self) -> Result<Option<Limits>> {
-        Ok(Some(self.bus.limits()))
+    async fn limits(&mut self) -> Result<Limits> {
+        Ok(self.bus.limits())
     }
 
     async fn has_history(&mut self, workspace: &str) -> Result<bool> {

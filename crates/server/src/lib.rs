@@ -30,8 +30,3 @@ mod refusals;
 mod sqs;
 mod sso;
 mod store_metrics;
-
-// The paths of release 0.2.0. New code imports these crates itself.
-pub use storybus_definitions as definitions;
-pub use storybus_host::{credentials, listener, logging, private_file, process, signals, systemd, text_file};
-pub use storybus_relay::{receive, relay};

@@ -69,7 +69,5 @@ impl<'a> TestEnvelope<'a> {
 pub(crate) fn random_uuid() -> [u8; 16] {
     let mut bytes = [0; 16];
     SystemRandom.fill(&mut bytes);
-    bytes[6] = bytes[6] & 0x0f | 0x40;
-    bytes[8] = bytes[8] & 0x3f | 0x80;
-    bytes
+    uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()
 }

@@ -53,7 +53,6 @@ impl Sam {
             .env("ARTIFACTS_DIR", self.folder(function))
             .env("STORYBUS_ARCHITECTURE", architecture)
             .env_remove("STORYBUS_CARGO")
-            .env_remove("STORYBUS_PROFILE")
             .env_remove("STORYBUS_BUILD_PROFILE")
             .envs(variables.iter().copied())
             .output()
@@ -95,18 +94,9 @@ fn an_unknown_architecture_is_refused() {
 
 #[test]
 fn an_operators_login_does_not_choose_the_profile() {
-    let old = "STORYBUS_PROFILE";
-    let new = "STORYBUS_BUILD_PROFILE";
-    let cases: [(&[(&str, &str)], &str); 6] = [
-        (&[], "lambda"),
-        (&[(old, "production")], "lambda"),
-        (&[(old, "dev")], "lambda"),
-        (&[(old, "production"), (new, "dev")], "dev"),
-        (&[(old, "lambda-bundle")], "lambda-bundle"),
-        (
-            &[(old, "dev"), ("STORYBUS_SELECTION", "-p storybus-fn-publish")],
-            "dev",
-        ),
+    let cases: [(&[(&str, &str)], &str); 2] = [
+        (&[("STORYBUS_PROFILE", "dev")], "lambda"),
+        (&[("STORYBUS_BUILD_PROFILE", "dev")], "dev"),
     ];
     for (variables, profile) in cases {
         let sam = Sam::new();

@@ -1,6 +1,5 @@
 """Reads text and JSON that others wrote."""
 
-import codecs
 import json
 from typing import Any
 
@@ -10,8 +9,7 @@ _MOST_DIGITS = 4300
 
 def decode(data: bytes) -> str:
     """UTF-8 or UTF-16, without a byte-order mark. Raises UnicodeDecodeError for anything else."""
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16" if is_utf16 else "utf-8-sig")
+    return data.decode(json.detect_encoding(data))
 
 
 def parse_json(text: str | bytes) -> Any:

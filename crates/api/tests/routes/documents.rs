@@ -215,9 +215,7 @@ fn generators_understand_every_schema() {
         }
     });
     let schemas = openapi().json["components"]["schemas"].as_object();
-    // openapi-generator makes no class of an internal schema.
-    let mut generated = schemas.expect("schemas").clone();
-    generated.retain(|_, schema| schema["x-internal"] != true);
+    let generated = schemas.expect("schemas");
     for name in generated.keys() {
         // Go's constructor of `Tenant` is `NewTenant`; Java's client imports `java.util.function.*`.
         let is_constructor = name
@@ -375,18 +373,5 @@ fn the_token_route_is_apart() {
         .pointer("/components/schemas/TokenError/properties/error/enum");
     for error in errors.and_then(Value::as_array).expect("errors") {
         assert!(!ALL.contains(&error.as_str().expect("an error")));
-    }
-}
-
-/// Generated clients have these as class names.
-#[test]
-fn the_schema_names_of_the_first_release_remain() {
-    let names = "Accepted WouldBeAccepted Duplicate NewTenant NewProducer NewConsumer Consumer NewOperator NewRedrive NewReplay";
-    for name in names.split(' ') {
-        let schema = &openapi().json["components"]["schemas"][name];
-        assert!(
-            schema["deprecated"] == true && schema["allOf"][0]["$ref"].is_string(),
-            "{name}"
-        );
     }
 }

@@ -72,17 +72,6 @@ impl Aws {
         self.write_one(&self.config.table, request).await.map(drop)
     }
 
-    /// Applies the stack's tags to the next batch of resources, as
-    /// [`follow_stack`](Self::follow_stack) does.
-    ///
-    /// # Errors
-    ///
-    /// A call to AWS failed.
-    #[deprecated(since = "0.3.0", note = "use `follow_stack`, which also updates alarms")]
-    pub async fn retag(&self) -> Result<bool, StoreError> {
-        self.follow(None).await
-    }
-
     /// Applies the stack's tags and settings to the next batch of resources. Returns `true` once
     /// all resources are up to date.
     ///
@@ -90,10 +79,6 @@ impl Aws {
     ///
     /// A call to AWS failed. Called again, it continues with the same workspace.
     pub async fn follow_stack(&self, connections: &DynamoConnections) -> Result<bool, StoreError> {
-        self.follow(Some(connections)).await
-    }
-
-    async fn follow(&self, connections: Option<&DynamoConnections>) -> Result<bool, StoreError> {
         let aws = &self.in_background();
         let mut progress = Progress::load(aws).await?;
         let (tags, kms_key) = (
@@ -155,7 +140,7 @@ impl Aws {
                 if progress.stale_key {
                     aws.encrypt_queues(&consumer).await?;
                 }
-                if let Some(connections) = connections.filter(|_| progress.stale_settings) {
+                if progress.stale_settings {
                     reapply(aws, connections, &workspace, &consumer).await?;
                 }
             }
@@ -165,7 +150,7 @@ impl Aws {
         }
         (progress.done, progress.after) = (true, None);
         progress.former.clear();
-        progress.stale_settings &= connections.is_none();
+        progress.stale_settings = false;
         progress.stale_key = false;
         progress.save(aws).await?;
         Ok(true)

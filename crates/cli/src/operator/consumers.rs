@@ -173,7 +173,6 @@ impl Settings {
             registrations: self.registrations.as_deref().map(registrations).transpose()?,
             paused,
             disabled,
-            _non_exhaustive: (),
         })
     }
 
@@ -244,15 +243,7 @@ pub(super) fn run(noun: &Noun<ConsumersVerb>) -> Result<(), Failure> {
             secret,
             from_latest,
         } => {
-            let mut members = settings.members(Some(name.clone()), None, None)?;
-            // An older bus requires the lists of a new consumer.
-            for list in [
-                &mut members.message_types,
-                &mut members.topic_prefixes,
-                &mut members.sources,
-            ] {
-                list.get_or_insert_default();
-            }
+            let members = settings.members(Some(name.clone()), None, None)?;
             let request = operator.create_consumer(api.workspace_id()?, &members);
             let setup = secret.setup(&api, &noun.common.bus, FirstCommand::for_consumer())?;
             let created = resources::create(&api, request, secret.path(), setup, json, |new| {

@@ -292,17 +292,11 @@ fn find(
     queue: &QueueAccess<'_>,
     message_id: &str,
 ) -> Result<Option<Document<DeadLetter>>, Failure> {
-    let Ok(wanted) = message_id.parse::<MessageId>() else {
+    if message_id.parse::<MessageId>().is_err() {
         return Ok(None);
-    };
-    let mut pager = queue.dead_letters().message(message_id);
-    // An older bus ignores the filter, and lists all dead letters.
-    while let Some(page) = api.call(pager.next_page())? {
-        if let Some(letter) = page.into_iter().find(|letter| letter.message_id == wanted) {
-            return Ok(Some(letter));
-        }
     }
-    Ok(None)
+    let page = api.call(queue.dead_letters().message(message_id).next_page())?;
+    Ok(page.into_iter().flatten().next())
 }
 
 fn show(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) -> Result<(), Failure> {

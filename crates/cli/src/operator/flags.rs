@@ -91,8 +91,7 @@ impl Common {
         let (url, operator, workspace) = match sources.aws_login(self.aws_identity).map_err(unusable)? {
             Some(login) => {
                 let signer = crate::aws::signer()?;
-                let operator =
-                    Operator::with_signer_and_authorities(&login.url, &login.client_id, signer, &authorities);
+                let operator = Operator::with_signer(&login.url, &login.client_id, signer, &authorities);
                 (login.url, operator, login.workspace)
             }
             None => {

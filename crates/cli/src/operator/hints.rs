@@ -1,7 +1,7 @@
 //! A consumer's problems in words, each with the next step, for `status` and `queue`.
 
 use storybus_protocol::admin::Queue;
-use storybus_protocol::health::{ConsumerHealth, FailurePattern, Health, Problem};
+use storybus_protocol::health::{FailurePattern, Health, Problem};
 use storybus_protocol::rule;
 
 use super::api::Api;
@@ -29,30 +29,17 @@ pub(super) fn hints(
     queue: &Queue,
     carried: &str,
 ) -> Result<Vec<Hint>, Failure> {
-    let unknown = |why: String, purpose| Hint {
-        code: "unknown",
-        why,
-        command: None,
-        purpose,
-        advice: None,
+    let Some(health) = api.optional(access.health(), &[rule::CONSUMER_NOT_FOUND])? else {
+        // It was just deleted.
+        return Ok(Vec::new());
     };
-    let Some(answer) = api.optional(
-        access.health(),
-        &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND],
-    )?
-    else {
-        // A bus of release 0.6 does not let a consumer read its diagnosis.
-        if matches!(access, QueueAccess::Own(..)) {
-            return Ok(Vec::new());
-        }
-        let why = "no diagnosis: the consumer was just deleted, or the bus is older than this program";
-        return Ok(vec![unknown(why.to_owned(), "Upgrade the bus")]);
-    };
-    let health = ConsumerHealth::new(Health::clone(&answer), answer.failing());
     let known = (health.problems.iter()).map(|problem| hint(*problem, queue, &health, access, carried));
-    let newer = answer.unknown_problems().into_iter().map(|name| {
-        let why = format!("{name}: the bus is newer than this program, which does not know this problem");
-        unknown(why, "Upgrade this program, or open the console")
+    let newer = health.unknown_problems().into_iter().map(|name| Hint {
+        code: "unknown",
+        why: format!("{name}: the bus is newer than this program, which does not know this problem"),
+        command: None,
+        purpose: "Upgrade this program, or open the console",
+        advice: None,
     });
     let mut hints: Vec<_> = known.chain(newer).collect();
     if let Some(count) = queue.expired_dead_letters {
@@ -76,13 +63,7 @@ pub(super) fn hints(
     Ok(hints)
 }
 
-fn hint(
-    problem: Problem,
-    queue: &Queue,
-    health: &ConsumerHealth,
-    access: &QueueAccess<'_>,
-    carried: &str,
-) -> Hint {
+fn hint(problem: Problem, queue: &Queue, health: &Health, access: &QueueAccess<'_>, carried: &str) -> Hint {
     let id = access.id();
     let is_own = matches!(access, QueueAccess::Own(..));
     let oldest = (queue.oldest_age_seconds)
@@ -129,11 +110,7 @@ fn hint(
             "Check that its client is running: it has to poll the bus",
         ),
         Problem::NotAcknowledging => {
-            // An older bus names no failing message.
-            let named = (failing.map(|it| it.message_id)).or(health
-                .oldest
-                .filter(|it| it.receive_count > 1)
-                .map(|it| it.message_id));
+            let named = failing.map(|it| it.message_id);
             let mut why = format!("{diagnosis}, {oldest}receives and does not acknowledge");
             if let Some(message) = named.filter(|_| is_own) {
                 why += &format!(" the message {message}");

@@ -8,10 +8,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use storybus_client::Document;
 use storybus_protocol::admin::{Consumer, Job, JobKind, JobState, Operator};
-use storybus_protocol::rule;
 
 use super::any_job::AnyJob;
-use super::api::{Api, limited, note_more};
+use super::api::{Api, note_more};
 use super::flags::{Noun, Paging};
 use super::job_suggestions;
 use crate::exit::{self, Failure};
@@ -73,17 +72,13 @@ fn list(api: &Api, workspace: &str, paging: &Paging, json: bool) -> Result<(), F
         .iter()
         .map(AnyJob::from_answer)
         .collect::<Result<_, _>>()?;
-    // The bus lists erasures apart, for the clients of earlier releases.
-    let erasures = api.optional(
-        limited(api.operator.erasures(workspace), paging).all(),
-        &[rule::ROUTE_NOT_FOUND],
-    )?;
-    for erasure in erasures.iter().flat_map(|list| &list.entries) {
+    let erasures = api.list(api.operator.erasures(workspace), paging)?;
+    for erasure in &erasures.entries {
         jobs.push(AnyJob::from_answer(erasure)?);
     }
     jobs.sort_by(|a, b| (b.created_at, &b.job_id).cmp(&(a.created_at, &a.job_id)));
     let most = paging.most().unwrap_or(usize::MAX);
-    let has_more = jobs.len() > most || all.next.or(erasures.and_then(|list| list.next)).is_some();
+    let has_more = jobs.len() > most || all.next.or(erasures.next).is_some();
     jobs.truncate(most);
     // Both lists continue after a time and an id.
     let next = jobs

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use clap::Subcommand;
-use storybus_client::{Document, OwnMessages};
+use storybus_client::OwnMessages;
 use storybus_core::ops::history::NotRoutedBecause;
 use storybus_protocol::admin::{Delivery, DeliveryState, MessageTrace, Producer};
 use storybus_protocol::answer::MessageState;
@@ -124,6 +124,8 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
         story_id,
         producer_id,
         consumers,
+        interrupted,
+        failing: _,
     } = &*trace;
     output::fields(&[
         ("message", Cell::value(id)),
@@ -163,7 +165,7 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
             ]);
         }
     }
-    if answered["interrupted"] == true {
+    if *interrupted {
         table.print(INTERRUPTED)?;
     } else {
         table.print(why_no_consumer(&trace))?;
@@ -211,44 +213,23 @@ fn ahead_step(trace: &MessageTrace, carried: &str) -> Option<(String, &'static s
 }
 
 /// The next steps at the consumer that blames the message, or else at the one that has tried it most often.
-fn failing_steps(trace: &Document<MessageTrace>, carried: &str) -> Vec<(String, String)> {
+fn failing_steps(trace: &MessageTrace, carried: &str) -> Vec<(String, String)> {
     let worst = trace
-        .failing()
-        .into_iter()
+        .failing
+        .iter()
         .min_by_key(|it| (it.pattern, Reverse(it.attempts)));
     let Some(worst) = worst else {
-        return unjudged_steps(trace);
+        return Vec::new();
     };
     let consumer = trace.consumers.iter().find(|it| it.client_id == worst.client_id);
     let name = plain(consumer.map_or(worst.client_id.as_str(), |it| &it.name));
-    let steps = failing::steps(&worst, carried).into_iter().enumerate();
+    let steps = failing::steps(worst, carried).into_iter().enumerate();
     let worded = steps.map(|(index, (command, purpose))| match index {
         0 if command.is_empty() => (command, format!("{name} has not settled it. {purpose}")),
         0 => (command, format!("it keeps failing at {name}; {purpose}")),
         _ => (command, purpose.to_owned()),
     });
     worded.collect()
-}
-
-/// A bus before release 0.14 judges no message, so only the consumer's log can decide.
-fn unjudged_steps(trace: &MessageTrace) -> Vec<(String, String)> {
-    // A reason names a paused or disabled consumer, which a newer bus does not judge either.
-    let is_failing = |delivery: &Delivery| {
-        matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight)
-            && delivery.receive_count > Some(1)
-            && delivery.waits_behind.is_none()
-            && delivery.reason.is_none()
-    };
-    let mut consumers = trace.consumers.iter();
-    let Some(consumer) = consumers.find(|it| it.deliveries.iter().any(is_failing)) else {
-        return Vec::new();
-    };
-    let first = format!(
-        "{} has not settled it. {}",
-        plain(&consumer.name),
-        failing::READ_THE_LOG
-    );
-    Vec::from([first, failing::IF_BLAMED_BY_LOG.to_owned()].map(|step| (String::new(), step)))
 }
 
 fn show_own(api: &Api, own: &OwnMessages, message_id: &str, json: bool) -> Result<(), Failure> {

@@ -122,7 +122,6 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
                 tenants,
                 role_arn: resettable(role_arn.as_deref()),
                 disabled: None,
-                _non_exhaustive: (),
             };
             let file = secret.secret_file.as_deref();
             resources::create(
@@ -149,7 +148,6 @@ pub(super) fn run(noun: &Noun<OperatorsVerb>) -> Result<(), Failure> {
                 tenants: rights.workspace_ids(&api)?,
                 role_arn: resettable(role_arn.as_deref()),
                 disabled: either(*disable, *enable),
-                _non_exhaustive: (),
             };
             let found = api.named::<Operator>(operator)?;
             resources::require_change(&members)?;

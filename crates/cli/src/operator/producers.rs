@@ -133,7 +133,6 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 role_arn: resettable(settings.role_arn.as_deref()),
                 rate: settings.rate.map(Some),
                 disabled: None,
-                _non_exhaustive: (),
             };
             let request = operator.create_producer(api.workspace_id()?, &members);
             let grants: Vec<_> = message_types.iter().filter_map(|it| it.parse().ok()).collect();
@@ -164,7 +163,6 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
                 role_arn: resettable(settings.role_arn.as_deref()),
                 rate: (settings.rate.is_some() || *no_rate).then_some(settings.rate),
                 disabled: either(*disable, *enable),
-                _non_exhaustive: (),
             };
             let found = api.named::<Producer>(producer)?;
             resources::require_change(&members)?;

@@ -43,15 +43,6 @@ Examples:
         /// Message ID
         message_id: String,
     },
-    /// The same as `storybus message dead-letter`
-    #[command(hide = true)]
-    #[command(allow_missing_positional = true)]
-    DeadLetter {
-        /// Consumer ID or name; a consumer that runs the command leaves it out
-        consumer: Option<String>,
-        /// Message ID
-        message_id: String,
-    },
     /// Send a signed test request to a consumer's endpoint, and print the answer
     #[command(
         after_help = "The request is an envelope of the type storybus.test with an empty payload.
@@ -70,7 +61,6 @@ pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
     let (api, json) = (Api::new(&noun.common)?, noun.common.json);
     let (PushVerb::Attempts { consumer, .. }
     | PushVerb::Retry { consumer, .. }
-    | PushVerb::DeadLetter { consumer, .. }
     | PushVerb::Test { consumer }) = &noun.verb;
     // No consumer has a UUID as its id.
     let only_message = consumer
@@ -89,15 +79,6 @@ pub(super) fn run(noun: &Noun<PushVerb>) -> Result<u8, Failure> {
                 Own(own, _) => api.call(own.retry_push(message_id))?,
             }
             ordered(&queue, "is sent again", json)?;
-        }
-        PushVerb::DeadLetter { message_id, .. } => {
-            match &queue {
-                Operator(operator, it) => {
-                    api.call(operator.dead_letter_push(it.tenant.as_str(), it.id(), message_id))?
-                }
-                Own(own, _) => api.call(own.dead_letter_push(message_id))?,
-            }
-            ordered(&queue, "moves to the dead letters", json)?;
         }
         PushVerb::Test { .. } => {
             let attempt = match &queue {
@@ -193,12 +174,10 @@ fn attempts(
     let Some(newest) = waiting.first() else {
         return Ok(());
     };
-    let health = api.optional(
-        consumer.health(),
-        &[rule::CONSUMER_NOT_FOUND, rule::ROUTE_NOT_FOUND],
-    )?;
+    let health = api.optional(consumer.health(), &[rule::CONSUMER_NOT_FOUND])?;
     // The bus judges the oldest message that fails.
-    let judged = (health.and_then(|it| it.failing())).filter(|it| waiting.contains(&it.message_id));
+    let judged =
+        (health.and_then(|it| it.into_inner().failing)).filter(|it| waiting.contains(&it.message_id));
     let message = judged.as_ref().map_or(*newest, |it| it.message_id);
     let command = |verb| format!("storybus {verb} {} {message}{}", consumer.id(), api.carried);
     let mut steps = vec![

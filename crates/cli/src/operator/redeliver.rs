@@ -107,7 +107,6 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
         reason: None,
         skip_outdated: skips_outdated.then_some(true),
         only_outdated: None,
-        _non_exhaustive: (),
     };
     let (api, json) = (Api::new(&args.common)?, args.common.json);
     let queue = api.queue_of(args.consumer.as_deref())?;

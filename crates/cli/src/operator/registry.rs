@@ -6,7 +6,6 @@ use serde::de::DeserializeOwned;
 use storybus_client::{ClientRef, Document, Named, Pager};
 use storybus_definitions::{Created, Entry, Existing, Kind, Registry, Settings};
 use storybus_protocol::admin::{ClientSecret, Issued, Limits};
-use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::Paging;
@@ -24,9 +23,8 @@ impl Registry for Api {
         Some(self.operator.client_id())
     }
 
-    async fn limits(&mut self) -> Result<Option<Limits>, Failure> {
-        let limits = self.optional(self.operator.limits(), &[rule::ROUTE_NOT_FOUND])?;
-        Ok(limits.map(Document::into_inner))
+    async fn limits(&mut self) -> Result<Limits, Failure> {
+        self.call(self.operator.limits()).map(Document::into_inner)
     }
 
     async fn can_log_in(&mut self, operator: &Existing) -> Result<bool, Failure> {

@@ -145,9 +145,9 @@ impl OpenRestores {
     pub(super) fn read(api: &Api, workspaces: &[Document<Tenant>]) -> Result<Self, Failure> {
         let mut open = Vec::new();
         for workspace in workspaces {
-            // An older bus lacks the route, and the workspace may just have been deleted.
+            // The workspace may just have been deleted.
             let request = api.operator.restore_status(workspace.id());
-            let status = api.optional(request, &[rule::ROUTE_NOT_FOUND, rule::TENANT_NOT_FOUND])?;
+            let status = api.optional(request, &[rule::TENANT_NOT_FOUND])?;
             open.extend(
                 status
                     .and_then(|status| status.open.clone())

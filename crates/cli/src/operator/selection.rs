@@ -68,7 +68,6 @@ impl SelectionArgs {
             message_ids,
             latest: None,
             skip_ended: None,
-            _non_exhaustive: (),
         })
     }
 

@@ -116,8 +116,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             ]);
         }
     }
-    let bus = api.optional(api.operator.bus_health(), &[rule::ROUTE_NOT_FOUND])?;
-    let bus = bus.map_or_else(BusHealth::default, |health| *health);
+    let bus = api.call(api.operator.bus_health())?.into_inner();
     let restores = OpenRestores::read(&api, &workspaces)?;
     let mut bus_hints = Vec::from_iter(certificate_hint(&bus).into_iter().chain(backup_hint(&bus)));
     if args.common.json {
@@ -186,9 +185,9 @@ impl TroubledProducers {
         workspace: &Document<Tenant>,
         carried: &str,
     ) -> Result<(), Failure> {
-        // An older bus lacks the route, and the workspace may just have been deleted.
+        // The workspace may just have been deleted.
         let request = api.operator.producer_health(workspace.id()).all();
-        let all = api.optional(request, &[rule::ROUTE_NOT_FOUND, rule::TENANT_NOT_FOUND])?;
+        let all = api.optional(request, &[rule::TENANT_NOT_FOUND])?;
         for producer in all.into_iter().flatten() {
             let hints = Vec::from_iter(producer_hint(&producer, carried));
             if hints.is_empty() {
@@ -233,16 +232,8 @@ impl TroubledStories {
     ) -> Result<(), Failure> {
         let mut troubled: Vec<(String, RefusedSnapshot, Vec<Hint>)> = Vec::new();
         for mark in [StoryTrouble::KillRefused, StoryTrouble::InterruptedAndRefused] {
-            // An older bus refuses the mark. Or it ignores the mark and lists every story, so the list must end.
             let stories = api.operator.stories(workspace.id()).mark(mark.name());
-            let found = api.optional(
-                stories.limit(MAX_STORIES).all(),
-                &[
-                    rule::TENANT_NOT_FOUND,
-                    rule::ROUTE_NOT_FOUND,
-                    rule::REQUEST_INVALID,
-                ],
-            )?;
+            let found = api.optional(stories.limit(MAX_STORIES).all(), &[rule::TENANT_NOT_FOUND])?;
             for story in found.into_iter().flatten() {
                 let (Some(id), Some(refused)) = (&story.story_id, &story.refused_snapshot) else {
                     continue;

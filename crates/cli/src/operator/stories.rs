@@ -212,11 +212,10 @@ fn list(
     Ok(())
 }
 
-/// An older bus lacks the route, and has no roles.
 fn is_viewer(api: &Api) -> Result<bool, Failure> {
-    let me = api.optional(api.operator.me(), &[rule::ROUTE_NOT_FOUND])?;
+    let me = api.call(api.operator.me())?;
     // The parsed role is also `Viewer` for one that only a newer bus knows.
-    let role = me.and_then(|me| me.text_at("/role"));
+    let role = me.text_at("/role");
     Ok(role.as_deref() == Some(OperatorRole::Viewer.name()))
 }
 
@@ -237,9 +236,7 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     let total = all.entries.len();
     let hidden = total.saturating_sub(paging.most().unwrap_or(total));
     all.entries.drain(..hidden);
-    // An older bus lacks the route.
-    let request = api.operator.story_status(api.workspace_id()?, story_id);
-    let status = api.optional(request, &[rule::ROUTE_NOT_FOUND])?;
+    let status = api.call(api.operator.story_status(api.workspace_id()?, story_id))?;
     if is_viewer(api)? {
         output::note(HIDDEN_FROM_VIEWER);
     }
@@ -252,22 +249,15 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     if json {
         note_hidden();
         let timeline = all.json();
-        return match status.zip(timeline.strip_suffix('}')) {
-            Some((status, members)) => output::answer(&format!(r#"{members},"status":{}}}"#, status.json())),
-            None => output::answer(&timeline),
-        };
+        let members = timeline.strip_suffix('}').unwrap_or(&timeline);
+        return output::answer(&format!(r#"{members},"status":{}}}"#, status.json()));
     }
     let producers = api.names::<Producer>();
     let mut fields = fields(story_id, &all.story().map_err(anyhow::Error::new)?);
-    fields.splice(
-        1..1,
-        status.iter().flat_map(|it| story_status::fields(it, &producers)),
-    );
+    fields.splice(1..1, story_status::fields(&status, &producers));
     output::fields(&fields)?;
     output::text("\n")?;
-    if let Some(status) = &status {
-        story_status::print_tables(status, &producers)?;
-    }
+    story_status::print_tables(&status, &producers)?;
     let mut table = Table::new(&["PUBLISHED", "TYPE", "SEQUENCE", "MESSAGE", "PRODUCER", "SYSTEM"]);
     for message in &all.entries {
         table.row(vec![
@@ -281,9 +271,7 @@ fn show(api: &Api, story_id: &str, paging: &Paging, json: bool) -> Result<(), Fa
     }
     table.print("nothing of it is in the archive any more")?;
     note_hidden();
-    let refused = status
-        .as_ref()
-        .and_then(|status| status.refused_snapshot.as_ref());
+    let refused = status.refused_snapshot.as_ref();
     if let Some(ending) = refused.and_then(|refused| refused.ending_in_words()) {
         output::note(&format!(
             "its producer must send the {ending} again. Only if it was a mistake, run: storybus stories dismiss-refusals {}{}",

@@ -19,7 +19,6 @@ pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
                     "the producer {producer} must send {message} again, within 7 days of its last attempt"
                 )
             }
-            // An older bus never names the producer.
             None => format!("its producer must send {message} again, unless that is more than 7 days old"),
         };
         fields.push(("to do", Cell::new(retry)));

@@ -85,7 +85,6 @@ impl StorySettings {
             strict_message_types: strict.map(Some),
             snapshot_days: self.snapshot_days.map(|days| (days > 0).then_some(days.into())),
             enforce_story_owner: either(self.enforce_story_owner, self.no_enforce_story_owner).map(Some),
-            _non_exhaustive: (),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use jiff::fmt::temporal::Pieces;
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::Clock;
 use storybus_sender::transport::rest;
@@ -37,11 +38,8 @@ impl FromStr for Time {
         if let Some(span) = words.strip_suffix("ago") {
             return text[..span.len()].parse().map(Self::Ago);
         }
-        if text.is_ascii()
-            && text.len() >= 10
-            && text.bytes().zip(*b"0000-00-00").all(|(b, form)| like(b, form))
-        {
-            return Ok(dated(text));
+        if let Some(time) = dated(text) {
+            return Ok(time);
         }
         let time = match words.split_whitespace().collect::<Vec<_>>()[..] {
             ["today"] => Some(Self::Today(Duration::ZERO)),
@@ -56,43 +54,27 @@ impl FromStr for Time {
 
 /// `HH:MM` or `HH:MM:SS`. An hour of one digit may mean the morning or the afternoon.
 fn time_of_day(text: &str) -> Option<Duration> {
-    let has_form =
-        matches!(text.len(), 5 | 8) && text.bytes().zip(*b"00:00:00").all(|(b, form)| like(b, form));
-    let time: jiff::civil::Time = text.parse().ok().filter(|_| has_form)?;
+    let time: jiff::civil::Time = text
+        .parse()
+        .ok()
+        .filter(|_| text.find(':') == Some(2) && text.len() <= 8)?;
     time.duration_since(jiff::civil::Time::midnight()).try_into().ok()
 }
 
-/// Whether a byte has the place that it has in a form, in which 0 is any digit.
-fn like(byte: u8, form: u8) -> bool {
-    if form == b'0' {
-        byte.is_ascii_digit()
-    } else {
-        byte == form
-    }
-}
-
-/// A date with or without a time, of which seconds and offset may be missing. The bus checks the numbers.
-fn dated(text: &str) -> Time {
-    let (date, rest) = text.split_at(10);
-    let clock = rest.trim_start_matches(['T', 't', ' ']);
-    let (clock, offset) = clock.split_at(clock.find(['Z', 'z', '+', '-']).unwrap_or(clock.len()));
-    let clock = clock.trim_end();
-    let clock = match clock.len() {
-        0 => "00:00:00".to_owned(),
-        5 => format!("{clock}:00"),
-        _ => clock.to_owned(),
-    };
-    // As `date +%z` prints it.
-    let offset = match offset.len() {
-        5 => format!("{}:{}", &offset[..3], &offset[3..]),
-        3 => format!("{offset}:00"),
-        _ => offset.to_owned(),
-    };
-    if offset.is_empty() {
-        Time::Utc(format!("{date}T{clock}Z"))
-    } else {
-        Time::Offset(format!("{date}T{clock}{offset}"))
-    }
+/// A date with or without a time, of which seconds and offset may be missing.
+fn dated(text: &str) -> Option<Time> {
+    // `date` and Git print a space before the offset.
+    let text = text.replace(" +", "+").replace(" -", "-");
+    // A zone's name would be ignored.
+    let pieces = Pieces::parse(&text)
+        .ok()
+        .filter(|it| it.time_zone_annotation().is_none())?;
+    let (time, has_offset) = (pieces.time().unwrap_or_default(), pieces.offset().is_some());
+    let pieces = pieces.with_time(time);
+    Some(match has_offset {
+        true => Time::Offset(pieces.to_string()),
+        false => Time::Utc(format!("{pieces}Z")),
+    })
 }
 
 impl Time {

@@ -12,10 +12,10 @@ use clap::builder::StringValueParser;
 use clap::parser::ValueSource;
 use storybus_client::Producer;
 pub(super) use storybus_relay::relay::BUS;
-use storybus_sender::call::Limits;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::{EnqueueError, Migrated, OperatorError, Outbox, OutboxError};
 use storybus_sender::ports::SystemClock;
+use storybus_sender::relay::Limits;
 use storybus_sender::transport::BusTransport;
 
 use crate::exit::{self, Failure};

@@ -171,7 +171,10 @@ fn a_backup_of_a_bus_under_load_is_a_bus() {
         let backup = home.path(&name);
         assert_eq!(done("check", &[&backup])["ok"], true);
         let restored = Home::new();
-        done("restore", &[&backup, &restored.path("data")]);
+        assert_eq!(
+            run("restore", &[&backup, &restored.path("data")], &["--resume"]).0,
+            0
+        );
         goes_on(&restored.serve(), &first, &accepted, &acknowledged);
     }
 }

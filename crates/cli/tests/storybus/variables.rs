@@ -125,6 +125,7 @@ fn a_line_end_changes_the_meaning_of_no_variable() {
             "demo consumer",
         ),
         ("STORYBUS_PUBLIC_URL", "https://bus.example.org", &serve, taken),
+        ("STORYBUS_METRICS_ALLOW", "10.0.0.0/8", &serve, taken),
         ("STORYBUS_PUSH_ALLOW", "10.0.0.0/8", &serve, taken),
         ("STORYBUS_SSO", "profiles", &serve, "line 1"),
         (

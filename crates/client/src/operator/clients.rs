@@ -226,7 +226,6 @@ impl Operator {
 
     /// Ends every session of the console.
     pub async fn sign_out_everyone(&self) -> Result<(), Error> {
-        // Not `delete`, which can take the 404 of an older bus for success.
         self.send_repeatable(Method::DELETE, &path(&["sessions"]), b"")
             .await
             .map(drop)

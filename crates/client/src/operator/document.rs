@@ -7,8 +7,7 @@ use std::ops::Deref;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use storybus_protocol::admin::MessageTrace;
-use storybus_protocol::health::{FailingMessage, Health, Problem};
+use storybus_protocol::health::{Health, Problem};
 
 /// An answer of the bus. It dereferences to its value, and keeps the JSON text, which also has the
 /// members that only a newer bus knows.
@@ -67,28 +66,6 @@ impl Document<Health> {
         problems.retain(|name| serde_json::from_value::<Problem>(name.as_str().into()).is_err());
         problems
     }
-
-    /// The consumer's oldest message that has failed or is held for long. An older bus names none.
-    #[must_use]
-    pub fn failing(&self) -> Option<FailingMessage> {
-        failing_member(self.json())
-    }
-}
-
-impl Document<MessageTrace> {
-    /// The consumers at which the message has failed or is held for long. An older bus names none.
-    #[must_use]
-    pub fn failing(&self) -> Vec<FailingMessage> {
-        failing_member(self.json()).unwrap_or_default()
-    }
-}
-
-fn failing_member<T: serde::de::DeserializeOwned>(json: &str) -> Option<T> {
-    #[derive(Deserialize)]
-    struct Answer<T> {
-        failing: T,
-    }
-    serde_json::from_str(json).ok().map(|Answer { failing }| failing)
 }
 
 impl<T> Deref for Document<T> {

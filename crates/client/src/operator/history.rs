@@ -153,8 +153,7 @@ impl Pager<Story> {
         self.filter("search", text)
     }
 
-    /// Only stories with this mark, such as `kill_refused` or `dead_letter`. An older bus ignores this
-    /// filter, and leaves [`Story::marks`] empty.
+    /// Only stories with this mark, such as `kill_refused` or `dead_letter`.
     pub fn mark(self, mark: &str) -> Self {
         self.filter("mark", mark)
     }

@@ -13,20 +13,15 @@ mod restore;
 mod sealed;
 mod stories;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::config::{BusConfig, BusConfigError};
 use crate::connection::{Call, Connection, settings};
 use crate::error::Error;
 use crate::http::Reply;
-use crate::ports::{SystemClock, SystemRandom};
-use crate::secret::Secret;
-use crate::signer::Signer;
 use crate::text::percent_encoded;
 
 pub use clients::ClientRef;
@@ -86,18 +81,6 @@ impl From<Connection> for Operator {
 }
 
 impl Operator {
-    /// Connects to a bus on AWS as the operator `client_id`, with the AWS role that is its `role_arn`.
-    pub fn with_signer(url: &str, client_id: &str, signer: Arc<dyn Signer>) -> Result<Self, BusConfigError> {
-        let config = BusConfig::new(url, client_id, Secret::new(""));
-        Connection::new(
-            &config,
-            Some(signer),
-            Arc::new(SystemClock),
-            Arc::new(SystemRandom),
-        )
-        .map(Self)
-    }
-
     /// Reads a document.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         let call = Call::new(Method::GET, path, b"");

@@ -96,7 +96,7 @@ impl Operator {
 }
 
 impl Pager<DeadLetter<Box<RawValue>>> {
-    /// Only the dead letters of this message. An older bus ignores this filter.
+    /// Only the dead letters of this message.
     pub fn message(self, message_id: &str) -> Self {
         self.filter("message_id", message_id)
     }

@@ -45,7 +45,6 @@ impl Operator {
         let path = in_workspace(workspace, &["stories", story_id, "handover"]);
         let members = HandoverMembers {
             producer_id: Some(producer.to_owned()),
-            _non_exhaustive: (),
         };
         read(
             &self

@@ -2,7 +2,7 @@
 
 use storybus_core::domain::connection::Connection;
 use storybus_core::examples::{DEMO_CONSUMERS, DEMO_WORKSPACE};
-use storybus_protocol::health::{ConsumerHealth, FailurePattern, Health, Problem};
+use storybus_protocol::health::{FailurePattern, Health, Problem};
 
 use crate::chart::Chart;
 use crate::link::Link;
@@ -25,7 +25,7 @@ pub(super) struct Finding {
 }
 
 pub(super) struct Diagnosis {
-    pub(super) health: ConsumerHealth,
+    pub(super) health: Health,
     /// At least one, the most urgent first.
     pub(super) findings: Vec<Finding>,
     pub(super) chart: Chart,
@@ -33,7 +33,7 @@ pub(super) struct Diagnosis {
 
 impl Diagnosis {
     /// Only a paused consumer needs its `client`.
-    pub(super) fn of(v: &Visit, health: ConsumerHealth, client: Option<&Connection>) -> Self {
+    pub(super) fn of(v: &Visit, health: Health, client: Option<&Connection>) -> Self {
         let mut findings: Vec<_> = health
             .problems
             .iter()
@@ -137,8 +137,8 @@ fn link(health: &Health, page: &str) -> Link {
     Link::to(page).with("w", &health.tenant).id(&health.client_id)
 }
 
-fn finding(v: &Visit, health: &ConsumerHealth, problem: Problem, client: Option<&Connection>) -> Finding {
-    let Health { name, queue, .. } = &health.health;
+fn finding(v: &Visit, health: &Health, problem: Problem, client: Option<&Connection>) -> Finding {
+    let Health { name, queue, .. } = health;
     let waiting = match queue.visible + queue.in_flight {
         0 => "no message waits".to_owned(),
         1 => "1 message waits".to_owned(),

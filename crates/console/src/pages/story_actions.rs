@@ -70,7 +70,6 @@ pub(crate) async fn hand_over(v: &Visit) -> Answer {
     form.fields = vec![Field::new("producer_id", "Owner", Input::Select(choices), owner)];
     let members = HandoverMembers {
         producer_id: v.form.get("producer_id").map(str::to_owned),
-        _non_exhaustive: (),
     };
     let write = async {
         v.principal.story_hand_over(v.tenant(), v.id(), &members).await?;

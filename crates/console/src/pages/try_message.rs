@@ -74,7 +74,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         _ => {}
     }
     let lines = match &result {
-        Some(Ok(Published::Accepted(accepted))) => excerpt::lines(&message, &accepted.answer.tolerated),
+        Some(Ok(Published::Accepted(accepted))) => excerpt::lines(&message, &accepted.tolerated),
         Some(Err(refusal)) => excerpt::lines(&message, &refusal.violations),
         _ => Vec::new(),
     };

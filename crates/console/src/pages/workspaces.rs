@@ -70,7 +70,6 @@ fn form(
         enforce_story_owner: edits.ticked("enforce_story_owner").map(Some),
         name: edits.text("name"),
         strict_message_types: edits.ticked("strict").map(Some),
-        _non_exhaustive: (),
     });
     (form, members)
 }

@@ -1,5 +1,6 @@
 //! The file name in a MIME header: plain, extended (RFC 2231), or in encoded words (RFC 2047).
 
+use encoding_rs::{Encoding, UTF_8};
 use percent_encoding::percent_decode_str;
 
 use super::mime::{self, Entity};
@@ -34,50 +35,90 @@ pub(crate) fn printable(name: &str) -> Option<String> {
 
 /// `name*=UTF-8''…`, or the sections `name*0`, `name*1*` and so on.
 fn extended(parameter: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let without_charset = |value: &str| {
+    let mut charset = String::new();
+    let mut after_charset = |value: &str| {
+        value
+            .split('\'')
+            .next()
+            .unwrap_or_default()
+            .clone_into(&mut charset);
         percent_decode_str(value.splitn(3, '\'').last().unwrap_or_default()).collect::<Vec<_>>()
     };
     if let Some(value) = parameter("*") {
-        return Some(text(without_charset(&value)));
+        let bytes = after_charset(&value);
+        return Some(text(&bytes, &charset));
     }
     let sections = (0..MAX_SECTIONS).map_while(|number| match parameter(&format!("*{number}*")) {
-        Some(value) if number == 0 => Some(without_charset(&value)),
+        Some(value) if number == 0 => Some(after_charset(&value)),
         Some(value) => Some(percent_decode_str(&value).collect()),
         None => parameter(&format!("*{number}")).map(String::into_bytes),
     });
-    Some(text(sections.flatten().collect())).filter(|name| !name.is_empty())
+    let bytes = Vec::from_iter(sections.flatten());
+    Some(text(&bytes, &charset)).filter(|name| !name.is_empty())
 }
 
 /// The space between two encoded words is no part of the text, and a character may span both.
 fn decode_words(value: &str) -> String {
-    let (mut bytes, mut rest, mut follows_word) = (Vec::new(), value, false);
+    let (mut name, mut rest) = (String::new(), value);
+    // The last words, as long as they follow each other with the same character set.
+    let (mut bytes, mut charset) = (Vec::new(), None);
     while let Some((before, after)) = rest.split_once("=?")
-        && let Some((word, after)) = decode_word(after)
+        && let Some((word_charset, word, after)) = decode_word(after)
     {
-        if !(follows_word && before.trim().is_empty()) {
-            bytes.extend(before.as_bytes());
+        let follows_word = charset.is_some() && before.trim().is_empty();
+        if !follows_word || charset != Some(word_charset) {
+            name += &text(&std::mem::take(&mut bytes), charset.unwrap_or_default());
+        }
+        if !follows_word {
+            name += before;
         }
         bytes.extend(word);
-        (rest, follows_word) = (after, true);
+        (rest, charset) = (after, Some(word_charset));
     }
-    bytes.extend(rest.as_bytes());
-    text(bytes)
+    name + &text(&bytes, charset.unwrap_or_default()) + rest
 }
 
 /// Reads `CHARSET?ENCODING?TEXT?=`, and also returns what follows.
-fn decode_word(word: &str) -> Option<(Vec<u8>, &str)> {
-    let (encoding, rest) = word.split_once('?')?.1.split_once('?')?;
+fn decode_word(word: &str) -> Option<(&str, Vec<u8>, &str)> {
+    let (charset, rest) = word.split_once('?')?;
+    let (encoding, rest) = rest.split_once('?')?;
     let (encoded, rest) = rest.split_once("?=")?;
     let bytes = match encoding {
         "B" | "b" => mime::base64(encoded.as_bytes()),
         "Q" | "q" => mime::quoted_printable(encoded.replace('_', " ").as_bytes()),
         _ => return None,
     };
-    Some((bytes.ok()?, rest))
+    Some((charset, bytes.ok()?, rest))
 }
 
-/// UTF-8, or else Latin-1.
-fn text(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes)
-        .unwrap_or_else(|latin| latin.as_bytes().iter().copied().map(char::from).collect())
+fn text(bytes: &[u8], charset: &str) -> String {
+    let encoding = Encoding::for_label(charset.as_bytes()).unwrap_or(UTF_8);
+    encoding.decode(bytes).0.into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_read_in_its_declared_character_set() {
+        for (parameter, name) in [
+            ("filename*=Shift_JIS''%90%BF%8B%81.csv", "請求.csv"),
+            ("filename*0*=iso-8859-2''%B3; filename*1=a.csv", "ła.csv"),
+            (
+                "filename=\"=?ISO-8859-1?Q?M=E4?= =?UTF-8?Q?=C3?= =?UTF-8?Q?=9F?=.csv\"",
+                "Mäß.csv",
+            ),
+        ] {
+            let header = (
+                "content-disposition".to_owned(),
+                format!("attachment; {parameter}"),
+            );
+            let entity = Entity {
+                headers: vec![header],
+                body: &[],
+            };
+            assert_eq!(read(&entity).as_deref(), Some(name));
+        }
+    }
 }

@@ -10,7 +10,7 @@ use storybus_sender::outbox::Conn;
 use storybus_sender::outbox::extension::{Arg, Row, Session, Sql};
 
 use super::SCHEMA;
-use super::message::{Arrival, By, Incoming, Recognition};
+use super::message::{Incoming, Recognition};
 use super::reply::{Kind, Reply, allowed_url};
 use crate::error::Error;
 use crate::partner::Partner;
@@ -60,24 +60,9 @@ impl Inbox {
     /// [`Incoming::recognise`], and the commit. An asynchronous MDN is not due before [`Self::processed`].
     /// A held message is recorded with [`HELD`] before its location.
     pub async fn recognise(&self, message: &Incoming, location: &str) -> Result<(Recognition, Reply), Error> {
-        self.record_by(message, location, By::IdAndInterchanges).await
-    }
-
-    /// The same with [`Incoming::record`].
-    pub async fn record(&self, message: &Incoming, location: &str) -> Result<(Arrival, Reply), Error> {
-        let (recognition, reply) = self.record_by(message, location, By::Id).await?;
-        Ok((Arrival::of(recognition), reply))
-    }
-
-    async fn record_by(
-        &self,
-        message: &Incoming,
-        location: &str,
-        by: By,
-    ) -> Result<(Recognition, Reply), Error> {
         let mut turn = self.0.turn().await?;
         let (now, conn) = (message.origin.partner.now().0, &mut turn.conn());
-        let (arrival, reply, has_new_id) = message.record_at(conn, location, now, by).await?;
+        let (arrival, reply, has_new_id) = message.record_at(conn, location, now).await?;
         if has_new_id {
             set_due(conn, &reply, false).await?;
         }

@@ -41,38 +41,6 @@ pub struct Incoming {
     pub(super) origin: Origin,
 }
 
-/// Whether a message's id has come before.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Arrival {
-    /// No: process it in this transaction.
-    New,
-    /// Yes, with the same payload.
-    Repeated {
-        /// What was recorded with it the first time.
-        location: String,
-    },
-    /// Its id has come with another payload. The reply is an error.
-    Conflict,
-}
-
-impl Arrival {
-    /// What was recognised [by the id alone](By::Id), which holds nothing.
-    pub(super) fn of(recognition: Recognition) -> Self {
-        match recognition {
-            Recognition::New | Recognition::Held { .. } => Self::New,
-            Recognition::Repeated { location } => Self::Repeated { location },
-            Recognition::Conflict => Self::Conflict,
-        }
-    }
-}
-
-/// What tells a repetition.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum By {
-    Id,
-    IdAndInterchanges,
-}
-
 /// Whether a message, or its interchanges, have come before.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recognition {
@@ -136,22 +104,8 @@ impl Incoming {
         location: &str,
     ) -> Result<(Recognition, Reply), Error> {
         let (mut conn, now) = (transaction.into().in_transaction(), self.origin.partner.now().0);
-        let (arrival, reply, _) = self
-            .record_at(&mut conn, location, now, By::IdAndInterchanges)
-            .await?;
+        let (arrival, reply, _) = self.record_at(&mut conn, location, now).await?;
         Ok((arrival, reply))
-    }
-
-    /// The same by the message's id alone. It needs only the table `edi_inbox`, but an interchange that
-    /// a partner resends under a new id counts as new: prefer [`recognise`](Self::recognise).
-    pub async fn record<'c>(
-        &self,
-        transaction: impl Into<Conn<'c>>,
-        location: &str,
-    ) -> Result<(Arrival, Reply), Error> {
-        let (mut conn, now) = (transaction.into().in_transaction(), self.origin.partner.now().0);
-        let (recognition, reply, _) = self.record_at(&mut conn, location, now, By::Id).await?;
-        Ok((Arrival::of(recognition), reply))
     }
 
     /// Also says whether its id is new.
@@ -160,7 +114,6 @@ impl Incoming {
         conn: &mut Conn<'_>,
         location: &str,
         now: i64,
-        by: By,
     ) -> Result<(Recognition, Reply, bool), Error> {
         let insert = sql!(
             "INSERT INTO edi_inbox (sender, recipient, wire_id, payload_hash, received_at, location, receipt_url, receipt)
@@ -185,10 +138,7 @@ impl Incoming {
             Arg::Bytes(&self.receipt),
         ];
         if conn.run(insert, &args).await? == 1 {
-            let arrival = match by {
-                By::Id => Recognition::New,
-                By::IdAndInterchanges => self.record_interchanges(conn, &args[..4], location, now).await?,
-            };
+            let arrival = self.record_interchanges(conn, &args[..4], location, now).await?;
             if let Recognition::Repeated { location } = &arrival {
                 conn.run(relocate, &[args[0], args[1], args[2], Arg::Text(location)])
                     .await?;

@@ -45,7 +45,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
 pub use self::inbox::{HELD, Inbox, Recorded};
-pub use self::message::{Arrival, Incoming, Recognition};
+pub use self::message::{Incoming, Recognition};
 pub use self::reply::{Rejected, Reply};
 pub use crate::as2::incoming::MAX_REQUEST;
 use crate::as2::names;

@@ -57,12 +57,6 @@ impl EdiTransport {
         };
         Test { answer, repetition }
     }
-
-    /// The answer of [`test`](Self::test).
-    #[deprecated(note = "use `EdiTransport::test`")]
-    pub async fn send_test(partner: &Partner) -> Answer {
-        Self::test(partner).await.answer
-    }
 }
 
 async fn post(partner: &Partner, content: &Bytes, expected: &Expected) -> (Answer, Option<Receipt>) {

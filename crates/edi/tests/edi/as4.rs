@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use storybus_edi::receiver::Arrival;
+use storybus_edi::receiver::Recognition;
 use storybus_edi::rule;
 use storybus_sender::Key;
 use storybus_sender::outbox::State;
@@ -44,8 +44,8 @@ on_both!(a_lost_receipt_repeats_the_request_and_the_receipt, |database| {
         purpose.properties,
         [("finalRecipient".to_owned(), "A & B".to_owned())]
     );
-    let (arrival, reply) = fixture.inbox.record(&message, "other").await.unwrap();
-    assert!(matches!(arrival, Arrival::Repeated { .. }));
+    let (arrival, reply) = fixture.inbox.recognise(&message, "other").await.unwrap();
+    assert!(matches!(arrival, Recognition::Repeated { .. }));
     assert_eq!(reply.response().body(), lost.body());
 
     second.answer(&reply.response()).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use sqlx::Connection as _;
-use storybus_edi::receiver::{Arrival, Inbox};
+use storybus_edi::receiver::{Inbox, Recognition};
 use storybus_edi::{Wait, now, rule};
 use storybus_sender::Key;
 use storybus_sender::outbox::{Entry, State};
@@ -101,8 +101,7 @@ on_both!(
     an_application_deduplicates_in_its_own_transaction,
     |database, Connection| {
         let mut conn = Connection::connect(&database.url).await.unwrap();
-        // `record` needs only the table that a program of release 0.2.0 has created.
-        let schema = include_str!("../../migrations/0001_receiver.sql");
+        let schema = storybus_edi::receiver::SCHEMA;
         sqlx::raw_sql(schema).execute(&mut conn).await.unwrap();
         let fixture = Fixture::new(database, "compress = true").await;
         let (request, other) = (
@@ -116,7 +115,7 @@ on_both!(
                 .await
                 .unwrap();
             let mut transaction = conn.begin().await.unwrap();
-            let (arrival, reply) = message.record(&mut *transaction, "row 1").await.unwrap();
+            let (arrival, reply) = message.recognise(&mut *transaction, "row 1").await.unwrap();
             match commits {
                 true => transaction.commit().await.unwrap(),
                 false => transaction.rollback().await.unwrap(),
@@ -124,14 +123,14 @@ on_both!(
             let (head, body) = reply.response().into_parts();
             (arrival, (head.headers, body))
         };
-        assert_eq!(receive(&request.body, false).await.0, Arrival::New);
+        assert_eq!(receive(&request.body, false).await.0, Recognition::New);
         let (arrival, mdn) = receive(&request.body, true).await;
-        assert_eq!(arrival, Arrival::New);
-        assert_eq!(receive(&other.body, true).await.0, Arrival::Conflict);
+        assert_eq!(arrival, Recognition::New);
+        assert_eq!(receive(&other.body, true).await.0, Recognition::Conflict);
         assert_eq!(
             receive(&request.body, true).await,
             (
-                Arrival::Repeated {
+                Recognition::Repeated {
                     location: "row 1".into()
                 },
                 mdn
@@ -314,10 +313,10 @@ async fn an_asynchronous_mdn_is_due_only_after_its_message_is_processed() {
         .open(&request.headers, request.body.clone())
         .await
         .unwrap();
-    inbox.record(&message, "file").await.unwrap();
+    inbox.recognise(&message, "file").await.unwrap();
     assert_eq!(due().await, 0);
     // The first request failed after its commit, and the partner repeats it.
-    let (_, reply) = inbox.record(&message, "other").await.unwrap();
+    let (_, reply) = inbox.recognise(&message, "other").await.unwrap();
     inbox.processed(&reply).await.unwrap();
     assert_eq!(due().await, 1);
     inbox.posted(&reply).await.unwrap();
@@ -354,7 +353,7 @@ async fn an_mdn_is_posted_only_to_a_configured_origin() {
         let (_, reply) = Inbox::open(&file)
             .await
             .unwrap()
-            .record(&message, "file")
+            .recognise(&message, "file")
             .await
             .unwrap();
         assert_eq!(reply.is_asynchronous(), is_allowed, "{url}");
@@ -375,7 +374,7 @@ async fn the_partners_credentials_do_not_go_to_another_port_of_its_host() {
         .open(&request.headers, request.body.clone())
         .await
         .unwrap();
-    let (_, reply) = fixture.inbox.record(&message, "file").await.unwrap();
+    let (_, reply) = fixture.inbox.recognise(&message, "file").await.unwrap();
     tokio::spawn(async move { reply.post().await });
     assert_eq!(Request::accept(&other).await.headers.get("x-api-key"), None);
 }

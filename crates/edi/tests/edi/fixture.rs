@@ -77,7 +77,7 @@ impl Fixture {
             .open(&request.headers, request.body.clone())
             .await
             .unwrap();
-        self.inbox.record(&message, "").await.unwrap().1.response()
+        self.inbox.recognise(&message, "").await.unwrap().1.response()
     }
 
     pub(crate) async fn until(&self, key: &str, holds: impl Fn(&Entry) -> bool) -> Entry {

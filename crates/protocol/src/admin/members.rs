@@ -6,9 +6,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 ///
 /// `#[schema(…)]` takes the attributes of schemars, which describe a member in docs/openapi.json and
 /// check nothing. `x-create` says that a creation needs the member (`required`) or lacks it (`absent`).
-///
-/// The struct has a hidden field instead of `#[non_exhaustive]`. Programs use `..Default::default()`
-/// as usual. Our own crates list every field, so the compiler names a place that forgets a new one.
 macro_rules! members {
     ($(#[$doc:meta])* $name:ident {
         $(
@@ -29,9 +26,6 @@ macro_rules! members {
                 #[serde(skip_serializing_if = "Option::is_none" $(, deserialize_with = $read)?)]
                 pub $field: Option<$type>,
             )*
-            #[doc(hidden)]
-            #[serde(skip)]
-            pub _non_exhaustive: (),
         }
     };
 }

@@ -10,7 +10,7 @@ use crate::newer::{StandIn, or_stand_in};
 use crate::schema::{ConsumerId, ProducerId, RedeliveryMark};
 use crate::time::{Millis, rfc3339};
 
-/// Where a message is, for each consumer.
+/// Where a message is, for each consumer, and whether its publish was interrupted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MessageTrace {
@@ -46,6 +46,13 @@ pub struct MessageTrace {
     pub producer_id: ConnectionId,
     /// The consumers of the workspace.
     pub consumers: Vec<ConsumerTrace>,
+    /// Present if the state is `in_flight`, but the attempt has ended. The producer must send it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
+    /// The consumers at which it has failed or is held for long, and holds back its story. On AWS the bus
+    /// knows that of a consumer that pulls only for its oldest message. Not for producers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing: Vec<FailingMessage>,
 }
 
 /// Where a message is, for one consumer.
@@ -158,33 +165,4 @@ impl StandIn for MessageState {
 
 impl StandIn for DeliveryState {
     const FOR_UNKNOWN: Self = Self::Delivered;
-}
-
-/// Where a message is, for each consumer, and whether its publish was interrupted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct TracedMessage {
-    /// The members that every release has.
-    #[serde(flatten)]
-    pub trace: MessageTrace,
-    /// Present if the state is `in_flight`, but the attempt has ended. The producer must send it again.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub interrupted: bool,
-    /// The consumers at which it has failed or is held for long, and holds back its story. On AWS the bus
-    /// knows that of a consumer that pulls only for its oldest message. Not for producers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub failing: Vec<FailingMessage>,
-}
-
-impl TracedMessage {
-    /// The answer with this trace.
-    #[must_use]
-    pub fn new(trace: MessageTrace, interrupted: bool) -> Self {
-        Self {
-            trace,
-            interrupted,
-            failing: Vec::new(),
-        }
-    }
 }

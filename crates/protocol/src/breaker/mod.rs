@@ -63,16 +63,6 @@ pub struct FailureRecord {
 }
 
 impl FailureRecord {
-    /// The record of a message that other workers have rejected so often.
-    #[must_use]
-    pub fn with_rejections(count: u32) -> Self {
-        Self {
-            rejections: count,
-            strikes: count,
-            ..Self::default()
-        }
-    }
-
     /// How often the receiver took another message between two failures of this one, since the last
     /// outage.
     #[must_use]

@@ -2,7 +2,6 @@
 
 mod trend;
 
-use std::ops::Deref;
 use std::time::Duration;
 
 use serde::de::{IntoDeserializer as _, value};
@@ -83,6 +82,10 @@ pub struct Health {
     /// message is known.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub behind: bool,
+    /// Its oldest message, if that has failed or is held for long. For an endpoint, it is the oldest one
+    /// whose push has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<FailingMessage>,
 }
 
 impl Health {
@@ -114,28 +117,6 @@ impl Health {
             Problem::DeadLetters => "Dead letters",
         }
     }
-}
-
-/// A consumer's problems, with the evidence.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct ConsumerHealth {
-    /// The members that every release has.
-    #[serde(flatten)]
-    pub health: Health,
-    /// Its oldest message, if that has failed or is held for long. For an endpoint, it is the oldest one
-    /// whose push has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failing: Option<FailingMessage>,
-}
-
-impl ConsumerHealth {
-    /// The answer with this health.
-    #[must_use]
-    pub fn new(health: Health, failing: Option<FailingMessage>) -> Self {
-        Self { health, failing }
-    }
 
     /// Whether the messages for its endpoint wait although its last request has not failed, so that more
     /// requests at a time would help.
@@ -158,14 +139,6 @@ impl ConsumerHealth {
             Some(_) => "its endpoint fails for some messages",
             None => push.why_stalled(),
         }
-    }
-}
-
-impl Deref for ConsumerHealth {
-    type Target = Health;
-
-    fn deref(&self) -> &Health {
-        &self.health
     }
 }
 

@@ -10,7 +10,6 @@ use storybus_client::resend::{KnownRestore, PublishReceipt};
 use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Left, Outcome, Retry};
-use crate::call::Limits;
 use crate::message::PayloadHash;
 use crate::outbox::evidence::NewEvidence;
 use crate::outbox::resends::StoredReceipt;
@@ -23,6 +22,7 @@ use crate::outbox::{
 use crate::ports::fraction;
 use crate::transport::connection::is_gateway_failure;
 use crate::transport::{Attempt, Claimed, Delivery, Outgoing, Schedule, Transport};
+use storybus_client::retry::Limits;
 
 use super::Relay;
 use super::observer::Attempted;

@@ -32,11 +32,11 @@ pub use goal::{Fate, Sent};
 pub use observer::{Attempted, Ended, Observer, ResendEvent, StepTaken, Unobserved};
 pub use policy::{OnNo, OnSender, Policy, Rounds, SoFar, Verdict};
 
-use crate::call::Limits;
 use crate::message::Target;
 use crate::outbox::{FAR, Outbox, OutboxError};
 use crate::ports::{Clock, Random};
 use crate::transport::Transport;
+pub use storybus_client::retry::Limits;
 
 /// How many messages of one target are under way at most, unless told otherwise.
 pub const CONCURRENCY: usize = 64;

@@ -21,8 +21,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::outage::GatewayFailures;
-use crate::call::Limits;
 use crate::outbox::GatewayOutage;
+use storybus_client::retry::Limits;
 
 /// So many messages in a row may find no connection, or get an ambiguous refusal, before a pause.
 const FAILURES_TO_PAUSE: usize = 5;

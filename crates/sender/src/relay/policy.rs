@@ -5,8 +5,8 @@ use std::time::Duration;
 use storybus_protocol::rule;
 
 use crate::answer::{About, Answer, Retry};
-use crate::call::Limits;
 use crate::transport::Schedule;
+use storybus_client::retry::Limits;
 
 /// What the outbox makes of answers. [`Policy::default`] is a relay's, [`Policy::one_round`] that of a program that sends and ends.
 #[derive(Debug, Clone, PartialEq, Eq)]

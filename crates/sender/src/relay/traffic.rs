@@ -79,7 +79,7 @@ impl Traffic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::call::Limits;
+    use storybus_client::retry::Limits;
 
     const SECOND: Duration = Duration::from_secs(1);
     const MOST: usize = 64;

@@ -82,7 +82,7 @@ async fn send(producer: &Producer, attempts: Vec<Waiting>, timeout: Duration) {
         .map(|a| (a.message_id.as_str(), a.envelope.as_slice()))
         .collect();
     let answers = producer
-        .attempt_batch_after(attempts[0].restore.as_ref(), &messages, timeout)
+        .attempt_batch(attempts[0].restore.as_ref(), &messages, timeout)
         .await;
     for (attempt, answer) in attempts.into_iter().zip(answers.into_iter().flatten()) {
         // It may have been dropped meanwhile.

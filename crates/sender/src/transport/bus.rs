@@ -92,7 +92,7 @@ impl BusTransport {
             Some(id) if !id.eq_ignore_ascii_case(message.key) => key_mismatch(message.key, id).into(),
             id => {
                 self.producer
-                    .attempt_after(restore, id, message.body, how.timeout)
+                    .attempt(restore, id, message.body, how.timeout)
                     .await
             }
         }

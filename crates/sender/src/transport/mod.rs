@@ -102,7 +102,7 @@ pub trait Transport: Send + Sync {
     /// How long the partner remembers a key. After it, a message that may have arrived is not sent again without a person's word.
     fn memory(&self) -> Duration;
 
-    /// The longest [`retry_after`](Answer::retry_after) that an outbox obeys. By default [`Limits::max_delay`](crate::call::Limits::max_delay), as for every
+    /// The longest [`retry_after`](Answer::retry_after) that an outbox obeys. By default [`Limits::max_delay`](crate::relay::Limits::max_delay), as for every
     /// other pause.
     fn longest_wait(&self) -> Option<Duration> {
         None

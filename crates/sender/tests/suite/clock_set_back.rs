@@ -3,9 +3,9 @@
 use std::future::pending;
 use std::time::Duration;
 
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::{Outbox, State};
 use storybus_sender::relay::Fate;
+use storybus_sender::relay::Limits;
 
 use crate::relay::Running;
 use crate::support::partner::busy;

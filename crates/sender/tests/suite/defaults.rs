@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::State;
+use storybus_sender::relay::Limits;
 
 use crate::relay::{Running, until_due};
 use crate::support::partner::busy;

@@ -4,8 +4,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use storybus_sender::answer::Answer;
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::State;
+use storybus_sender::relay::Limits;
 use storybus_sender::relay::{Fate, Policy, Rounds};
 
 use crate::relay::Running;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use storybus_sender::answer::{Answer, Left};
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::{Outbox, State};
+use storybus_sender::relay::Limits;
 
 use crate::relay::Running;
 use crate::support::partner::{busy, contention, cut_off, refused, sender_refused, unauthenticated};

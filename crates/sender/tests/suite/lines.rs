@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use storybus_sender::call::Limits;
 use storybus_sender::message::Message;
 use storybus_sender::outbox::{Enqueued, State};
+use storybus_sender::relay::Limits;
 use storybus_sender::relay::{OnNo, Policy, Rounds};
 
 use crate::relay::Running;

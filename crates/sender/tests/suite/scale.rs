@@ -41,7 +41,7 @@ on_both! {
             db.enqueue(&message(&format!("single-{n}"))).await;
             db.enqueue(&of_group(&format!("line-{n}"), &format!("line-{n}"))).await;
         }
-        let limits = storybus_sender::call::Limits { max_attempts: 1, ..Default::default() };
+        let limits = storybus_sender::relay::Limits { max_attempts: 1, ..Default::default() };
         let policy = storybus_sender::relay::Policy::one_round();
         let relay = Running::start(db.relay(&partner, &recorder).policy(policy).limits(limits));
         recorder.ended(101).await;

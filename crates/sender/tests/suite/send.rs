@@ -2,8 +2,8 @@
 
 use std::future::pending;
 
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::State;
+use storybus_sender::relay::Limits;
 use storybus_sender::relay::{Fate, Policy, Sent};
 
 use crate::support::partner::{busy, refused, sender_refused};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use storybus_sender::answer::{Answer, Left};
-use storybus_sender::call::Limits;
 use storybus_sender::outbox::State;
+use storybus_sender::relay::Limits;
 use storybus_sender::relay::{OnSender, Policy};
 
 use crate::relay::Running;

@@ -37,7 +37,7 @@ use crate::ports::{Argon2Hasher, FileKeys, KeysError, MemoryRates, OsRandom, Sys
 use crate::{
     console, definitions_at_start, definitions_route, jobs, monitoring, planned_faults, push, sqs, sso,
 };
-pub use crate::{layers, limits, metrics, ports};
+use crate::{layers, limits};
 use storybus_definitions::Definitions;
 use storybus_host::credentials::{Clients, Credentials, Handover};
 use storybus_host::listener::{Certificate, Counts, Limits, Listener, Socket};

@@ -76,7 +76,7 @@ impl FirstStart {
         let note = match content {
             None => Note::default(),
             Some(content) => {
-                let text = text_file::decode(content)
+                let text = text_file::decode(&content)
                     .with_context(|| format!("cannot read {}", path.display()))?
                     .text;
                 serde_json::from_str(&text).map_err(|e| {

@@ -90,7 +90,7 @@ impl FileKeys {
             return Ok(None);
         };
         // The error has the place of the fault, never a part of the file.
-        let text = text_file::decode(content).map_err(|e| self.unreadable(e))?.text;
+        let text = text_file::decode(&content).map_err(|e| self.unreadable(e))?.text;
         serde_json::from_str(&text)
             .map(Some)
             .map_err(|e| self.unreadable(format_args!("line {}, column {}", e.line(), e.column())))

@@ -16,15 +16,13 @@ pub(super) fn write(caller: &Caller, delivery: &Delivery, received_at: Millis) -
     )
 }
 
-/// The bus's handle and the time of its receive. A handle of 0.2.0 has no time.
-pub(super) fn read<'a>(caller: &Caller, text: &'a str) -> Option<(&'a str, Option<Millis>)> {
+/// The bus's handle and the time of its receive.
+pub(super) fn read<'a>(caller: &Caller, text: &'a str) -> Option<(&'a str, Millis)> {
     let own = text
         .strip_prefix(caller.connection.id.as_str())?
         .strip_prefix('.')?;
-    Some(match own.rsplit_once('@') {
-        Some((handle, at)) => (handle, Some(Millis(at.parse().ok()?))),
-        None => (own, None),
-    })
+    let (handle, at) = own.rsplit_once('@')?;
+    Some((handle, Millis(at.parse().ok()?)))
 }
 
 /// When a receive that can be repeated first returned this message, so that its handles stay the same.

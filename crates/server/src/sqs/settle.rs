@@ -85,8 +85,8 @@ impl Settle {
                 )?;
                 let delay =
                     delay.ok_or_else(|| Error::new("MissingParameter", "VisibilityTimeout is missing"))?;
-                let hidden_for = received_at.map(|at| at.until(bus.ports().clock.now()).as_secs());
-                if hidden_for.unwrap_or(0) + delay > MAX_VISIBILITY.as_secs() {
+                let hidden_for = received_at.until(bus.ports().clock.now()).as_secs();
+                if hidden_for + delay > MAX_VISIBILITY.as_secs() {
                     return Err(Error::invalid(format!(
                         "VisibilityTimeout {delay} is invalid: a message is hidden for at most 43200 seconds after its receive"
                     )));

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use http::StatusCode;
 use storybus_api::{Body, Context, ReceiveLimit};
 use storybus_core::domain::networks::Networks;
-use storybus_server::bus::layers::{self, Options};
-use storybus_server::bus::limits::Limits as RequestLimits;
-use storybus_server::bus::metrics::Metrics;
-use storybus_server::bus::ports::SystemClock;
-use storybus_server::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped, client_left};
+use storybus_host::listener::{Certificate, Counts, Limits, Listener, Socket, Stopped, client_left};
+use storybus_server::layers::{self, Options};
+use storybus_server::limits::Limits as RequestLimits;
+use storybus_server::metrics::Metrics;
+use storybus_server::ports::SystemClock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use storybus_server::bus::limits::Limits as RequestLimits;
-use storybus_server::listener::{Limits, Stopped};
+use storybus_host::listener::{Limits, Stopped};
+use storybus_server::limits::Limits as RequestLimits;
 use tokio::time::Instant;
 
 use crate::backend::{Running, pause, short, short_requests};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use storybus_core::domain::webhook::{Reply, Request};
 use storybus_core::ports::Endpoints as _;
-use storybus_server::listener::Limits;
+use storybus_host::listener::Limits;
 use storybus_webhook::{HttpEndpoints, Resolver};
 use tokio::net::TcpListener;
 

@@ -4,9 +4,9 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Waker};
 
 use storybus_core::ports::SecretHasher as _;
-use storybus_server::definitions::Definitions;
+use storybus_definitions::Definitions;
+use storybus_host::listener::Limits;
 use storybus_server::limits::Limits as RequestLimits;
-use storybus_server::listener::Limits;
 use storybus_server::ports::{Argon2Hasher, OsRandom};
 
 use crate::backend::Running;

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use storybus_server::bus::limits::Limits as RequestLimits;
-use storybus_server::listener::{Limits, Stopped};
+use storybus_host::listener::{Limits, Stopped};
+use storybus_server::limits::Limits as RequestLimits;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 

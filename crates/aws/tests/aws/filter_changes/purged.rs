@@ -12,8 +12,6 @@ pub(super) const PURGE_LASTS: Duration = Duration::from_secs(3600);
 
 impl Newsroom {
     pub(super) async fn purge(&self, consumer: &str) {
-        // SQS dates a message in whole milliseconds.
-        tokio::time::sleep(Duration::from_millis(2)).await;
         self.bus.as_host().consumer_purge("w1", consumer).await.unwrap();
     }
 
@@ -37,7 +35,7 @@ impl Newsroom {
             }
             self.clock.advance(Duration::from_secs(10));
         }
-        panic!("a job does not end");
+        unreachable!("a job does not end");
     }
 }
 

@@ -125,9 +125,7 @@ async fn resources_have_the_tags_of_the_stack_and_follow_them() {
     assert_eq!(world.consumer_tags("1").await, [first; 4]);
 
     world.tag_stack(&[("desk", "sport"), ("owner", "ada")]).await;
-    #[expect(deprecated, reason = "release 0.2 has it")]
-    let is_done = world.limited().aws.retag().await;
-    assert!(is_done.unwrap());
+    assert!(world.follow_stack().await.unwrap());
     assert_eq!(
         world.topic_tags("1").await,
         "desk=sport owner=ada storybus:workspace=w1"

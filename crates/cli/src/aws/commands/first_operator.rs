@@ -14,7 +14,7 @@ use crate::aws::DeployCheckArgs;
 use crate::exit::Failure;
 use storybus_host::credentials::{self, Client, Clients, Credentials};
 use storybus_host::private_file;
-use storybus_server::bus::ports::{Argon2Hasher, OsRandom, SystemClock};
+use storybus_server::ports::{Argon2Hasher, OsRandom, SystemClock};
 
 const FIRST: &str = "first operator";
 const NEW: &str = "operator made with --new-operator";

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use storybus_aws::FRESH_FOR;
-use storybus_core::ports::Clock as _;
 
 use super::say;
 use super::stack::Stack;

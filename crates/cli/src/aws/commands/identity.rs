@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use aws_config::SdkConfig;
 use storybus_client::Signer;
-use storybus_server::bus::ports::SystemClock;
+use storybus_server::ports::SystemClock;
 use tokio::sync::OnceCell;
 
 use super::credentials::with_cached_credentials;

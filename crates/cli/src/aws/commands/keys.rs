@@ -10,7 +10,7 @@ use storybus_core::ports::Clock;
 use super::stack::Stack;
 use super::{say, signalled};
 use crate::exit::{self, Failure};
-use storybus_server::bus::ports::SystemClock;
+use storybus_server::ports::SystemClock;
 
 /// A key that was made so lately is new enough to drop the others for: an interrupted command goes on with it.
 const NEW: Duration = Duration::from_secs(15 * 60);

@@ -10,7 +10,7 @@ use super::requests::{self, Caller, Description};
 use crate::aws::StackArgs;
 use crate::exit::Failure;
 use crate::output::quoted;
-use storybus_server::bus::ports::SystemClock;
+use storybus_server::ports::SystemClock;
 
 /// A deployed bus.
 pub(super) struct Stack {

@@ -163,7 +163,7 @@ fn add(args: &AddArgs) -> Result<String> {
 
 fn existing(path: &Path) -> Result<String> {
     match text_file::read(path, file::LONGEST) {
-        Ok(file) if matches!(file.recoded, Some(Recoded::Utf16 { .. })) => {
+        Ok(file) if file.recoded == Some(Recoded::Utf16) => {
             bail!("cannot append to UTF-16: save it as UTF-8")
         }
         Ok(file) => Ok(file.text),

@@ -14,7 +14,7 @@ use super::maker::Maker;
 use super::printer::Printer;
 use super::{SendArgs, unusable};
 use crate::exit::Failure;
-use crate::text_file::{self, Recoded, TextError, Utf8Reader};
+use crate::text_file::{self, Recoded, TextError};
 
 /// How many bytes of messages a portion has at most, and how many messages.
 const PORTION_BYTES: usize = 4 * 1024 * 1024;
@@ -221,14 +221,18 @@ fn standard_input(
     printer: &Printer,
     hand_on: impl FnMut(Portion) -> bool,
 ) -> Result<(), Failure> {
-    let input = io::stdin().lock();
+    let mut input = io::stdin().lock();
     if !maker.is_for_bus() {
         return lines(input, maker, hand_on);
     }
-    let reader = Utf8Reader::new(input).map_err(|error| unusable(NAME, TextError::from(error)))?;
-    if let Some(recoded) = reader.recoded {
+    let start = input
+        .fill_buf()
+        .map_err(|error| unusable(NAME, TextError::from(error)))?;
+    if let Some(recoded) = Recoded::of(start) {
         printer.note(&format!("{NAME}: {recoded}"));
     }
+    let mut decoder = encoding_rs_io::DecodeReaderBytesBuilder::new();
+    let reader = decoder.utf8_passthru(true).strip_bom(true).build(input);
     lines(BufReader::new(reader), maker, hand_on)
 }
 

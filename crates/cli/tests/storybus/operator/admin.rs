@@ -250,7 +250,7 @@ fn operators_come_and_go_but_the_last() {
         3,
         &["request.invalid"],
     );
-    let out = done(&home, &["operators", "create", "night desk"]);
+    let out = done(&home, &["operators", "create", "night desk", "--role", "admin"]);
     assert!(out.contains("secret "), "{out}");
     let shown = json(&home, &["operators", "show", "night desk"]);
     assert!(done(&home, &["operators", "update", "night desk", "--disable"]).contains("disabled"));

@@ -30,6 +30,7 @@ topic_prefixes = ["som.story."]
 max_receives = 3
 [[operators]]
 name = "pipeline"
+role = "admin"
 "#;
 
 const FIXED: &str = r#"
@@ -208,7 +209,7 @@ fn a_restart_keeps_messages_and_generated_secrets_and_follows_a_fixed_one() {
 #[test]
 fn an_admin_of_one_workspace_applies_no_fixed_values() {
     let (_home, bus) = with_bus(&["--demo", "--allow-fixed-secrets"]);
-    let members = json!({"name": "desk", "tenants": [bus.text("/tenant")]});
+    let members = json!({"name": "desk", "role": "admin", "tenants": [bus.text("/tenant")]});
     let created = bus
         .log_in(&bus.credentials, "operator")
         .post("/v1/admin/operators", &members);
@@ -332,7 +333,7 @@ fn what_the_bus_would_refuse_is_found_before_the_first_write() {
 #[test]
 fn an_operator_hands_over_to_another_admin_in_one_file() {
     let (home, _bus) = with_bus(&[]);
-    let file = "[[operators]]\nname = 'first operator'\ndisabled = true\n[[operators]]\nname = 'guest'\nrole = 'viewer'\n[[operators]]\nname = 'next'";
+    let file = "[[operators]]\nname = 'first operator'\ndisabled = true\n[[operators]]\nname = 'guest'\nrole = 'viewer'\n[[operators]]\nname = 'next'\nrole = 'admin'";
     let changes = apply(&home, file);
     assert_eq!(
         [0, 1, 2].map(|n| text(&changes, &format!("/changes/{n}/name"))),
@@ -343,7 +344,7 @@ fn an_operator_hands_over_to_another_admin_in_one_file() {
 #[test]
 fn a_deleted_workspace_never_widens_a_role() {
     let (home, _bus) = with_bus(&[]);
-    let file = "workspaces = [{ name = 'a' }, { name = 'b' }]\noperators = [{ name = 'only', tenants = ['a'] }, { name = 'both', tenants = ['b', 'a'] }]";
+    let file = "workspaces = [{ name = 'a' }, { name = 'b' }]\noperators = [{ name = 'only', role = 'admin', tenants = ['a'] }, { name = 'both', role = 'admin', tenants = ['b', 'a'] }]";
     apply(&home, file);
     done(&home, &["workspaces", "delete", "a", "--yes"]);
     let (_, export, notes) = run(&home, &["export"]);
@@ -370,7 +371,7 @@ fn consequences_that_a_file_does_not_show_get_a_warning() {
         save(
             &home,
             format!(
-                "operators = [{{ name = 'eve' }}]\n[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\nname = 'c'\n{push}"
+                "operators = [{{ name = 'eve', role = 'admin' }}]\n[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\nname = 'c'\n{push}"
             ),
         )
     };

@@ -40,6 +40,7 @@ fn call(words: &[String], verb: &clap::Command, empty: &Arg) -> Vec<String> {
     for argument in verb.get_arguments().filter(required) {
         match argument.get_long() {
             Some("forward") => call.push("--forward=http://127.0.0.1:9/".to_owned()),
+            Some("role") => call.push("--role=viewer".to_owned()),
             Some(long) => call.push(format!("--{long}=x")),
             None if argument.get_id() == "parameters" => call.push("x=x".to_owned()),
             None => call.push("x".to_owned()),

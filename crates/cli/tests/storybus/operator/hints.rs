@@ -34,8 +34,6 @@ fn a_blocked_consumer_leads_to_its_message_with_the_bus_s_advice() {
         (failing("held"), "hangs or works for long"),
         (failing("awaits_retry"), "Wait for its next attempt"),
         (failing("known to a newer bus"), "Wait for its next attempt"),
-        // An older bus.
-        (Value::Null, "does not acknowledge"),
     ] {
         let said = printed(json!({"problems": ["not_acknowledging"], "oldest": oldest, "failing": failing}));
         assert!(said.contains(words), "{said}");

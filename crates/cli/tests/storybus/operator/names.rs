@@ -262,7 +262,8 @@ fn who_is_no_operator_is_told_so() {
 fn a_name_that_looks_like_another_gets_a_note() {
     let (home, _bus) = with_bus(&["--demo"]);
     let notes = |words: &[&str]| {
-        let (code, out, err) = run(&home, words);
+        let role = (words[0] == "operators").then_some("--role=viewer");
+        let (code, out, err) = run(&home, &[words, role.as_slice()].concat());
         assert_eq!(code, 0, "{out}{err}");
         err
     };

@@ -117,12 +117,7 @@ fn from_a_dead_letter_to_its_mend() {
             "--wait",
         ],
     ] {
-        fails(
-            &home,
-            words,
-            8,
-            &["no message was moved: ", "newer messages of their story"],
-        );
+        fails(&home, words, 8, &["no message was moved: "]);
     }
     assert_eq!(reader.drain(tenant, consumer).len(), 3);
 

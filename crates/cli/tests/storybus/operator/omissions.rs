@@ -41,7 +41,11 @@ fn metrics_need_a_viewer_of_all_workspaces_behind_a_proxy() {
         );
         let mut client = bus.connect();
         client.log_in(text(&viewer, "/client_id"), text(&viewer, "/client_secret"));
-        let answer = client.ask("GET", "/metrics", "x-forwarded-for: 192.0.2.1\r\n", b"");
+        let headers = format!(
+            "x-forwarded-for: 192.0.2.1\r\nauthorization: Bearer {}\r\n",
+            client.token()
+        );
+        let answer = client.ask("GET", "/metrics", &headers, b"");
         assert_eq!(answer.unwrap().status, expected);
     }
 }
@@ -58,7 +62,8 @@ fn plans_and_lists_hide_the_key_in_a_push_url_and_an_export_keeps_it() {
         )
         .unwrap();
         let plan = done(&home, &["apply", &file, "--json"]);
-        assert!(plan.contains("push_url") && !plan.contains("hush"), "{plan}");
+        assert!(!plan.contains("hush"), "{plan}");
+        assert_eq!(plan.contains("push_url"), key == "hush-2", "{plan}");
     }
     assert!(!done(&home, &["consumers", "list", "--json"]).contains("hush"));
     assert!(done(&home, &["export"]).contains("hush-2"));

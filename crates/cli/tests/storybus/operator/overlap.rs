@@ -28,41 +28,16 @@ fn list_of(state: &str, mut members: Value) -> Turn {
 }
 
 #[test]
-fn an_unfinished_job_is_named_with_the_repair() {
-    let repair = "storybus jobs wait j7\n    storybus jobs wait j1\n    storybus replay c1 --latest --wait";
-    let (period, latest) = (
-        json!({"kind": "replay"}),
-        json!({"kind": "replay", "latest": true}),
-    );
-    let (redrive, current) = (json!({}), json!({"skip_outdated": true}));
-    for (words, new, earlier, needs_repair) in [
-        (&["replay", "rundown", "--latest"][..], &latest, &period, true),
-        (
-            &["replay", "rundown", "--latest", "--json"],
-            &latest,
-            &redrive,
-            true,
-        ),
-        (&["replay", "rundown", "--last", "1h"], &period, &latest, true),
-        (&["redrive", "rundown", "--all"], &redrive, &current, true),
-        (
-            &["redrive", "rundown", "--all", "--skip-outdated"],
-            &current,
-            &latest,
-            false,
-        ),
+fn an_unfinished_job_is_named() {
+    let (replay, redrive) = (json!({"kind": "replay"}), json!({}));
+    for (words, new, earlier) in [
+        (&["replay", "rundown", "--last", "1h"][..], &replay, &redrive),
+        (&["replay", "rundown", "--last", "1h", "--json"], &replay, &replay),
+        (&["redrive", "rundown", "--all"], &redrive, &replay),
     ] {
         for state in ["queued", "running"] {
             let said = start(words, new, list_of(state, earlier.clone()));
             assert!(said.contains("the job j7") && said.contains("to do"), "{said}");
-            let commands = said
-                .lines()
-                .filter_map(|line| line.split(" --credentials-file").next());
-            assert_eq!(
-                Vec::from_iter(commands).join("\n").contains(repair),
-                needs_repair,
-                "{said}"
-            );
         }
     }
 }

@@ -133,7 +133,7 @@ fn each_command_takes_a_name_with_its_weakest_role() {
 #[test]
 fn an_operator_is_found_without_a_workspace_whatever_its_name() {
     let (home, bus, _) = newsroom();
-    let own = login(&home, &bus, &["paul"]);
+    let own = login(&home, &bus, &["paul", "--role", "admin"]);
     assert_eq!(
         json(&own, &["secrets", "list", "paul"])["secrets"]
             .as_array()

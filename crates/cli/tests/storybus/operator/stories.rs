@@ -310,24 +310,6 @@ fn the_commands_for_a_new_client_work_in_an_empty_shell() {
     }
 }
 
-#[test]
-fn a_new_operator_that_a_named_workspace_does_not_limit_is_pointed_out() {
-    let (home, _bus) = with_bus(&["--demo"]);
-    for (name, flags, is_pointed_out) in [
-        ("wide", &["-w", "demo"][..], true),
-        ("narrow", &["-w", "demo", "--only-workspace", "demo"], false),
-        ("meant", &["-w", "demo", "--all-workspaces"], false),
-        ("plain", &[], false),
-    ] {
-        let (code, _, err) = super::run(&home, &[&["operators", "create", name], flags].concat());
-        assert_eq!(
-            (code, err.contains("--only-workspace")),
-            (0, is_pointed_out),
-            "{err}"
-        );
-    }
-}
-
 #[tokio::test]
 async fn an_inbox_that_is_given_only_the_envelope_follows_a_reset() {
     use sqlx::Connection as _;

@@ -174,6 +174,7 @@ fn workspaces_and_clients(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     });
     let restore = calls.run("restore_status", operator.restore_status(w));
     assert_eq!(restore.open, None);
+    calls.run("restore_resume", operator.resume_after_restore());
     calls.run("restore_close", operator.close_restore(w));
     for id in [c, twin.client.id()] {
         calls.run("consumer_delete", operator.delete_consumer(w, id));

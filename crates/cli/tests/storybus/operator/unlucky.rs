@@ -198,7 +198,7 @@ fn dead_letters_are_shown_whole_and_obeyed_by_no_terminal() {
     );
     assert!(
         out.contains(&format!("storybus dead-letters show c1 {m1}"))
-            && out.contains("storybus redrive c1 --all --skip-outdated --wait"),
+            && out.contains("storybus redrive c1 --all --wait"),
         "{out}"
     );
     let out = done(

@@ -143,7 +143,6 @@ pub(crate) fn members(edits: &Edits) -> Result<ConsumerMembers, Refusal> {
             .map(|lines| (!lines.is_empty()).then(|| lines.join("\n") + "\n")),
         paused: None,
         disabled: edits.ticked("disabled"),
-        _non_exhaustive: (),
     })
 }
 

@@ -78,6 +78,5 @@ pub(crate) fn members(edits: &Edits) -> Result<OperatorMembers, Refusal> {
         tenants: workspaces.transpose()?,
         role_arn: edits.optional("role_arn"),
         disabled: edits.ticked("disabled"),
-        _non_exhaustive: (),
     })
 }

@@ -63,6 +63,5 @@ pub(crate) fn members(edits: &Edits) -> Result<ProducerMembers, Refusal> {
         role_arn: edits.optional("role_arn"),
         rate: (edits.has("per_second") || edits.has("burst")).then_some(rate),
         disabled: edits.ticked("disabled"),
-        _non_exhaustive: (),
     })
 }

@@ -51,7 +51,6 @@ impl Members for ConsumerMembers {
             // A restart must not undo what an operator did during an incident.
             paused: None,
             disabled: None,
-            _non_exhaustive: (),
         }
     }
 
@@ -144,7 +143,6 @@ fn apply(members: &ConsumerMembers, consumer: &mut Consumer) {
         push_trust: _,
         paused,
         disabled: _,
-        _non_exhaustive: (),
     } = members;
     let default = Consumer::default();
     if let Some(types) = message_types {

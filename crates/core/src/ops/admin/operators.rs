@@ -19,7 +19,6 @@ impl Members for OperatorMembers {
             tenants: None,
             role_arn: Some(None),
             disabled: None,
-            _non_exhaustive: (),
         }
     }
 
@@ -73,7 +72,6 @@ fn apply(members: &OperatorMembers, operator: &mut Operator) {
         tenants,
         role_arn,
         disabled: _,
-        _non_exhaustive: (),
     } = members;
     if let Some(role_arn) = role_arn {
         operator.role_arn.clone_from(role_arn);

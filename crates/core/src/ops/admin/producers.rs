@@ -21,7 +21,6 @@ impl Members for ProducerMembers {
             role_arn: Some(None),
             rate: Some(None),
             disabled: None,
-            _non_exhaustive: (),
         }
     }
 
@@ -72,7 +71,6 @@ fn apply(members: &ProducerMembers, producer: &mut Producer) {
         role_arn,
         rate,
         disabled: _,
-        _non_exhaustive: (),
     } = members;
     if let Some(ids) = system_ids {
         producer.system_ids.clone_from(ids);

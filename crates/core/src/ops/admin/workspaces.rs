@@ -26,7 +26,6 @@ impl Members for TenantMembers {
             strict_message_types: Some(Some(false)),
             snapshot_days: Some(None),
             enforce_story_owner: Some(Some(false)),
-            _non_exhaustive: (),
         }
     }
 
@@ -46,7 +45,6 @@ fn apply(members: &TenantMembers, workspace: &mut Workspace) {
         strict_message_types,
         snapshot_days,
         enforce_story_owner,
-        _non_exhaustive: (),
     } = members;
     if let Some(name) = name {
         workspace.name.clone_from(name);

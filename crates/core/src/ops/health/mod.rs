@@ -13,7 +13,7 @@ mod sampler;
 mod traffic;
 
 use futures::future::try_join_all;
-use storybus_protocol::health::{ConsumerHealth, Health, Oldest, ProducerHealth};
+use storybus_protocol::health::{Health, Oldest, ProducerHealth};
 
 use super::admin::{Page, QueueStatus};
 use super::refused_by_store;
@@ -44,7 +44,7 @@ impl Bus {
         tenant: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Page<ConsumerHealth>, Refusal> {
+    ) -> Result<Page<Health>, Refusal> {
         let page = self.consumer_list(tenant, after, limit.min(MAX_PAGE)).await?;
         let mut entries = Vec::with_capacity(page.entries.len());
         for consumers in page.entries.chunks(evidence::AT_ONCE) {
@@ -83,7 +83,7 @@ impl Bus {
     /// # Errors
     ///
     /// `503 bus.unavailable`.
-    pub(crate) async fn health_of(&self, connection: &Connection) -> Result<ConsumerHealth, Refusal> {
+    pub(crate) async fn health_of(&self, connection: &Connection) -> Result<Health, Refusal> {
         let key = QueueKey {
             workspace: connection.workspace.clone().ok_or_else(Refusal::internal)?,
             consumer: connection.id.clone(),
@@ -98,7 +98,7 @@ impl Bus {
         connection: &Connection,
         key: QueueKey,
         queue: QueueStatus,
-    ) -> Result<ConsumerHealth, Refusal> {
+    ) -> Result<Health, Refusal> {
         let Role::Consumer(consumer) = &connection.role else {
             return Err(Refusal::internal());
         };
@@ -131,7 +131,7 @@ impl Bus {
         };
         front.pattern = failing.as_ref().map(|message| message.pattern);
         let diagnosis = diagnose::consumer(connection, consumer, &queue, front, &evidence, pushed, now);
-        let health = Health {
+        Ok(Health {
             problems: diagnosis.problems,
             behind: diagnosis.is_behind,
             push,
@@ -146,7 +146,7 @@ impl Bus {
                 message_id: oldest.message_id,
                 receive_count: oldest.receive_count,
             }),
-        };
-        Ok(ConsumerHealth::new(health, failing))
+            failing,
+        })
     }
 }

@@ -220,7 +220,7 @@ impl Bus {
         if !may_be_unseen && status.measured_age.is_some_and(|age| age < ALARM_AGE) {
             return Ok(None);
         }
-        let health = self.health_with(consumer, queue, status).await?.health;
+        let health = self.health_with(consumer, queue, status).await?;
         // A bus that was started without pushes is a copy, whose messages are meant to wait.
         let is_copy = health.push.as_ref().is_some_and(|push| push.switched_off);
         let is_stalled = health

@@ -33,12 +33,6 @@ pub use storybus_som::story::{Change, Difference, Title};
 pub(crate) use trace::unknown as message_not_found;
 pub use trace::{ConsumerTrace, Delivery, DeliveryRemark, DeliveryState, MessageTrace};
 
-/// Names of earlier releases.
-#[doc(hidden)]
-pub use trace::{
-    ConsumerTrace as ConsumerWay, Delivery as WayStop, DeliveryState as WayState, MessageTrace as MessageWay,
-};
-
 /// How much of a story a caller may see.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoryDetail {

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use storybus_protocol::Violation;
 use storybus_protocol::answer::{Accepted, Duplicate};
-use storybus_protocol::restore::WithStoryEpoch;
 
 use super::Published;
 use super::check::Message;
@@ -243,11 +242,10 @@ impl Bus {
             Step::Claim(_) => message.tolerated.clone(),
             Step::Record { tolerated, .. } => tolerated,
         };
-        let foreseen = Accepted {
+        Ok(Published::Accepted(Accepted {
             dry_run: true,
             ..acceptance(message, tolerated)
-        };
-        Ok(Published::Accepted(WithStoryEpoch::new(foreseen, None)))
+        }))
     }
 
     /// Takes the time before the read. With a later time, a snapshot that was rolled back meanwhile could look
@@ -552,17 +550,19 @@ fn story_epoch(new: &NewRecord) -> Option<u64> {
 }
 
 fn duplicate(message: &Message<'_>, story_epoch: Option<u64>) -> Published {
-    let duplicate = Duplicate {
+    Published::Duplicate(Duplicate {
         accepted: true,
         duplicate: true,
         message_id: message.message_id.to_owned(),
-    };
-    Published::Duplicate(WithStoryEpoch::new(duplicate, story_epoch))
+        story_epoch,
+    })
 }
 
 fn accepted(message: &Message<'_>, tolerated: Vec<Violation>, story_epoch: Option<u64>) -> Published {
-    let story_epoch = story_epoch.filter(|_| message.wants_epoch());
-    Published::Accepted(WithStoryEpoch::new(acceptance(message, tolerated), story_epoch))
+    Published::Accepted(Accepted {
+        story_epoch: story_epoch.filter(|_| message.wants_epoch()),
+        ..acceptance(message, tolerated)
+    })
 }
 
 fn acceptance(message: &Message<'_>, tolerated: Vec<Violation>) -> Accepted {
@@ -573,5 +573,6 @@ fn acceptance(message: &Message<'_>, tolerated: Vec<Violation>) -> Accepted {
         family: message.attributes.family.clone(),
         tolerated,
         dry_run: false,
+        story_epoch: None,
     }
 }

@@ -19,7 +19,6 @@ mod unreadable_head;
 
 use storybus_json::Value;
 use storybus_protocol::answer::{Accepted, Duplicate};
-use storybus_protocol::restore::WithStoryEpoch;
 use storybus_protocol::rule;
 
 pub use self::offline::{Validation, Validator};
@@ -53,9 +52,9 @@ pub struct PublishRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Published {
     /// Accepted and published now.
-    Accepted(WithStoryEpoch<Accepted>),
+    Accepted(Accepted),
     /// Published before, with the same content.
-    Duplicate(WithStoryEpoch<Duplicate>),
+    Duplicate(Duplicate),
 }
 
 impl Bus {

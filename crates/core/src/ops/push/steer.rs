@@ -184,9 +184,8 @@ impl Bus {
 
     /// Version 4 of RFC 9562.
     pub(crate) fn random_uuid(&self) -> [u8; 16] {
-        let mut bytes = self.fresh_token().0;
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        bytes
+        uuid::Builder::from_random_bytes(self.fresh_token().0)
+            .into_uuid()
+            .into_bytes()
     }
 }

@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use storybus_json::Document;
 use storybus_protocol::admin::{DeadLetterOrder, RedrivePreview};
-use storybus_protocol::health::{ConsumerHealth, ProducerHealth};
+use storybus_protocol::health::{Health, ProducerHealth};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::push::PushAttempt;
 
@@ -37,7 +37,7 @@ pub struct DeadLetterSummary {
 
 checked! {
     /// Lists the health of a workspace's consumers.
-    fn health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<ConsumerHealth>,
+    fn health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<Health>,
         needs ViewWorkspace in tenant;
     /// Lists the health of a workspace's producers.
     fn producer_health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<ProducerHealth>,
@@ -92,7 +92,7 @@ checked! {
 
 impl Principal {
     /// Reads the health of a consumer.
-    pub async fn health_get(&self, tenant: &str, id: &str) -> Result<ConsumerHealth, Refusal> {
+    pub async fn health_get(&self, tenant: &str, id: &str) -> Result<Health, Refusal> {
         self.authorize(Action::ViewQueue, tenant, id)?;
         self.bus
             .health_of(&self.bus.consumer_get(tenant, id).await?)

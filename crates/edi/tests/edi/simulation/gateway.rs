@@ -195,7 +195,7 @@ impl Gateway {
         let mut answer = match self.receiver.open(&request.headers, request.body.clone()).await {
             Ok(message) => {
                 self.book(id, number);
-                self.inbox.record(&message, "").await.unwrap().1.response()
+                self.inbox.recognise(&message, "").await.unwrap().1.response()
             }
             Err(rejected) => {
                 self.books.failed.insert(number);

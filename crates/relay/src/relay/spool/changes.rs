@@ -132,7 +132,7 @@ impl Spool {
             Ok(bytes) if bytes.len() < limit => {
                 let bytes = match self.partner {
                     Some(_) => bytes,
-                    None => text_file::decode(bytes)
+                    None => text_file::decode(&bytes)
                         .map(|it| it.text.into_bytes())
                         .unwrap_or_default(),
                 };

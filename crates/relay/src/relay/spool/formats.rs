@@ -1,25 +1,14 @@
 //! Whether a file's content shows that more of it is to come. Pure.
 
+use encoding_rs::UTF_8;
 use serde::de::IgnoredAny;
-use storybus_host::text_file::Recoded;
 
 const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
-/// The text without its byte-order mark. Only its ASCII characters are sure to be right.
+/// The text without its byte-order mark, and without a character that is only half written.
 fn lossy_text(bytes: &[u8]) -> String {
-    let text = MARKS
-        .iter()
-        .find_map(|mark| bytes.strip_prefix(*mark))
-        .unwrap_or(bytes);
-    let Some(Recoded::Utf16 { big_endian }) = Recoded::of(bytes) else {
-        return String::from_utf8_lossy(text).into_owned();
-    };
-    let unit = |pair: &[u8]| match (pair, big_endian) {
-        (&[high, low], true) | (&[low, high], false) => u16::from_be_bytes([high, low]),
-        // Half of a character is like one that is not written yet.
-        _ => 0,
-    };
-    String::from_utf16_lossy(&text.chunks(2).map(unit).collect::<Vec<_>>())
+    let (text, _, _) = UTF_8.decode(bytes);
+    text.trim_end_matches(char::REPLACEMENT_CHARACTER).to_owned()
 }
 
 /// Whether more bytes could make it a JSON object. A copy may set the size first, which fills it with zeros.

@@ -103,7 +103,7 @@ impl Spool {
     fn envelope(&self, path: &Path) -> Result<Message, Fault> {
         let bytes = folder::read(path, ENVELOPE_LIMIT).map_err(|error| Fault::unreadable(&error))?;
         let file =
-            text_file::decode(bytes).map_err(|error| Fault::new(NOT_AN_ENVELOPE, error.to_string()))?;
+            text_file::decode(&bytes).map_err(|error| Fault::new(NOT_AN_ENVELOPE, error.to_string()))?;
         for_bus(self.target.clone(), file.text.into_bytes())
             .map_err(|error| Fault::new(NOT_AN_ENVELOPE, error.to_string()))
     }

@@ -8,7 +8,6 @@
 )]
 
 mod bus;
-mod call;
 mod cases;
 mod hostile;
 mod moved;

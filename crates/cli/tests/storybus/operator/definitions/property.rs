@@ -92,7 +92,7 @@ impl Generator {
             self.entry::<OperatorMembers>(
                 id,
                 &json!({
-                    "role": [null, "viewer", "admin"], "tenants": [null, [], [first], [second, first]],
+                    "role": ["reader", "viewer", "admin"], "tenants": [null, [], [first], [second, first]],
                     "role_arn": [null, role(8)], "disabled": [null, true, false],
                 }),
             )

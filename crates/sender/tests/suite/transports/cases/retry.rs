@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use storybus_protocol::rule;
 use storybus_sender::answer::{Answer, Outcome, Retry};
-use storybus_sender::call::Limits;
 use storybus_sender::envelope;
 use storybus_sender::message::Target;
 use storybus_sender::outbox::Outbox;
+use storybus_sender::relay::Limits;
 use storybus_sender::relay::{Attempted, Observer, Policy, Relay, StepTaken};
 use tokio::sync::Notify;
 
