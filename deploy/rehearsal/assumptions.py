@@ -173,7 +173,7 @@ def filters(sandbox: Sandbox) -> None:
 
 
 def dropped_copy(sandbox: Sandbox) -> None:
-    """SQS keeps one of a topic's message and a direct copy, as the archiver sends after a change."""
+    """SQS keeps one of a topic's message and a direct copy, as the archiver sends them."""
     sqs, sns = sandbox.aws("sqs"), sandbox.aws("sns")
     scope = {"DeduplicationScope": "messageGroup", "FifoThroughputLimit": "perMessageGroupId"}
     url = trial_queue(sandbox, "copy-", **scope)

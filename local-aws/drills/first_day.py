@@ -106,8 +106,9 @@ def check_reader_accounts(stack: Stack) -> None:
     policy = stack.aws("sqs").get_queue_attributes(**queue)["Attributes"]["Policy"]
     check(role in policy, f"the queue's policy lacks the vendor's role: {policy}")
     url, token = stack.base_url(), workspace.operator.token
+    foreign = role.replace("044", "144")
     for path, members in [
-        (f"admin/tenants/{workspace.id}/consumers", {"reader_role_arn": role.replace("044", "144")}),
+        (f"admin/tenants/{workspace.id}/consumers", {"reader_role_arn": foreign}),
         ("admin/operators", {"role": "viewer", "role_arn": role}),
     ]:
         try:

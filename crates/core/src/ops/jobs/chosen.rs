@@ -7,8 +7,8 @@ use storybus_protocol::admin::ReplayMembers;
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::rule;
 
-use super::last_phase::story_of;
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed};
+use super::touched::story_of;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Head, Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};

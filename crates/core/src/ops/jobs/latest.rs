@@ -11,8 +11,9 @@ use storybus_json::Document;
 use storybus_protocol::id::ConnectionId;
 use storybus_som::story::has_ended;
 
-use super::last_phase::{AT_ONCE, SKEW, story_of};
+use super::last_phase::{AT_ONCE, SKEW};
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_archive};
+use super::touched::story_of;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Selection};
 use crate::domain::connection::{Connection, Workspace};

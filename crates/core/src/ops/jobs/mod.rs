@@ -20,6 +20,7 @@ mod replay;
 mod second_reading;
 mod self_service;
 mod step;
+mod touched;
 
 use storybus_protocol::id::{ConnectionId, JobId, WorkspaceId};
 use storybus_protocol::rule;

@@ -3,7 +3,7 @@
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
-use super::last_phase::Touched;
+use super::touched::Touched;
 use crate::bus::Bus;
 use crate::domain::archived::{Archived, Position};
 use crate::domain::dead_letter::DeadLetter;

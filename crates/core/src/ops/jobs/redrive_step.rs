@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 use futures::future::join_all;
 use storybus_protocol::id::MessageId;
 
-use super::last_phase::{AT_ONCE, Touched};
+use super::last_phase::AT_ONCE;
 use super::progress::{Progress, STEP_BYTES, StepFailed, count, failed, from_dead_letter, mark};
+use super::touched::Touched;
 use crate::bus::Bus;
 use crate::domain::connection::Connection;
 use crate::domain::dead_letter::{Cause, DeadLetter, DeadLetterFilter, reason_digest};

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 
-use super::last_phase::{AT_ONCE, story_of};
+use super::last_phase::AT_ONCE;
 use super::progress::{Progress, StepFailed, failed};
+use super::touched::story_of;
 use crate::bus::Bus;
 use crate::domain::archived::{Head, Order, Position, Selection, TimeRange};
 use crate::domain::connection::{Connection, Role};
