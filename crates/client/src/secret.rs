@@ -115,11 +115,13 @@ mod tests {
         assert!(matches!(Secret::from_file(&path), Err(NoSecret::Empty(_))));
         std::fs::write(&path, vec![b'a'; 70_000]).unwrap();
         assert!(matches!(Secret::from_file(&path), Err(NoSecret::File { .. })));
-        for utf16 in [&b"\xff\xfea\0"[..], b"\xfe\xff\0a", b"a\0b\0"] {
+        for utf16 in [b"\xff\xfea\0", b"\xfe\xff\0a"] {
             std::fs::write(&path, utf16).unwrap();
-            let error = Secret::from_file(&path).unwrap_err().to_string();
-            assert!(error.contains("UTF-16"), "{error}");
+            assert_eq!(Secret::from_file(&path).unwrap().expose(), "a");
         }
+        std::fs::write(&path, b"a\0b\0").unwrap();
+        let error = Secret::from_file(&path).unwrap_err().to_string();
+        assert!(error.contains("save it as UTF-8"), "{error}");
         let nowhere = dir.path().join("nowhere");
         let error = Secret::from_file(&nowhere).unwrap_err();
         assert!(error.to_string().contains("nowhere cannot be read"), "{error}");

@@ -67,10 +67,10 @@ fn a_deletion_takes_only_the_snapshots_whose_successor_went_to_the_consumer() {
         world.drain(&room),
         [
             snapshot_of(3, 1),
+            on_topic("som.news", snapshot_of(3, 2)),
             snapshot_of(4, 1),
             snapshot_of(5, 1),
-            note,
-            on_topic("som.news", snapshot_of(3, 2))
+            note
         ]
     );
 }
