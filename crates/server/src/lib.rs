@@ -1,7 +1,7 @@
 //! The bus on one machine. It takes plain options and returns errors; the command line turns flags
 //! into options, and errors into advice and exit codes.
 //!
-//! - [`bus`]: the routes of `/v1` on a data directory, behind a [`listener`].
+//! - [`bus`]: the routes of `/v1` on a data directory, behind a listener.
 //! - [`data`]: the files of a data directory: backup, restore, check.
 
 mod backup_times;

@@ -10,7 +10,9 @@ use crate::engine::AwsFactory;
 #[tokio::test]
 async fn jobs_leave_no_story_outdated() {
     let schedule = async |seed| {
-        let clock = FakeClock::at(AwsFactory.begins());
+        // A publish waits for the claim of one that was stopped.
+        let clock = FakeClock::automatic();
+        clock.set(AwsFactory.begins());
         let engine = AwsFactory.engine(clock.clone()).await;
         last_phase::check(engine.stores(), clock, 3, seed, async || engine.settle().await).await
     };

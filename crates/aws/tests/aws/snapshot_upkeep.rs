@@ -11,10 +11,10 @@ use storybus_core::domain::record::{StoryKey, story_digest};
 use storybus_core::domain::time::Millis;
 use storybus_core::ports::ledger::StoryMove;
 use storybus_testkit::FakeClock;
-use storybus_testkit::suite::World;
 use storybus_testkit::suite::sample::{self, Letter};
+use storybus_testkit::suite::{Factory as _, World};
 
-use crate::engine::{self, AwsEngine};
+use crate::engine::{self, AwsEngine, AwsFactory};
 
 /// More stories than the backfill processes in one page, which is 50.
 const STORIES: u64 = 53;
@@ -94,7 +94,7 @@ async fn the_upkeep_fills_and_renews_page_by_page() {
 
 #[tokio::test]
 async fn a_planned_story_is_kept_for_400_days_unless_the_workspace_has_its_own_time() {
-    let (aws, clock) = (engine::deployment().await, FakeClock::new());
+    let (aws, clock) = (engine::deployment().await, FakeClock::at(AwsFactory.begins()));
     let engine = AwsEngine::on(aws.clone(), clock.clone()).await;
     let world = World::new(Box::new(engine), clock.clone());
     let id = world.workspace("w1").await;
