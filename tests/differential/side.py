@@ -140,7 +140,7 @@ class Side:
             return json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
         head, claims = part(0), part(1)
         lasts = claims.pop("exp", 0) - claims.pop("iat", 0)
-        for name in ("iss", "aud", "jti", "credential"):
+        for name in ("iss", "aud", "jti", "credential", "client_version"):
             claims[name] = name in claims
         head["kid"] = bool(head.get("kid"))
         return [head, self.value(claims, None, set()), lasts]

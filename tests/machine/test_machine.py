@@ -130,7 +130,8 @@ class MachineTest(unittest.TestCase):
             with machine(verb) as disk:
                 # From another disk: a sync in the source would write the target's entries too.
                 shutil.copytree(disk / source, self.folder / f"{verb}-source")
-                self.program.run(verb, f"{verb}-source", f"{disk}/{target}")
+                flags = ["--resume"] if verb == "restore" else []
+                self.program.run(verb, f"{verb}-source", f"{disk}/{target}", *flags)
                 cut_power(disk)
         with machine("last") as disk, self.program.serve(f"{disk}/repaired") as bus:
             # The token is of the first start, so its signing key has survived too.
@@ -157,7 +158,7 @@ class MachineTest(unittest.TestCase):
         # The power cuts cannot show this: on ext4, any sync writes the entries of all directories.
         self.watch_files()
         with self.program.serve("disk/data"):
-            keys = "disk/data/.keys.json.*"
+            keys = "disk/data/.tmp*"
             named = ["rename-to disk/data/keys.json", "sync disk/data"]
             self.assert_happened(f"write {keys}", f"sync {keys}", *named)
             self.assert_happened(

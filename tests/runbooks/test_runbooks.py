@@ -168,8 +168,6 @@ class Runbooks(unittest.TestCase):
         return self.room.admin(f"messages/{kill}")["published_at"]
 
     def assert_taken_down(self, alert):
-        # A deletion does not say which stories it has touched, so the advice replays all.
-        self.before["deliveries"] *= 2
         self.assert_ended_without_harm(alert)
         types = [it["story_type"] for it in self.room.handled if it["story_id"] == STORY]
         self.assertEqual(types[:3], ["PLANNED", "KILLED", "ARCHIVED"])
@@ -185,7 +183,7 @@ class Runbooks(unittest.TestCase):
     def test_dead_letters_with_a_kill_are_given_up_by_the_runbook(self):
         alert, time = self.give_up_a_kill()
         self.assertIn("snapshots again](#empty-a-queue)", alert.runbook)
-        self.room.follow(commands_in(EMPTY_A_QUEUE, "storybus replay", "**On AWS"), TIME=time)
+        self.room.follow(commands_in(EMPTY_A_QUEUE, "storybus replay", "On AWS"), TIME=time)
         self.assert_taken_down(alert)
 
     def test_dead_letters_with_a_kill_are_given_up_by_the_note(self):
@@ -243,7 +241,7 @@ class Runbooks(unittest.TestCase):
         time = self.kill_and_archive()
         self.room.restart_after(HOUR)
         alert = self.fires("StorybusConsumerStalled")
-        self.room.follow(commands_in(EMPTY_A_QUEUE, end="**On AWS"), TIME=time)
+        self.room.follow(commands_in(EMPTY_A_QUEUE, end="On AWS"), TIME=time)
         self.assert_taken_down(alert)
 
     def test_a_queue_with_a_kill_is_emptied_by_the_note(self):

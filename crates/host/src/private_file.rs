@@ -22,7 +22,8 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
         ));
     }
     let path = &target_of(path);
-    temporary_beside(path, content)?.persist(path)?;
+    // Not `persist`: tests/machine can watch only the calls that go through the C library.
+    fs::rename(temporary_beside(path, content)?.path(), path)?;
     File::open(folder_of(path))?.sync_all()
 }
 

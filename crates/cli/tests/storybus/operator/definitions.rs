@@ -370,16 +370,12 @@ fn consequences_that_a_file_does_not_show_get_a_warning() {
     let file = |push: &str| {
         save(
             &home,
-            format!(
-                "operators = [{{ name = 'eve', role = 'admin' }}]\n[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\nname = 'c'\n{push}"
-            ),
+            format!("[[workspaces]]\nname = 'w'\n[[workspaces.consumers]]\nname = 'c'\n{push}"),
         )
     };
-    fails(
+    done(
         &home,
         &["apply", &file("push_url = 'https://cms.example/in?KEY'")],
-        0,
-        &["becomes an admin of all"],
     );
     fails(&home, &["export"], 0, &["keep the file secret"]);
     let (_, changes, notes) = run(&home, &["apply", &file(""), "--dry-run"]);

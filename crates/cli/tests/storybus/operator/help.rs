@@ -144,7 +144,7 @@ fn a_rejected_value_is_named_by_its_flag() {
         "consumers create x --visibility 13h",
         "consumers create x --max-receives 0",
         "consumers create x --type A!",
-        "operators create x --role viewer --role-arn none",
+        "operators create x --role-arn none --role viewer",
     ] {
         let words = Vec::from_iter(line.split(' '));
         fails(&home, &words, 3, &[&format!("({}): ", words[3])]);

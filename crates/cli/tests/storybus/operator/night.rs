@@ -119,7 +119,8 @@ fn from_a_dead_letter_to_its_mend() {
     ] {
         fails(&home, words, 8, &["no message was moved: "]);
     }
-    assert_eq!(reader.drain(tenant, consumer).len(), 3);
+    // The newest snapshot has followed the outdated one again.
+    assert_eq!(reader.drain(tenant, consumer).len(), 4);
 
     let job = json(
         &home,

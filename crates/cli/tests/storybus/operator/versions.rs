@@ -26,6 +26,10 @@ fn the_words_of_a_newer_bus_are_shown_as_they_are() {
             &[Turn::Answer(200, format!(r#"{{"jobs":[{listed}]}}"#))],
         ),
         (
+            "GET /v1/admin/tenants/w1/erasures?limit=1000",
+            &[json!({"erasures": []}).into()],
+        ),
+        (
             "GET /v1/admin/tenants/w1/jobs/j1",
             &[paused.clone(), job("expired", &json!({"finished_at": TIME}))],
         ),
