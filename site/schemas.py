@@ -18,7 +18,8 @@ SAME_NAME = """Activity AuditEntry DeadLetter DeadLettersDeleted Difference Eras
     StoryOwner StoryReset Tenant Ticket TypePattern BusHealth ProducerHealth RefusalStreak
     NewestRestore RestoreStatus OpenRestore UnfinishedResend RefusedStory RefusalsDismissed
     StoryStatus RefusedSnapshot OpenItem EditorialDecision StoryHolder ArchivedMessage
-    DeadLetterOrder FailingMessage Health"""
+    DeadLetterOrder FailingMessage Health Finding FindingCause FindingList NextStep QueueTrend
+    PurgePreview Takedowns WorkspaceHealth"""
 SETTINGS = ["Tenant", "Producer", "Consumer", "Operator"]
 NAMES = {
     **{name: name for name in SAME_NAME.split()},
@@ -26,6 +27,7 @@ NAMES = {
     "Change": "MemberChange",
     "Consumer": "ConsumerInfo",
     "HandoverMembers": "Handover",
+    "Subject": "FindingSubject",
     "LastAnswer": "PushAnswer",
     "MessageTrace": "MessageWay",
     "RateMembers": "RateLimit",
@@ -55,7 +57,8 @@ UNCONSTRAINED = re.compile(
     r"(Issued)?Consumer\.(max_receives|visibility_seconds|push_concurrency)|\w+\.status"
     r"|Job\.(message_ids|missing|correlation_ids)|Health\.(tenant|problems)"
     r"|PushStatus\.state|PushAttempt\.result|LastAnswer\.message_id|DeadLetterGroup\.cause"
-    r"|FailingMessage\.pattern"
+    r"|FailingMessage\.pattern|OpenItem\.kind|StoryHolder\.state|\w+\.(excluded_by|gap)"
+    r"|Finding\.severity|FindingCause\.code|NextStep\.step|Subject\.kind"
 )
 
 
@@ -71,6 +74,15 @@ def link(name: str) -> Json:
     return {"$ref": f"#/components/schemas/{name}"}
 
 
+def flattened(variants: list[Json]) -> Json:
+    """The variants of a tagged enum as one object, which every generator of clients understands."""
+    tag = next(name for name, member in variants[0]["properties"].items() if "const" in member)
+    tags = [{**one["properties"][tag], "description": one["description"]} for one in variants]
+    members = {name: member for one in variants for name, member in one["properties"].items()}
+    del members[tag]
+    return {"type": "object", "required": [tag], "properties": {tag: {"oneOf": tags}, **members}}
+
+
 def convert(types: Json, derived: Json, place: str, creates: bool = True) -> Json:
     """A derived schema in the document's form, without `null`. `place` is `Type[.member]`."""
     schema = {**derived.get("anyOf", [{}])[0], **derived}
@@ -81,6 +93,8 @@ def convert(types: Json, derived: Json, place: str, creates: bool = True) -> Jso
         schema = {**types[name], **schema}
         place = name if "properties" in schema else place
     text = summary(schema.pop("description", ""))
+    if any("properties" in variant for variant in schema.get("oneOf", [])):
+        schema |= flattened(schema.pop("oneOf"))
     if variants := schema.pop("oneOf", None):
         schema |= {"type": "string", "enum": [variant["const"] for variant in variants]}
         text += "".join(f" `{one['const']}`: {summary(one['description'])}" for one in variants)

@@ -50,7 +50,7 @@ async function tour(person, room, look) {
     search: { q: room.message("stale-snapshot").correlation_id }, stories: {}, story: { id: "ferry-strike-2026" }, compare: { old, new: message },
     consumers: {}, "consumer-form": { id }, producers: {}, producer, "producer-form": producer,
     operators: {}, operator, workspaces: {}, "workspace-form": {}, audit: {},
-    pause: { id }, resume: { id: room.web.client_id }, "dead-letters-delete": { id, until: Date.now() }, "job-cancel": { id: job.job_id },
+    enable: { id }, "push-retry-all": { id: pushed.client_id }, pause: { id }, resume: { id: room.web.client_id }, "dead-letters-delete": { id, until: Date.now() }, "job-cancel": { id: job.job_id },
     "consumer-delete": { id }, "producer-delete": producer, "operator-delete": operator, "workspace-delete": {},
     "consumer-secret-new": { id }, "consumer-secret-delete": { id, secret },
     "story-erase": { id: "ferry-strike-2026" }, "push-attempts": { id: pushed.client_id, m: old },
@@ -157,7 +157,7 @@ test("so are the pages of an open restore", async (t) => {
   await restored.start();
   const person = await Person.at(browser, t);
   await person.signIn(restored.console, restored.credentials.operator);
-  for (const [name, words] of [["overview", /is held/], ["restore-resume", /erase/i]]) {
+  for (const [name, words] of [["overview", /is held/], ["restore-resume", /erasures/]]) {
     await person.page.goto(room.page(name));
     assert.match(await person.page.locator("main").innerText(), words);
     assert.deepEqual(await accessibilityFaults(person.page, `held-${name}`), []);

@@ -22,11 +22,12 @@ for (const [way, options] of Object.entries(ways)) {
     await ada.use(/^story.context: /);
     await ada.sees('"ferry-strike-2026"');
     await ada.use(/^Redrive/);
-    await ada.page.getByRole("checkbox").uncheck(); // It is outdated, and would be left out.
     await ada.use("Redrive 1 dead letter");
     assert(ada.clicks <= 5);
     const [redriven] = await room.settle(room.graphics, 1, "ack");
     assert.deepEqual(redriven.envelope, room.message("3-developing"));
+    const [newest] = await room.settle(room.graphics, 1, "ack");
+    assert.deepEqual(newest.envelope, room.message("4-corrected"));
 
     await ada.use("Go to graphics");
     await ada.sees(/about .*\d\d:\d\d/);
@@ -92,9 +93,10 @@ test("a vendor's developer learns why a message was refused, fixes it and publis
   assert.match(await developer.page.locator(".marked").innerText(), /"level": "VERY HIGH",\s+story-context.enum/);
   const line = wrong.split("\n").findIndex((text) => text.includes("VERY HIGH")) + 1;
   assert.equal(Number(await developer.page.locator(".gutter mark").innerText()), line);
-  await developer.page.getByLabel("Envelope").fill(valid);
+  await developer.page.getByLabel("Envelope").fill(valid.replace("Færge", "Fergie"));
   await developer.use("Check");
-  await developer.use("Publish the checked message");
+  await developer.page.getByLabel("Envelope").fill(valid);
+  await developer.use("Publish the message in the box");
   assert.deepEqual((await room.settle(room.web, 1, "ack"))[0].envelope, JSON.parse(valid));
   await room.archived(JSON.parse(valid));
   await developer.use("Open the message");

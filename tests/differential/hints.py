@@ -14,6 +14,9 @@ def consumer_hints(w):
         def look():
             late = {"drop": MEASURED, "lag": operating.DIED}
             d.ask("all consumers", "GET", f"{d.admin}/health", **late)
+            # The steps of the traffic depend on the clock, and on how late the archive is.
+            only = "/admin/findings?tenant=" + d.admin.rpartition("/")[2]
+            d.ask("the findings", "GET", only, drop=("tenants",), lag=operating.DIED)
             d.ask("one consumer", "GET", f"/admin{d.queue}/health", **late)
 
         look()

@@ -159,5 +159,8 @@ def purge(w):
     """In a workspace of its own, because on AWS a replay follows it."""
     with desk(w) as d:
         d.archived(d.note(d.story()))
+        # Only one machine can look into a queue.
+        unseen = ("messages", "takedowns", "replay_from")
+        d.ask("a preview", "GET", f"/admin{d.queue}/purge-preview", drop=unseen)
         d.ask("purged", "POST", f"/admin{d.queue}/purge", drop=("purged",))
         d.ask("what is left", "GET", f"{d.queue}/messages?wait=0", None, d.consumer.symbol)

@@ -172,6 +172,12 @@ pub(crate) async fn queue_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
     json(StatusCode::OK, &Queue::from(status))
 }
 
+pub(crate) async fn purge_preview(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let principal = authorized(bus, call, outcome).await?;
+    let [tenant, id] = call.path();
+    json(StatusCode::OK, &principal.purge_preview(tenant, id).await?)
+}
+
 pub(crate) async fn queue_purge(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let principal = authorized(bus, call, outcome).await?;
     let [tenant, id] = call.path();

@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use serde_json::json as value;
 use storybus_core::Bus;
 use storybus_core::domain::dead_letter;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::dead_letters::groups;
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
-use storybus_protocol::admin::{Cause, DeadLetter};
+use storybus_protocol::admin::{Cause, DeadLetter, DeadLetterGroup};
 use storybus_protocol::id::MessageId;
 
 use crate::answer::{Answer, json, list, messages};
@@ -22,26 +21,13 @@ const MAX_DEAD_LETTERS: u64 = 100;
 /// How many a page has unless the request says otherwise.
 const DEFAULT_DEAD_LETTERS: usize = 10;
 
-/// Why a message became a dead letter, for programs and for people.
-pub(crate) fn cause(cause: dead_letter::Cause, receives: u32) -> (Cause, String) {
-    match cause {
-        dead_letter::Cause::MaxReceives => {
-            let times = match receives {
-                1 => "once".to_owned(),
-                n => format!("{n} times"),
-            };
-            (
-                Cause::MaxReceives,
-                format!("received {times} and never acknowledged"),
-            )
-        }
-        dead_letter::Cause::Rejected(reason) => (Cause::Rejected, reason),
-    }
+fn cause(cause: &dead_letter::Cause) -> Cause {
+    cause.reason().map_or(Cause::MaxReceives, |_| Cause::Rejected)
 }
 
 /// A dead letter, still without its envelope.
 fn dead_letter((letter, outdated): (dead_letter::DeadLetter, bool)) -> (DeadLetter<()>, Bytes) {
-    let (cause, reason) = cause(letter.cause, letter.receive_count);
+    let (cause, reason) = (cause(&letter.cause), letter.cause.in_words(letter.receive_count));
     let shown = DeadLetter {
         message_id: letter.message_id,
         message_type: letter.attributes.message_type,
@@ -110,15 +96,16 @@ pub(crate) async fn group_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
     let found = principal
         .dead_letter_scan(tenant, consumer, after(call)?.as_deref())
         .await?;
-    let groups = groups(&found.entries).into_iter().take(MAX_GROUPS).map(|group| {
-        value!({
-            "cause": group.cause.reason().map_or(Cause::MaxReceives, |_| Cause::Rejected),
-            "reason": group.cause.reason(),
-            "count": group.count,
-            "first_at": group.first_at.to_rfc3339(),
-            "last_at": group.last_at.to_rfc3339(),
-        })
-    });
+    let groups = groups(&found.entries)
+        .into_iter()
+        .take(MAX_GROUPS)
+        .map(|group| DeadLetterGroup {
+            cause: cause(&group.cause),
+            reason: group.cause.reason().map(str::to_owned),
+            count: group.count as u64,
+            first_at: group.first_at,
+            last_at: group.last_at,
+        });
     list("groups", groups, found.next)
 }
 
@@ -130,11 +117,7 @@ pub(crate) async fn delete(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Ans
     let deleted = principal
         .dead_letter_delete(tenant, consumer, &members, after.as_deref())
         .await?;
-    let mut answer = value!({"deleted": deleted.count});
-    if let Some(next) = deleted.next {
-        answer["next"] = next.into();
-    }
-    json(StatusCode::OK, &answer)
+    json(StatusCode::OK, &deleted)
 }
 
 /// `POST …/messages/{message_id}/dead-letter`.

@@ -5,6 +5,7 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use storybus_inspect::Inspector;
 
 use http::header::{AUTHORIZATION, CONTENT_ENCODING, HOST};
 use http::uri::Authority;
@@ -181,6 +182,11 @@ pub(crate) async fn authorized(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
         producer(bus, call, outcome, Some(tenant)).await?
     };
     with_right(bus.as_client(caller), call)
+}
+
+/// The views of the caller that has the right of the route.
+pub(crate) async fn inspecting(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Result<Inspector, Refusal> {
+    authorized(bus, call, outcome).await.map(Inspector::new)
 }
 
 /// An operator that has the right of the route, with its entry in the registry.

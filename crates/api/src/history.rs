@@ -3,13 +3,13 @@
 use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::time::{Millis, ceil_millis};
-use storybus_core::ops::history::{self, ActivityQuery};
-use storybus_protocol::admin::{Activity, AuditEntry, ConsumerTrace, Delivery, DeliveryState, MessageTrace};
+use storybus_inspect::Inspector;
+use storybus_inspect::history::{self, ActivityQuery};
+use storybus_protocol::admin::{Activity, AuditEntry};
 use storybus_protocol::id::{ConnectionId, ConnectionKind};
 
 use crate::answer::{Answer, json, list, raw};
-use crate::dead_letters::cause;
-use crate::extract::{Call, Outcome, Query, authorized};
+use crate::extract::{Call, Outcome, Query, authorized, inspecting};
 use crate::refusal::status;
 
 pub(crate) fn activity(activity: history::Activity) -> Activity {
@@ -57,7 +57,7 @@ fn producer_filter(query: &mut Query<'_>) -> Option<String> {
 
 /// `GET …/activity?limit=&before=&rule=&producer=`: newest first.
 pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let (before, limit) = (query.text("before"), query.limit());
@@ -65,6 +65,7 @@ pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome)
     let message_type = query.parsed("message_type", "a message type, `family.*` or `*`", |text| {
         text.parse().ok()
     });
+    let id = query.text("id");
     let accepted = query.parsed("accepted", "true or false", |text| text.parse().ok());
     let [from, to] =
         ["from", "to"].map(|name| query.parsed(name, "a time in RFC 3339", ceil_millis).map(Millis));
@@ -73,83 +74,24 @@ pub(crate) async fn activity_list(bus: &Bus, call: &Call, outcome: &mut Outcome)
         before: before.as_deref(),
         rule: rule.as_deref(),
         producer: producer.as_deref(),
-        id: None,
+        id: id.as_deref(),
         message_type: message_type.as_ref(),
         accepted,
         from,
         to,
         limit,
     };
-    let found = principal.activity_list(tenant, &wanted).await?;
+    let found = inspector.activity_list(tenant, &wanted).await?;
     list("activity", found.entries.into_iter().map(activity), found.next)
-}
-
-fn trace(trace: history::MessageTrace) -> MessageTrace {
-    let archived = trace.archived.is_some();
-    let (attributes, about) = trace.archived.map(|head| (head.attributes, head.about)).unzip();
-    let (message_type, correlation_id) = attributes
-        .map(|attributes| (attributes.message_type, attributes.correlation_id))
-        .unzip();
-    let failing = trace
-        .consumers
-        .iter()
-        .filter_map(|it| it.failing.clone())
-        .collect();
-    MessageTrace {
-        message_id: trace.message_id,
-        state: trace.state,
-        recorded_at: trace.recorded_at,
-        published_at: trace.published_at,
-        archived,
-        message_type,
-        correlation_id,
-        story_id: about.and_then(|about| about.story_id),
-        producer_id: trace.producer,
-        consumers: trace.consumers.into_iter().map(consumer_trace).collect(),
-        interrupted: trace.is_interrupted,
-        failing,
-    }
-}
-
-pub(crate) fn consumer_trace(trace: history::ConsumerTrace) -> ConsumerTrace {
-    ConsumerTrace {
-        client_id: trace.consumer,
-        name: trace.name,
-        deliveries: trace.deliveries.into_iter().map(delivery).collect(),
-    }
-}
-
-fn delivery(seen: history::Delivery) -> Delivery {
-    let (state, reason) = match seen.state {
-        history::DeliveryState::Waiting => (DeliveryState::Waiting, None),
-        history::DeliveryState::InFlight => (DeliveryState::InFlight, None),
-        history::DeliveryState::Delivered => (DeliveryState::Delivered, None),
-        history::DeliveryState::Acknowledged => (DeliveryState::Acknowledged, None),
-        history::DeliveryState::Gone | history::DeliveryState::MaybePurged => (DeliveryState::Gone, None),
-        history::DeliveryState::NotRouted => (DeliveryState::NotRouted, None),
-        history::DeliveryState::DeadLettered(why) => {
-            let (_, reason) = cause(why, seen.receive_count.unwrap_or_default());
-            (DeliveryState::DeadLettered, Some(reason))
-        }
-    };
-    Delivery {
-        state,
-        receive_count: seen.receive_count,
-        at: seen.at,
-        reason: reason.or(seen.remark.map(|remark| remark.to_string())),
-        redelivery: seen.redelivery,
-        excluded_by: seen.excluded_by.map(|reason| reason.setting().to_owned()),
-        waits_behind: seen.waits_behind,
-    }
 }
 
 /// `GET …/messages/{message}`: where a message is, for each consumer.
 pub(crate) async fn message_trace(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant, message_id] = call.path();
     json(
         StatusCode::OK,
-        &trace(principal.message_trace(tenant, message_id).await?),
+        &inspector.message_trace(tenant, message_id).await?,
     )
 }
 
@@ -157,7 +99,9 @@ pub(crate) async fn message_trace(bus: &Bus, call: &Call, outcome: &mut Outcome)
 pub(crate) async fn envelope(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
     let principal = authorized(bus, call, outcome).await?;
     let [tenant, message_id] = call.path();
-    let message = principal.message_get(tenant, message_id).await?;
+    let message = Inspector::new(principal.clone())
+        .message_get(tenant, message_id)
+        .await?;
     principal
         .audit_download("message", &[tenant, message_id], 1)
         .await?;
@@ -166,27 +110,27 @@ pub(crate) async fn envelope(bus: &Bus, call: &Call, outcome: &mut Outcome) -> A
 
 /// `GET …/messages/{message}/difference?since=`.
 pub(crate) async fn difference(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant, message_id] = call.path();
     let mut query = Query::of(call);
     let since = query.required("since");
     query.finish()?;
     json(
         StatusCode::OK,
-        &principal.message_difference(tenant, &since, message_id).await?,
+        &inspector.message_difference(tenant, &since, message_id).await?,
     )
 }
 
 /// `GET …/refusals?producer=`: how often each rule refused a publish.
 pub(crate) async fn refusal_counts(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let producer = producer_filter(&mut query);
     query.finish()?;
     json(
         StatusCode::OK,
-        &principal.refusal_counts(tenant, producer.as_deref()).await?,
+        &inspector.refusal_counts(tenant, producer.as_deref()).await?,
     )
 }
 

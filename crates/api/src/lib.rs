@@ -50,7 +50,6 @@ mod refusal;
 mod restore;
 mod snapshots;
 mod stories;
-mod story_status;
 mod token;
 
 use std::sync::Arc;
@@ -265,6 +264,7 @@ static TABLE: &[Route] = table! {
     DELETE "/admin/tenants/{tenant}/consumers/{consumer}" => admin::consumer_delete, ManageWorkspace;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/queue" => admin::queue_get, ViewQueue;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/health" => health::get, ViewQueue;
+    GET "/admin/tenants/{tenant}/consumers/{consumer}/purge-preview" => admin::purge_preview, ViewQueue;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/purge" => admin::queue_purge, ControlQueue;
     POST "/admin/tenants/{tenant}/consumers/{consumer}/messages/{message_id}/dead-letter" => dead_letters::add, Redeliver;
     GET "/admin/tenants/{tenant}/consumers/{consumer}/dead-letters" => dead_letters::list_page, ReadQueue;
@@ -302,7 +302,7 @@ static TABLE: &[Route] = table! {
     POST "/admin/tenants/{tenant}/stories/{story}/dismiss-refusals" => stories::dismiss_refusals, RepairStory;
     POST "/admin/tenants/{tenant}/stories/{story}/handover" => stories::hand_over, RepairStory;
     GET "/admin/tenants/{tenant}/story-history" => stories::story_history, ViewWorkspace;
-    GET "/admin/tenants/{tenant}/story-status" => story_status::get, ViewWorkspace;
+    GET "/admin/tenants/{tenant}/story-status" => stories::status, ViewWorkspace;
     GET "/admin/tenants/{tenant}/messages" => archive::list_page, ReadStory;
     GET "/admin/tenants/{tenant}/messages/{message}" => history::message_trace, TraceMessage;
     GET "/admin/tenants/{tenant}/messages/{message}/envelope" => history::envelope, ReadMessage;
@@ -319,6 +319,7 @@ static TABLE: &[Route] = table! {
 
     GET "/admin/audit" => history::audit_list, AuditBus;
     GET "/admin/me" => admin::me, ViewAccount;
+    GET "/admin/findings" => health::findings, ViewAccount;
     GET "/admin/health" => health::of_bus, ViewAccount;
     GET "/admin/limits" => admin::limits, AuditBus;
     POST "/admin/tickets" => admin::ticket_create, ViewAccount;

@@ -8,7 +8,7 @@ use storybus_protocol::restore::{KNOWN_RESTORE, RestoreCheck, STORY_EPOCHS};
 use storybus_protocol::rule;
 
 use crate::answer::{Answer, json, no_content};
-use crate::extract::{Call, Outcome, authorized, no_members, optional_object, producer};
+use crate::extract::{Call, Outcome, authorized, inspecting, no_members, optional_object, producer};
 use crate::members::refuse_all;
 
 /// `POST /jwt/restore-check`.
@@ -25,9 +25,9 @@ pub(crate) async fn check(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answ
 
 /// `GET /admin/tenants/{tenant}/restore`.
 pub(crate) async fn status(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant] = call.path();
-    json(StatusCode::OK, &principal.restore_status(tenant).await?)
+    json(StatusCode::OK, &inspector.restore_status(tenant).await?)
 }
 
 /// `POST /admin/tenants/{tenant}/restore/close`.

@@ -3,17 +3,20 @@
 use http::StatusCode;
 use storybus_core::Bus;
 use storybus_core::domain::archived::Head;
-use storybus_core::ops::history::{MarkedStory, StoryFilter, StoryTrouble, TitledStory};
 use storybus_core::ports::stories::NamedStory;
+use storybus_inspect::history::{ActivityQuery, MarkedStory, StoryFilter, TitledStory};
 use storybus_protocol::admin::{
-    Change, HandoverMembers, RefusalsDismissed, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset,
-    StoryTimeline, TimelineStory,
+    HandoverMembers, RefusalsDismissed, Story, StoryEvent, StoryMessage, StoryOwner, StoryReset,
+    StoryTimeline, StoryTrouble, TimelineStory,
 };
 
 use crate::answer::{Answer, json, list};
-use crate::extract::{Call, Outcome, Query, authorized, object, page};
-use crate::history::consumer_trace;
+use crate::extract::{Call, Outcome, Query, authorized, inspecting, object, page};
+use crate::history::activity;
 use crate::members::refuse_all;
+
+/// How many refusals the status of a story lists.
+const MAX_REFUSALS: usize = 5;
 
 fn titled(
     TitledStory {
@@ -73,7 +76,7 @@ pub(crate) fn story_message(head: Head) -> StoryMessage {
 
 /// `GET …/stories?search=&mark=`: the newest story first.
 pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let (after, limit, search) = (
@@ -87,12 +90,12 @@ pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
     if let Some(mark) = mark {
         let mut filter = StoryFilter::default();
         filter.search = &search;
-        let found = principal
+        let found = inspector
             .marked_stories(tenant, mark, &filter, after.as_deref(), limit)
             .await?;
         return list("stories", found.entries.into_iter().map(marked), found.next);
     }
-    let found = principal
+    let found = inspector
         .story_search(tenant, &search, after.as_deref(), limit)
         .await?;
     list("stories", found.entries.into_iter().map(titled), found.next)
@@ -100,10 +103,10 @@ pub(crate) async fn story_list(bus: &Bus, call: &Call, outcome: &mut Outcome) ->
 
 /// `GET …/stories/{story}`: a story with what was published about it.
 pub(crate) async fn story_get(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant, story_id] = call.path();
     let (after, limit) = page(call)?;
-    let found = principal
+    let found = inspector
         .story_timeline(tenant, story_id, after.as_deref(), limit)
         .await?;
     let story_id = story_id.to_owned();
@@ -149,24 +152,41 @@ pub(crate) async fn hand_over(bus: &Bus, call: &Call, outcome: &mut Outcome) -> 
 
 /// `GET …/story-history?story_id=&before=`: the newest message first.
 pub(crate) async fn story_history(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
-    let principal = authorized(bus, call, outcome).await?;
+    let inspector = inspecting(bus, call, outcome).await?;
     let [tenant] = call.path();
     let mut query = Query::of(call);
     let (story_id, before) = (query.required("story_id"), query.text("before"));
     query.finish()?;
-    let found = principal
+    let found = inspector
         .story_history(tenant, &story_id, before.as_deref())
         .await?
         .events;
-    let events = found.entries.into_iter().map(|found| {
-        let consumers = found.consumers.into_iter().map(consumer_trace).collect();
-        let mut event = StoryEvent::new(story_message(found.head), consumers);
-        (event.phase, event.previous) = (found.phase, found.previous);
-        event.changes = (found.changes.into_iter())
-            .map(|change| Change::new(change.path, change.before, change.after))
-            .collect();
-        event.more_changes = found.more_changes;
-        event
+    let events = found.entries.into_iter().map(|found| StoryEvent {
+        message: story_message(found.head),
+        consumers: found.consumers,
+        phase: found.phase,
+        previous: found.previous,
+        changes: found.changes,
+        more_changes: found.more_changes,
     });
     list("events", events, found.next)
+}
+
+/// `GET …/story-status?story_id=`.
+pub(crate) async fn status(bus: &Bus, call: &Call, outcome: &mut Outcome) -> Answer {
+    let inspector = inspecting(bus, call, outcome).await?;
+    let [tenant] = call.path();
+    let mut query = Query::of(call);
+    let story_id = query.required("story_id");
+    query.finish()?;
+    let mut status = inspector.story_status(tenant, &story_id).await?;
+    let refused = ActivityQuery {
+        id: Some(&story_id),
+        accepted: Some(false),
+        limit: MAX_REFUSALS,
+        ..ActivityQuery::default()
+    };
+    let refusals = inspector.activity_list(tenant, &refused).await?.entries;
+    status.refusals = refusals.into_iter().map(activity).collect();
+    json(StatusCode::OK, &status)
 }

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use serde_json::Value;
-use storybus_core::client_setup;
+use storybus_protocol::client_setup;
 
 use crate::exit::{self, Failure};
 use crate::output;

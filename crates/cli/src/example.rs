@@ -34,6 +34,11 @@ pub(crate) fn som_types() -> impl Iterator<Item = &'static str> {
     examples::types().map(|(name, _)| name)
 }
 
+/// A new id for a sample message.
+pub(crate) fn new_id() -> String {
+    examples::uuid(&OsRandom)
+}
+
 /// Runs it.
 pub fn example(args: &ExampleArgs) -> Result<u8, Failure> {
     let Some(wanted) = &args.message_type else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use askama::Template;
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::health::DEPTH_HISTORY;
+use storybus_inspect::health::DEPTH_HISTORY;
 use storybus_protocol::health::Health;
 
 use crate::text;

@@ -4,6 +4,7 @@
 //! a hidden fingerprint of the value that it showed.
 
 use std::fmt::Display;
+use storybus_core::ops::admin::changed_meanwhile;
 
 use askama::Template;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
@@ -29,12 +30,12 @@ pub(crate) enum Input {
 
 pub(crate) struct Field {
     /// As in the operator API, so that the path of a violation finds it.
-    name: &'static str,
+    pub(crate) name: &'static str,
     label: String,
     help: &'static str,
     input: Input,
     values: Vec<String>,
-    /// The fingerprint of the stored value.
+    /// The fingerprint of the stored value. After a dot follows that of its unseen part, if it has one.
     stored: String,
     error: Option<String>,
 }
@@ -84,7 +85,8 @@ impl Field {
         let sent = form.all(self.name);
         // A browser leaves out only checkboxes that are not ticked.
         let is_sent = !sent.is_empty() || matches!(self.input, Input::Checkboxes(_));
-        is_sent && self.shown(form) != Some(&self.fingerprint(&sent))
+        let seen = self.shown(form).and_then(|shown| shown.split('.').next());
+        is_sent && seen != Some(&self.fingerprint(&sent))
     }
 
     /// The fault of a field that two people changed in different ways.
@@ -92,9 +94,12 @@ impl Field {
         let is_overtaken =
             self.shown(form)? != self.stored && self.fingerprint(&form.all(self.name)) != self.stored;
         (is_overtaken && self.is_edited(form)).then(|| {
-            let now = text::cut(&self.values.join(", "), 200);
+            let change = match self.stored.contains('.') {
+                true => "it".to_owned(),
+                false => format!("it to “{}”", text::cut(&self.values.join(", "), 200)),
+            };
             let why =
-                format!("someone changed it to “{now}” while this form was open. Save again to replace that");
+                format!("someone changed {change} while this form was open. Save again to replace that");
             Violation::new(Source::Policy, rule::REQUEST_INVALID, why).at(format!("/{}", self.name))
         })
     }
@@ -118,6 +123,12 @@ impl Field {
             Input::Checkboxes(vec![("on".to_owned(), meaning.to_owned())]),
             checked.then_some("on"),
         )
+    }
+
+    /// For a stored value with secrets that the form does not show. A change of those is a conflict too.
+    pub(crate) fn with_unseen(mut self, secrets: &[&str]) -> Self {
+        self.stored = format!("{}.{}", self.stored, digest(secrets));
+        self
     }
 
     pub(crate) fn help(self, help: &'static str) -> Self {
@@ -225,6 +236,11 @@ impl Form {
         self
     }
 
+    pub(crate) fn says_if_any(mut self, paragraph: Option<impl Into<String>>) -> Self {
+        self.paragraphs.extend(paragraph.map(Into::into));
+        self
+    }
+
     pub(crate) fn dangerous(self) -> Self {
         Self {
             is_dangerous: true,
@@ -259,6 +275,9 @@ impl Form {
             false => Err(Refusal::of(RefusalKind::Conflict, conflicts)),
         };
         written.or_else(|refusal| {
+            if refusal == changed_meanwhile() {
+                return Err(refusal);
+            }
             for field in self
                 .fields
                 .iter_mut()

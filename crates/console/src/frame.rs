@@ -111,7 +111,7 @@ fn notice(v: &Visit) -> Option<String> {
     let count = |noun| text::count(v.query.text("count").parse::<u64>().unwrap_or_default(), noun);
     Some(match v.query.text("done") {
         "saved" => "Saved.".to_owned(),
-        "settling" => "Saved. SNS can take up to 15 minutes to apply a new filter.".to_owned(),
+        "settling" => "Saved. A wider filter applies now. A narrower one takes a minute, or 15 for a role that reads SQS itself.".to_owned(),
         "closed" => "The restore is closed.".to_owned(),
         "deleted" => "Deleted.".to_owned(),
         "paused" => "Paused.".to_owned(),

@@ -26,6 +26,7 @@ mod marks;
 pub mod oidc;
 mod outline;
 mod pages;
+mod pasted;
 mod reply;
 mod request;
 mod routes;

@@ -5,8 +5,12 @@ use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use crate::text;
 
-/// Only so many characters of each text are compared: the work grows with their square.
-const COMPARED: usize = 1000;
+/// The most words and spaces from a text's first change to its last: the work grows with their square.
+const COMPARED: usize = 1500;
+/// The most characters of a changed part.
+const CHANGED: usize = 1000;
+/// Of a longer unchanged part, only so many characters are shown next to each change.
+const CONTEXT: usize = 150;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mark {
@@ -46,18 +50,16 @@ impl Marked {
         marked
     }
 
-    pub(crate) fn between(before: &str, after: &str) -> Self {
-        // Long texts begin shortly before their first difference, so that it is within the compared part.
-        let same = before
-            .bytes()
-            .zip(after.bytes())
-            .take_while(|(old, new)| old == new)
-            .count();
-        let start = before.floor_char_boundary(if same > COMPARED / 2 { same - 100 } else { 0 });
-        let lead = if start > 0 { "…" } else { "" };
-        let [before, after] =
-            [before, after].map(|it| format!("{lead}{}", text::cut(&it[start..], COMPARED)));
-        let (old, new) = (words(&before), words(&after));
+    /// `None` if the changes are too far apart to find them quickly.
+    pub(crate) fn between(before: &str, after: &str) -> Option<Self> {
+        let (old, new) = (words(before), words(after));
+        let same_start = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
+        let ends = old[same_start..].iter().rev().zip(new[same_start..].iter().rev());
+        let same = same_start + ends.take_while(|(a, b)| a == b).count();
+        // A pure addition or removal needs no search, however long it is.
+        if old.len().min(new.len()) > same && old.len().max(new.len()) - same > COMPARED {
+            return None;
+        }
         let (mut marked, mut removed, mut added) = (Self { parts: Vec::new() }, String::new(), String::new());
         for step in capture_diff_slices(Algorithm::Myers, &old, &new) {
             let (tag, from, to) = step.as_tag_tuple();
@@ -73,7 +75,25 @@ impl Marked {
             }
         }
         marked.replace(&mut removed, &mut added);
-        marked
+        marked.shorten();
+        Some(marked)
+    }
+
+    /// Cuts long parts. It comes after the comparison, so that no cut looks like a change.
+    fn shorten(&mut self) {
+        let last = self.parts.len().saturating_sub(1);
+        for (index, (mark, part)) in self.parts.iter_mut().enumerate() {
+            let length = part.chars().count();
+            if *mark != Mark::Same {
+                *part = text::cut(part, CHANGED);
+            } else if length > 3 * CONTEXT {
+                let start = part.chars().take(if index == 0 { 0 } else { CONTEXT });
+                let end = part
+                    .chars()
+                    .skip(if index == last { length } else { length - CONTEXT });
+                *part = start.chain(['…']).chain(end).collect();
+            }
+        }
     }
 
     /// Moves both texts to the parts.

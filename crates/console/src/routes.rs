@@ -3,6 +3,7 @@
 use futures::future::BoxFuture;
 use http::StatusCode;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_core::ops::admin::changed_meanwhile;
 use storybus_core::ops::rights::Action;
 use storybus_core::ops::session::RoleMapping;
 use storybus_protocol::rule;
@@ -17,6 +18,9 @@ use crate::reply::{Answer, Content, Reply, redirect};
 use crate::request::Request;
 use crate::visit::Visit;
 use crate::{assets, cookies, frame, sign_in, submission};
+
+/// How often a form is tried while others save the same thing.
+const FORM_ATTEMPTS: usize = 8;
 
 struct Route {
     page: &'static str,
@@ -70,6 +74,7 @@ static TABLE: &[Route] = table! {
         "consumer" => consumer::show, ViewQueue;
         "pause" => consumer::pause, ControlQueue;
         "resume" => consumer::resume, ControlQueue;
+        "enable" => consumer::enable, ManageWorkspace;
         "purge" => consumer::purge, ControlQueue;
         "dead-letters" => dead_letters::list, ViewQueue;
         "dead-letters-download" => dead_letters::download, ReadQueue;
@@ -84,6 +89,7 @@ static TABLE: &[Route] = table! {
         "consumer-secret-delete" => secrets::delete, ManageWorkspace;
         "push-attempts" => pushes::attempts, ViewQueue;
         "push-retry" => pushes::retry, Redeliver;
+        "push-retry-all" => consumer::send_waiting, ControlQueue;
         "push-dead-letter" => pushes::dead_letter, Redeliver;
         "push-test" => pushes::test, Redeliver;
         "push-secrets" => push_secrets::list, ManageWorkspace;
@@ -183,5 +189,16 @@ async fn run(v: &Visit, route: Option<&Route>) -> Answer {
     if let Some(action) = route.action {
         v.principal.authorize(action, v.tenant(), v.id())?;
     }
-    submission::once(v, (route.handler)(v)).await
+    submission::once(v, handle(v, route)).await
+}
+
+/// A form that another save has overtaken is handled again, and then compares its fields with that save.
+async fn handle(v: &Visit, route: &Route) -> Answer {
+    for _ in 1..FORM_ATTEMPTS {
+        match (route.handler)(v).await {
+            Err(refusal) if refusal == changed_meanwhile() => {}
+            answer => return answer,
+        }
+    }
+    (route.handler)(v).await
 }

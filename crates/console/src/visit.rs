@@ -1,6 +1,7 @@
 //! A request of a person who is signed in. Templates know it as `v`.
 
 use std::ops::Deref;
+use storybus_inspect::Inspector;
 
 use storybus_core::domain::connection::{Role, Workspace};
 use storybus_core::domain::refusal::Refusal;
@@ -24,6 +25,8 @@ pub(crate) struct Visit {
     pub(crate) session: Session,
     /// The operations of the core, with this person's rights.
     pub(crate) principal: Principal,
+    /// The views, with the same rights.
+    pub(crate) inspector: Inspector,
     /// The workspaces that the person may see, by name.
     pub(crate) workspaces: Vec<Workspace>,
     pub(crate) zone: Zone,
@@ -56,6 +59,7 @@ impl Visit {
             request,
             session,
             workspaces,
+            inspector: Inspector::new(principal.clone()),
             principal,
         })
     }

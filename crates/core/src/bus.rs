@@ -226,7 +226,7 @@ impl Bus {
     }
 
     /// A token that was never used.
-    pub(crate) fn fresh_token(&self) -> Token {
+    pub fn fresh_token(&self) -> Token {
         let mut bytes = [0; 16];
         self.ports.random.fill(&mut bytes);
         Token(bytes)

@@ -5,11 +5,6 @@ use serde_json::Value;
 use crate::domain::time::Millis;
 use crate::ports::Random;
 
-/// The workspace in which `storybus demo` plays.
-pub const DEMO_WORKSPACE: &str = "Coast News (demo)";
-/// Its consumers, which read their queues only while that command runs.
-pub const DEMO_CONSUMERS: [&str; 3] = ["rundown", "web site", "graphics"];
-
 /// The message types, each with a description.
 pub fn types() -> impl Iterator<Item = (&'static str, &'static str)> {
     EXAMPLES.iter().map(|(name, about, _)| (*name, *about))

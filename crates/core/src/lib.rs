@@ -6,7 +6,6 @@
 //! it at every step. [`crypto`] is the security code behind some of these ports, for the hosts.
 
 mod bus;
-pub mod client_setup;
 pub mod crypto;
 pub mod domain;
 pub mod examples;

@@ -16,6 +16,7 @@ mod names;
 mod plan;
 mod push_headers;
 mod registry;
+mod shown;
 mod start;
 
 pub use client_files::write_client_file;
@@ -24,6 +25,7 @@ pub use file::{Definitions, Faults};
 pub use names::{DEMO_CONSUMER, DEMO_PRODUCER, DEMO_WORKSPACE, FIRST_OPERATOR, looks_alike};
 pub use plan::{Action, Change, Difference, Failed, Plan, plan};
 pub use registry::{Created, Entry, Existing, Kind, Registry, Settings, inventory, request};
+pub use shown::shown_text;
 pub use start::{Applied, AppliedEntry, Changed, changed};
 
 /// The route below the base URL that applies definitions with fixed ids and secrets. It exists only

@@ -193,9 +193,7 @@ impl Setup {
             tracing::error!("the bus is held after a restore; `storybus restores show` lists what is left");
             self.meter.count("Held", 1);
         }
-        let alerts = self
-            .bus
-            .sample_and_find_alerts(SAMPLING)
+        let alerts = storybus_inspect::health::sample_and_find_alerts(&self.bus, SAMPLING)
             .await
             .unwrap_or_default();
         for health in &alerts.refused_producers {

@@ -5,7 +5,7 @@ use std::io;
 
 use schemars::generate::SchemaSettings;
 use storybus_protocol::admin::*;
-use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
+use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
 use storybus_protocol::pull::Received;
 use storybus_protocol::push::{PushAttempt, PushSecret};
 use storybus_protocol::restore::{NewestRestore, RestoreStatus};
@@ -27,7 +27,7 @@ fn main() -> serde_json::Result<()> {
         Job, RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview, Erasure, ErasurePreview,
         NewestRestore, RestoreStatus,
         Story, StoryEvent, StoryReset, RefusalsDismissed, StoryOwner, HandoverMembers, Difference,
-        BusHealth, ProducerHealth, StoryStatus,
+        BusHealth, ProducerHealth, StoryStatus, FindingList, PurgePreview,
         ArchivedMessage<JsonObject>, DeadLetterOrder,
     }
     serde_json::to_writer(io::stdout(), generator.definitions())

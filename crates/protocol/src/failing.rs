@@ -1,5 +1,7 @@
 //! A message that holds back its story at a consumer, and what to do about it.
 
+use crate::next_step::NextStep;
+use crate::time::{Millis, rfc3339};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ConnectionId, MessageId};
@@ -8,7 +10,6 @@ use crate::newer::{StandIn, or_stand_in};
 /// A message that has failed at a consumer, or that the consumer has held for long.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct FailingMessage {
     /// The consumer.
     #[cfg_attr(feature = "schema", schemars(with = "crate::schema::ConsumerId"))]
@@ -23,22 +24,30 @@ pub struct FailingMessage {
     /// One that only a newer bus knows is read as `AwaitsRetry`.
     #[serde(deserialize_with = "or_stand_in")]
     pub pattern: FailurePattern,
+    /// With the pattern `retry_after`: when the bus sends it again.
+    #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+    pub retry_at: Option<Millis>,
 }
 
 impl FailingMessage {
-    /// This message at this consumer.
+    /// Whether an attempt has failed. A message that is held may still succeed at its first.
     #[must_use]
-    pub fn new(
-        client_id: ConnectionId,
-        message_id: MessageId,
-        attempts: u32,
-        pattern: FailurePattern,
-    ) -> Self {
-        Self {
-            client_id,
-            message_id,
-            attempts,
-            pattern,
+    pub fn has_failed(&self) -> bool {
+        self.pattern != FailurePattern::Held
+    }
+
+    /// What its pattern calls for.
+    #[must_use]
+    pub fn next_step(&self) -> NextStep {
+        match self.pattern {
+            FailurePattern::AmongSuccesses => NextStep::GiveUp {
+                message_id: self.message_id,
+            },
+            FailurePattern::Held => NextStep::RestartHandler,
+            FailurePattern::NothingSucceeds => NextStep::ReadLog,
+            FailurePattern::AwaitsRetry => NextStep::AwaitRetry,
+            FailurePattern::RetryAfter => NextStep::SendWaiting,
         }
     }
 }
@@ -47,7 +56,6 @@ impl FailingMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FailurePattern {
     /// It keeps failing while others succeed. Only this is a reason to make it a dead letter.
     AmongSuccesses,
@@ -57,29 +65,8 @@ pub enum FailurePattern {
     NothingSucceeds,
     /// Others have succeeded lately, but it has failed too seldom to be blamed, or only while nothing succeeded.
     AwaitsRetry,
-}
-
-impl FailurePattern {
-    /// What the console and the command line advise.
-    #[must_use]
-    pub fn advice(self) -> &'static str {
-        match self {
-            Self::AmongSuccesses => {
-                "Other messages succeed. If only this message fails, move it to the dead letters, so that its story goes on."
-            }
-            Self::Held => {
-                "Its handler hangs or works for long, or has returned it with a delay. Read the consumer's log, and restart a \
-                 program that hangs. Give up no message during an outage."
-            }
-            Self::NothingSucceeds => {
-                "Nothing succeeds at present, so the message may be good. Read the consumer's log, and give up no message \
-                 during an outage."
-            }
-            Self::AwaitsRetry => {
-                "Other messages have succeeded lately, and this one may too. Wait for its next attempt, and read the consumer's log."
-            }
-        }
-    }
+    /// The endpoint takes messages again, and this one still waits for the `Retry-After` of its last answer.
+    RetryAfter,
 }
 
 impl StandIn for FailurePattern {

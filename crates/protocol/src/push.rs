@@ -84,20 +84,6 @@ impl fmt::Display for ConcurrencyLimit {
     }
 }
 
-impl PushStatus {
-    /// Why the consumer's messages wait, given that they do.
-    #[must_use]
-    pub fn why_stalled(&self) -> &'static str {
-        match self.state {
-            _ if self.switched_off => "the bus was started without pushes",
-            PushState::Paused => "its endpoint takes no message at all",
-            PushState::Throttled => "its endpoint has asked the bus to wait",
-            _ if self.last_failure.is_some() => "its endpoint fails for some messages, or is slow",
-            _ => "its endpoint is slow",
-        }
-    }
-}
-
 /// What the bus does with an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -24,7 +24,7 @@ pub(crate) async fn sample_queues(bus: Bus, mut stopping: watch::Receiver<bool>)
         loop {
             bus.ports().clock.sleep(SAMPLE_EVERY).await;
             // The core has logged why.
-            let _ = bus.sample_queues(SAMPLE_EVERY / 4).await;
+            let _ = storybus_inspect::health::sample_queues(&bus, SAMPLE_EVERY / 4).await;
         }
     };
     tokio::select! {

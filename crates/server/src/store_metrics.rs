@@ -12,8 +12,8 @@ use storybus_core::domain::connection::{Role, Workspace};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::Caller;
 use storybus_core::ops::admin::QueueStatus;
-use storybus_core::ops::health::RefusedKill;
 use storybus_host::listener::Certificate;
+use storybus_inspect::health::{RefusedKill, refused_kills, traffic};
 use storybus_protocol::health::{BusHealth, ProducerHealth};
 use storybus_protocol::push::{PushState, PushStatus};
 use storybus_sqlite::{Store, StoreHealth};
@@ -153,7 +153,7 @@ async fn check_producers(
     let host = bus.as_host();
     let workspaces = host.tenant_list(None, consumers::ALL).await?.entries;
     let ids: Vec<_> = workspaces.iter().map(|workspace| &workspace.id).collect();
-    for (workspace, traffic) in workspaces.iter().zip(host.traffic(&ids).await?) {
+    for (workspace, traffic) in workspaces.iter().zip(traffic(bus, &ids).await?) {
         let listed = match host
             .producer_list(workspace.id.as_str(), None, QUEUES_SHOWN + 1)
             .await
@@ -177,7 +177,7 @@ async fn check_producers(
 async fn find_refused_kills(bus: &Bus, kills: &mut Vec<RefusedKill>) -> Result<bool, Refusal> {
     let mut complete = true;
     for workspace in bus.as_host().tenant_list(None, consumers::ALL).await?.entries {
-        match bus.refused_kills(&workspace.id).await {
+        match refused_kills(bus, &workspace.id).await {
             Ok(found) => kills.extend(found),
             Err(error) => {
                 tracing::warn!(workspace = %workspace.id, %error, "cannot look for refused kills");

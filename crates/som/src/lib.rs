@@ -11,6 +11,7 @@
 //! [`schema_rules`] names the ids that come from the schemas; the others are constants of `storybus_protocol::rule`.
 
 mod family;
+mod meant_type;
 mod schema;
 pub mod story;
 mod uuid;
@@ -18,6 +19,7 @@ mod validate;
 mod version;
 
 pub use family::Family;
+pub use meant_type::probably_meant_type;
 pub use schema::schema_rules;
 pub use storybus_protocol::time::ceil_millis;
 pub use validate::{Checked, Options, validate};

@@ -250,7 +250,8 @@ fn a_redrive_names_outdated_snapshots_and_can_leave_them_out() {
     let preview = own(&world, &room, "POST", "redrive-previews", None).json;
     assert_eq!(
         preview,
-        json!({"count": 3, "outdated": 1, "outdated_message_ids": [old["message_id"]], "complete": true})
+        json!({"count": 3, "outdated": 1, "outdated_message_ids": [old["message_id"]], "complete": true,
+            "takedowns": {"count": 0, "complete": true, "story_ids": []}})
     );
 
     let job = own_job(&world, &room, "redrives", json!({"skip_outdated": true}));

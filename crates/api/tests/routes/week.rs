@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::health::HealthAlerts;
+use storybus_inspect::health::HealthAlerts;
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::by_length;
 use storybus_testkit::{FakeClock, SeededRandom};
@@ -90,7 +90,11 @@ impl Week {
         if before.0 / period == now.0 / period {
             return HealthAlerts::default();
         }
-        run(self.world.api.bus().sample_and_find_alerts(MINUTE)).expect("a round")
+        run(storybus_inspect::health::sample_and_find_alerts(
+            self.world.api.bus(),
+            MINUTE,
+        ))
+        .expect("a round")
     }
 
     fn publish(&self) -> Value {

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use aws_sdk_cloudwatch::types::{ComparisonOperator, Dimension, Statistic};
+use storybus_core::domain::connection::ALARM_AGE;
 use storybus_core::domain::connection::{Connection, Role};
-use storybus_core::ops::health::ALARM_AGE;
 use storybus_core::ports::StoreError;
 use storybus_protocol::id::ConnectionId;
 

@@ -83,7 +83,7 @@ async fn a_redrive_keeps_the_order_in_which_messages_left_the_queue() {
         );
         assert!(mover.accept(&moved).await.again.is_empty());
         if moved_ones.contains(&3) {
-            let newest = world.letters().newest_at(&queue).await.unwrap();
+            let newest = world.letters().last_times(&queue, 1).await.unwrap().pop();
             assert_eq!(newest, Some(world.now()), "it is new for the alarm");
         }
 
@@ -195,7 +195,7 @@ async fn a_sequence_number_of_another_form_puts_no_letter_before_an_earlier_one(
         world.send_to(&queue, n, 1).await;
         let moved = move_next(&deployed, &queue, sent_at, number).await;
         assert!(mover.accept(&[moved]).await.again.is_empty());
-        let newest = world.letters().newest_at(&queue).await.unwrap();
+        let newest = world.letters().last_times(&queue, 1).await.unwrap().pop();
         assert_eq!(newest, Some(world.now()), "{number} is new for the alarm");
     }
     let letters = world.dead_letters(&queue).await;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storybus_aws::{Aws, Config};
-use storybus_core::ops::history::OpenEventsGap;
 use storybus_core::{Bus, Settings};
+use storybus_protocol::admin::OpenItemsGap;
 use storybus_protocol::admin::ReplayMembers;
 use storybus_testkit::simulation::Message;
 use storybus_testkit::suite::sample::{self, Letter};
@@ -86,7 +86,13 @@ async fn replays_and_stories_know_where_a_shorter_retention_has_removed_messages
         bus.as_host().replay_start("w1", "c1", &members).await.is_ok()
     };
     assert_eq!((reaches(29).await, reaches(31).await), (true, false));
-    let gap = async |story| bus.as_host().story_status("w1", story).await.unwrap().gap;
+    let gap = async |story| {
+        storybus_inspect::Inspector::new(bus.as_host())
+            .story_status("w1", story)
+            .await
+            .unwrap()
+            .gap
+    };
     Message::snapshot_of(1, 1).publish_on(&bus).await.unwrap();
     deployed.aws.archive(clock).record_retention().await.unwrap();
     world.clock.advance(DAY);
@@ -95,7 +101,7 @@ async fn replays_and_stories_know_where_a_shorter_retention_has_removed_messages
     world.clock.advance(49 * DAY);
     assert_eq!(
         (gap("s1").await, gap("s2").await),
-        (Some(OpenEventsGap::Expired), None)
+        (Some(OpenItemsGap::Expired), None)
     );
     assert_eq!((reaches(49).await, reaches(51).await), (true, false));
     world.clock.advance(50 * DAY);

@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 use std::time::Duration;
+use storybus_protocol::rule;
 
 use serde::de::DeserializeOwned;
 use storybus_client::ports::{Clock as _, SystemClock};
@@ -100,6 +101,15 @@ impl Api {
         self.call(unless(request, absent))
     }
 
+    /// Runs a request that is safe to repeat, on a route that came with 0.15.0.
+    pub(super) fn call_newer<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Failure> {
+        self.optional(request, &[rule::ROUTE_NOT_FOUND])?
+            .ok_or_else(bus_is_older)
+    }
+
     /// Reads as much of a list as the flags ask for.
     pub(super) fn list<T: DeserializeOwned>(
         &self,
@@ -112,6 +122,13 @@ impl Api {
     pub(super) fn pause(&self, span: Duration) {
         self.runtime.block_on(SystemClock.sleep(span));
     }
+}
+
+/// The failure of a command that needs an answer which the bus does not give yet.
+pub(super) fn bus_is_older() -> Failure {
+    Failure::unusable(
+        "this command needs a bus of 0.15.0 or later, and this one is older: upgrade the bus first, or use the program of its release",
+    )
 }
 
 /// Turns a rejection by one of these rules into `None`.

@@ -5,10 +5,9 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use storybus_client::List;
 use storybus_client::{Document, Named as _};
-use storybus_core::client_setup::FirstCommand;
-use storybus_core::ops::admin::push_settings::trust_in_words;
-use storybus_core::ops::admin::without_key;
+use storybus_definitions::shown_text;
 use storybus_protocol::admin::{Consumer, ConsumerMembers, ReplayMembers, Tenant};
+use storybus_protocol::client_setup::FirstCommand;
 use storybus_protocol::skills::Registration;
 
 use super::api::Api;
@@ -213,7 +212,7 @@ fn without_push_keys(list: &List<Consumer>) -> String {
     let mut rest = whole.as_str();
     for url in list.entries.iter().filter_map(|it| it.push_url.as_deref()) {
         if let Some((before, after)) = rest.split_once(&member(url)) {
-            hidden.extend([before, &member(&without_key(url))]);
+            hidden.extend([before, &member(&shown_text("push_url", url))]);
             rest = after;
         }
     }
@@ -426,7 +425,7 @@ fn fields(consumer: &Consumer, workspaces: &Names) -> Fields {
     fields.extend(
         push_trust
             .as_deref()
-            .map(|pem| ("trusts", Cell::new(trust_in_words(pem)))),
+            .map(|pem| ("trusts", Cell::new(shown_text("push_trust", pem)))),
     );
     fields.extend(settled_by.map(|at| ("settled by", Cell::time(at))));
     fields

@@ -4,15 +4,15 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 use serde_json::value::RawValue;
 use storybus_client::{Document, Named as _};
-use storybus_core::domain::envelope::{is_takedown, read_story_type};
-use storybus_core::domain::message::MAX_STORY_ID;
-use storybus_protocol::admin::{self, Consumer, KEPT_LETTERS_NOTE, Producer, RedriveMembers, RedrivePreview};
+use storybus_protocol::admin::{
+    self, Consumer, KEPT_LETTERS_NOTE, MAX_STORY_ID, Producer, RedriveMembers, RedrivePreview, Takedown,
+};
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
-use super::api::{Api, limited, note_more};
+use super::api::{Api, bus_is_older, limited, note_more};
 use super::flags::{Noun, Paging};
-use super::lost_kills::LetterSurvey;
+use super::lost_kills;
 use super::names::Resource as _;
 use super::queue_access::QueueAccess;
 use super::resources::entries;
@@ -114,15 +114,22 @@ fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
     }
     let found = api.named::<Consumer>(&args.consumer)?;
     let workspace = found.tenant.as_str();
-    if !args.yes.yes {
-        let preview = api.call(api.operator.preview_redrive(workspace, found.id(), &selection))?;
+    let read_preview = || api.call(api.operator.preview_redrive(workspace, found.id(), &selection));
+    // A deletion of outdated letters keeps the kills that the consumer may lack.
+    let may_lose_kills = !args.outdated;
+    let preview = match args.yes.yes {
+        true => may_lose_kills.then(read_preview).and_then(Result::ok),
+        false => Some(read_preview()?),
+    };
+    if let Some(preview) = preview.as_ref().filter(|_| !args.yes.yes) {
+        if may_lose_kills {
+            lost_kills::warn(preview.takedowns.as_ref().ok_or_else(bus_is_older)?);
+        }
         let bound = if preview.complete { "" } else { "at least " };
         let letters = output::count(preview.count, "dead letter", "dead letters");
         output::confirm(&format!("Delete {bound}{letters} of {}", found.label()), false)?;
     }
     let check = format!("storybus dead-letters list {}{}", found.id(), api.carried);
-    // A deletion of outdated letters keeps the kills that the consumer may lack.
-    let survey = (!args.outdated).then(|| LetterSurvey::take(api, &found, &selection));
     let mut deleted = 0;
     let mut after = None;
     loop {
@@ -134,8 +141,8 @@ fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
             break;
         }
     }
-    if let Some(survey) = survey {
-        survey.advise(api, found.id(), deleted);
+    if may_lose_kills {
+        lost_kills::advise_after_deletion(api, found.id(), preview.as_deref(), deleted);
     }
     if json {
         return output::value(&json!({ "deleted": deleted }));
@@ -203,7 +210,7 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
         for letter in &page.entries {
             again += u64::from(was_redriven(letter));
             has_outdated |= letter.outdated;
-            has_outdated_takedown |= letter.outdated && is_takedown(letter.envelope.get().as_bytes());
+            has_outdated_takedown |= letter.outdated && takedown(letter).is_some();
             has_current |= !letter.outdated;
             first.get_or_insert(letter.message_id);
             table.row(vec![
@@ -252,14 +259,17 @@ fn list(api: &Api, consumer: Option<&str>, paging: &Paging, json: bool) -> Resul
     output::next(&steps)
 }
 
+fn takedown(letter: &Document<DeadLetter>) -> Option<Takedown> {
+    let snapshot = (letter.message_type == "story.context").then_some(letter)?;
+    Takedown::of_story_type(&snapshot.text_at("/envelope/payload/story_type")?)
+}
+
 /// The message's type. For a snapshot it adds whether that takes its story down, and whether it is outdated.
-fn type_cell(letter: &DeadLetter) -> Cell {
-    let snapshot = (letter.message_type == "story.context").then(|| letter.envelope.get().as_bytes());
-    let (takedown, tone) = match snapshot.and_then(read_story_type).as_deref() {
-        Some("KILLED") => (" (kill)", Tone::Bad),
-        Some("SPIKED") => (" (spike)", Tone::Bad),
-        _ if letter.outdated => ("", Tone::Warn),
-        _ => ("", Tone::Plain),
+fn type_cell(letter: &Document<DeadLetter>) -> Cell {
+    let (takedown, tone) = match takedown(letter) {
+        Some(takedown) => (format!(" ({})", takedown.name()), Tone::Bad),
+        None if letter.outdated => (String::new(), Tone::Warn),
+        None => (String::new(), Tone::Plain),
     };
     let outdated = if letter.outdated { " (outdated)" } else { "" };
     Cell::new(format!("{}{outdated}{takedown}", letter.message_type)).toned(tone)

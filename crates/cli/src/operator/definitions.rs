@@ -9,8 +9,7 @@ use clap::Args;
 use futures::FutureExt as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use storybus_core::ops::admin::push_settings;
-use storybus_core::ops::admin::without_key;
+use storybus_definitions::shown_text;
 use storybus_definitions::{
     self as definitions, Action, Change, Definitions, FIXED_ROUTE, Failed, Format, Kind,
 };
@@ -248,8 +247,8 @@ fn finished<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
 /// A value for people. A pipeline's log must not get the key in a push URL.
 fn shown(setting: &str, value: &Value) -> String {
     match (setting, value) {
-        ("push_url", Value::String(url)) => Value::from(without_key(url)).to_string(),
-        ("push_trust", Value::String(pem)) => push_settings::trust_in_words(pem),
+        ("push_url", Value::String(url)) => Value::from(shown_text(setting, url)).to_string(),
+        ("push_trust", Value::String(pem)) => shown_text(setting, pem),
         ("tenants", Value::Array(ids)) if ids.is_empty() => "[] (all)".to_owned(),
         _ => value.to_string(),
     }
@@ -315,7 +314,7 @@ impl Report<'_> {
         }
         if let Some(url) = change.settings.get_mut("push_url") {
             for value in [&mut url.from, &mut url.to] {
-                *value = value.as_str().map(without_key).into();
+                *value = value.as_str().map(|url| shown_text("push_url", url)).into();
             }
         }
         self.changes.push(change);

@@ -1,7 +1,7 @@
 //! Warnings about filters that look right and match nothing.
 
-use storybus_core::ops::admin::{probably_meant_type, system_id_mistake};
-use storybus_protocol::admin::Producer;
+use storybus_protocol::admin::{Producer, system_id_mistake};
+use storybus_som::probably_meant_type;
 
 use super::api::Api;
 use super::flags;

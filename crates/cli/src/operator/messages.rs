@@ -4,15 +4,15 @@ use std::cmp::Reverse;
 
 use clap::Subcommand;
 use storybus_client::OwnMessages;
-use storybus_core::ops::history::NotRoutedBecause;
 use storybus_protocol::admin::{Delivery, DeliveryState, MessageTrace, Producer};
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use super::api::Api;
+use super::findings::Commands;
 use super::flags::Noun;
-use super::{activity, failing, message_list};
+use super::{activity, message_list};
 use crate::exit::Failure;
 use crate::output::json::plain;
 use crate::output::refusals::refused;
@@ -71,6 +71,9 @@ fn dead_letter(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) 
     check_id(message_id)?;
     let queue = api.queue_of(consumer)?;
     let order = api.call(queue.dead_letter_message(message_id))?;
+    if let Some(takedown) = order.takedown {
+        output::note(&takedown.warning());
+    }
     if json {
         return output::answer(order.json());
     }
@@ -126,6 +129,7 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
         consumers,
         interrupted,
         failing: _,
+        takedown,
     } = &*trace;
     output::fields(&[
         ("message", Cell::value(id)),
@@ -184,6 +188,9 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
         )
     });
     let failing = failing_steps(&trace, &api.carried);
+    if let Some(takedown) = takedown.filter(|_| !failing.is_empty()) {
+        output::note(&takedown.warning());
+    }
     let mut steps = Vec::from_iter(dead.into_iter().chain(ahead_step(&trace, &api.carried)));
     steps.extend(
         failing
@@ -194,11 +201,7 @@ fn show(api: &Api, message_id: &str, json: bool) -> Result<(), Failure> {
 }
 
 fn reason(delivery: &Delivery) -> Option<String> {
-    let left_out =
-        (delivery.excluded_by.as_ref()).map(|setting| match NotRoutedBecause::of_setting(setting) {
-            Some(known) => known.explanation().to_owned(),
-            None => format!("left out by {setting}"),
-        });
+    let left_out = delivery.excluded_by.map(|it| it.explanation().to_owned());
     let behind = delivery.waits_behind.map(|first| format!("waits behind {first}"));
     let parts = Vec::from_iter([left_out, behind, delivery.reason.clone()].into_iter().flatten());
     (!parts.is_empty()).then(|| parts.join("; "))
@@ -223,7 +226,14 @@ fn failing_steps(trace: &MessageTrace, carried: &str) -> Vec<(String, String)> {
     };
     let consumer = trace.consumers.iter().find(|it| it.client_id == worst.client_id);
     let name = plain(consumer.map_or(worst.client_id.as_str(), |it| &it.name));
-    let steps = failing::steps(worst, carried).into_iter().enumerate();
+    let steps = Commands {
+        id: worst.client_id.as_str(),
+        carried,
+        is_own: false,
+    }
+    .steps_for(worst)
+    .into_iter()
+    .enumerate();
     let worded = steps.map(|(index, (command, purpose))| match index {
         0 if command.is_empty() => (command, format!("{name} has not settled it. {purpose}")),
         0 => (command, format!("it keeps failing at {name}; {purpose}")),

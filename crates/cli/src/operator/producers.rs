@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use storybus_client::{Document, Named as _};
-use storybus_core::client_setup::FirstCommand;
 use storybus_protocol::admin::{Producer, ProducerMembers, Rate, RateMembers, Tenant};
+use storybus_protocol::client_setup::FirstCommand;
 
 use super::api::Api;
 use super::filters;
@@ -136,8 +136,11 @@ pub(super) fn run(noun: &Noun<ProducersVerb>) -> Result<(), Failure> {
             };
             let request = operator.create_producer(api.workspace_id()?, &members);
             let grants: Vec<_> = message_types.iter().filter_map(|it| it.parse().ok()).collect();
-            let command =
-                FirstCommand::for_producer(members.system_ids.as_deref().unwrap_or_default(), &grants);
+            let command = FirstCommand::for_producer(
+                members.system_ids.as_deref().unwrap_or_default(),
+                &grants,
+                crate::example::som_types(),
+            );
             let setup = secret.setup(&api, &noun.common.bus, command)?;
             resources::create(&api, request, secret.path(), setup, json, |new| {
                 fields(new, &ids_only)

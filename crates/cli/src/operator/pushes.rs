@@ -7,7 +7,6 @@ use storybus_protocol::push::{PushAttempt, PushResult};
 use storybus_protocol::rule;
 
 use super::api::Api;
-use super::failing;
 use super::flags::{Noun, Paging};
 use super::queue_access::QueueAccess::{self, Operator, Own};
 use crate::exit::{self, Failure};
@@ -185,7 +184,7 @@ fn attempts(
         (command("push retry"), "send it again now"),
     ];
     match (judged, consumer) {
-        (Some(judged), _) => steps.extend(failing::steps(&judged, &api.carried)),
+        (Some(judged), _) => steps.extend(consumer.commands(api).steps_for(&judged)),
         (None, Operator(..)) => steps.push((
             format!("storybus message show {message}{}", api.carried),
             "show whether this message is at fault",

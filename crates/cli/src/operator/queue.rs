@@ -1,19 +1,18 @@
 //! `storybus queue`: shows or purges a consumer's queue.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use storybus_client::Named as _;
 use storybus_protocol::admin::{Consumer, Queue};
+use storybus_protocol::finding::{FindingCause, Severity};
 
-use super::api::Api;
+use super::api::{Api, bus_is_older};
 use super::flags::Common;
-use super::hints::hints;
 use super::lost_kills;
 use super::names::Resource as _;
 use super::queue_access::QueueAccess;
 use super::resources::state;
 use crate::exit::Failure;
+use crate::output::json::plain;
 use crate::output::{self, Cell, Tone, Yes};
 
 pub(super) const HELP: &str = "Examples:
@@ -22,8 +21,6 @@ pub(super) const HELP: &str = "Examples:
 
 /// From this age on, in seconds, the oldest message is highlighted.
 const OLD: u64 = 60;
-/// Added to the age of the oldest message, because the clocks of the bus and of this machine may differ.
-const AGE_MARGIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 #[command(
@@ -111,36 +108,45 @@ fn show(api: &Api, consumer: Option<&str>, json: bool) -> Result<(), Failure> {
     if let Some(found) = found {
         fields.insert(1, ("state", state(found.disabled, found.paused)));
     }
-    let hints = hints(api, &access, &queue, &api.carried)?;
-    for hint in &hints {
-        fields.push(("hint", Cell::new(&hint.why).toned(Tone::Warn)));
+    let health = api.call(access.health())?;
+    if health.findings.is_empty() && !health.problems.is_empty() {
+        return Err(bus_is_older());
+    }
+    for finding in &health.findings {
+        let tone = if finding.severity == Severity::Notice {
+            Tone::Plain
+        } else {
+            Tone::Warn
+        };
+        fields.push(("hint", Cell::new(plain(&finding.summary)).toned(tone)));
+        if let FindingCause::MessageFails { failing } = &finding.cause {
+            fields.push(("oldest message", Cell::value(&failing.message_id)));
+        }
     }
     output::fields(&fields)?;
-    let steps: Vec<(String, &str)> = hints
-        .into_iter()
-        .flat_map(|h| {
-            [(h.command.unwrap_or_default(), h.purpose)]
-                .into_iter()
-                .chain(h.advice.map(|it| (String::new(), it)))
-        })
-        .collect();
+    let next = health.findings.iter().flat_map(|finding| &finding.next);
+    let mut steps = Vec::from_iter(next.filter_map(|step| access.commands(api).step(*step)));
+    steps.dedup();
     output::next(&steps)
 }
 
 fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure> {
     let found = api.named::<Consumer>(consumer)?;
     let (workspace, id) = (found.tenant.as_str(), found.id());
-    // With --yes, a queue whose counts cannot be read is purged all the same.
+    // With --yes, a queue that cannot be read is purged all the same.
+    let preview = api.call_newer(api.operator.preview_purge(workspace, id));
+    let replay_from = preview.as_ref().ok().and_then(|preview| preview.replay_from);
     let queue = api.call(api.operator.queue(workspace, id));
-    let is_sqs = queue.as_ref().is_ok_and(|queue| queue.queue_url.is_some());
-    // On AWS the age is late, and leaves out a message that keeps failing.
-    let age = queue.as_ref().ok().and_then(|queue| queue.oldest_age_seconds);
-    let oldest_at = age
-        .filter(|_| !is_sqs)
-        .map(|age| output::times::now().minus(Duration::from_secs(age) + AGE_MARGIN));
+    let is_sqs = queue.is_ok_and(|queue| queue.queue_url.is_some());
     if !yes {
-        let queue = queue?;
-        let messages = output::count(queue.visible + queue.in_flight, "message", "messages");
+        let preview = preview?;
+        lost_kills::warn(&preview.takedowns);
+        for job in &preview.unfinished_jobs {
+            output::note(&format!(
+                "the job {job} has not finished, and will fill the queue again"
+            ));
+        }
+        let messages = output::count(preview.messages, "message", "messages");
         output::confirm(
             &format!("Delete {messages} from the queue of {}", found.label()),
             false,
@@ -154,7 +160,7 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
         );
     }
     if is_sqs || answer.purged > 0 {
-        lost_kills::advise(api, id, oldest_at);
+        lost_kills::advise(api, id, replay_from);
     }
     if json {
         return output::answer(answer.json());

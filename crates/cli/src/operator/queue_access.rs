@@ -9,6 +9,7 @@ use storybus_protocol::health::Health;
 
 use super::any_job::AnyJob;
 use super::api::Api;
+use super::findings::Commands;
 use super::names::Resource as _;
 use crate::exit::Failure;
 
@@ -73,6 +74,15 @@ impl QueueAccess<'_> {
         match self {
             Self::Operator(_, consumer) => consumer.id(),
             Self::Own(_, id) => id,
+        }
+    }
+
+    /// Writes the commands of the next steps for this consumer.
+    pub(super) fn commands<'a>(&'a self, api: &'a Api) -> Commands<'a> {
+        Commands {
+            id: self.id(),
+            carried: &api.carried,
+            is_own: matches!(self, Self::Own(..)),
         }
     }
 

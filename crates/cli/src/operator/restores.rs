@@ -11,7 +11,6 @@ use storybus_protocol::rule;
 
 use super::api::Api;
 use super::flags::{Common, Noun};
-use super::hints::Hint;
 use crate::after_restore;
 use crate::exit::Failure;
 use crate::output::json::plain;
@@ -177,7 +176,15 @@ impl OpenRestores {
             .min_by_key(|it| it.backed_up_at)
     }
 
-    pub(super) fn hint(&self, carried: &str) -> Option<Hint> {
+    pub(super) fn hint(&self, carried: &str) -> Option<Value> {
+        Some(json!({
+            "code": "restore_open",
+            "why": self.state()?,
+            "command": format!("storybus restores show{carried}"),
+        }))
+    }
+
+    fn state(&self) -> Option<String> {
         let restore = self.oldest()?;
         let at = restore.restored_at.to_rfc3339();
         let what = match restore.backed_up_at {
@@ -188,13 +195,7 @@ impl OpenRestores {
             true => "and is held until an admin resumes it",
             false => "and the restore is not closed",
         };
-        Some(Hint {
-            code: "restore_open",
-            why: format!("{what}, {state}"),
-            command: Some(format!("storybus restores show{carried}")),
-            purpose: "list what is left to do",
-            advice: None,
-        })
+        Some(format!("{what}, {state}"))
     }
 
     pub(super) fn documents(&self) -> Vec<Value> {
@@ -209,10 +210,10 @@ impl OpenRestores {
 
     /// Prints nothing if no restore is open.
     pub(super) fn print(&self, carried: &str) -> Result<(), Failure> {
-        let (Some(restore), Some(hint)) = (self.oldest(), self.hint(carried)) else {
+        let (Some(restore), Some(state)) = (self.oldest(), self.state()) else {
             return Ok(());
         };
-        let mut lines = vec![format!("The bus was {}.", hint.why)];
+        let mut lines = vec![format!("The bus was {state}.")];
         // While the bus is held, no producer can report.
         let resumed = self.0.iter().filter(|it| !it.restore.held);
         let left = Vec::from_iter(resumed.flat_map(RestoredWorkspace::what_is_left));

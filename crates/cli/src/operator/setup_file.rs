@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use storybus_core::client_setup::{self, FirstCommand};
+use storybus_protocol::client_setup::{self, FirstCommand};
 
 use super::api::Api;
 use crate::env;

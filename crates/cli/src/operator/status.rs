@@ -1,25 +1,26 @@
 //! `storybus status`: all consumers at a glance, and whatever else needs attention.
 
+use std::collections::{BTreeMap, HashMap};
+
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use storybus_client::{Document, Named as _};
-use storybus_core::ops::history::StoryTrouble;
-use storybus_protocol::admin::{Consumer, Queue, RefusedSnapshot, Tenant};
-use storybus_protocol::health::{BusHealth, ProducerHealth};
-use storybus_protocol::rule;
+use storybus_protocol::admin::Tenant;
+use storybus_protocol::finding::{Finding, FindingCause, Subject};
+use storybus_protocol::health::{Health, Problem, ProducerHealth};
+use storybus_protocol::id::WorkspaceId;
 use storybus_protocol::time::Millis;
 
 use super::api::Api;
-use super::flags::{Common, Paging};
-use super::hints::{Hint, hints};
+use super::findings::{Commands, hints};
+use super::flags::Common;
 use super::names::Names;
 use super::queue;
-use super::queue_access::QueueAccess;
 use super::resources::state;
 use super::restores::OpenRestores;
-use super::stories::show_command;
 use crate::exit::Failure;
-use crate::output::{self, Cell, Table, Tone, quoted};
+use crate::output::{self, Cell, Table};
 
 pub(super) const HELP: &str = "When a consumer is stalled:
   storybus status                                          find it, and the reason
@@ -37,16 +38,13 @@ the last backup, and what is left to do after a restore.
 --json prints {\"consumers\": [{tenant, tenant_name, client_id, name, disabled, paused, visible, in_flight, dead_lettered,
 oldest_age_seconds?, hints: [{code, why, command?}]}], \"producers\": [{tenant, tenant_name, client_id, name, last_accepted_at?,
 silent, refusals?: {count, first_at, last_at, rule}, hints}], \"stories\": [{tenant, tenant_name, story_id, refused_snapshot,
-hints}], \"hints\": [], \"restores\": [], \"last_backup_at\"}. A consumer's code is disabled, paused, no_secret, not_reading,
+hints}], \"hints\": [], \"restores\": [], \"last_backup_at\", \"findings\": []}. The findings are those of the API.
+A consumer's code is disabled, paused, no_secret, not_reading,
 not_acknowledging, push_gone, push_stalled, dead_letters, dead_letters_expired, holds_archive or unknown. A producer's is refused or
 silent, a story's is kill_refused or interrupted_and_refused, and that of the bus certificate_expiring, backup_overdue or restore_open.
 
 Example:
   storybus status -w \"Harbour News\"";
-
-/// The most stories that are named for a workspace and a mark: all refused kills that a bus keeps, so that
-/// one producer's newer refusals hide no other's.
-const MAX_STORIES: usize = 500;
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
@@ -57,78 +55,234 @@ pub struct StatusArgs {
     pub(super) common: Common,
 }
 
+/// A page of findings, each part with the text that the bus wrote.
+#[derive(Deserialize)]
+struct Page {
+    findings: Vec<Document<Finding>>,
+    tenants: Vec<Examined>,
+}
+
+#[derive(Deserialize)]
+struct Examined {
+    tenant: WorkspaceId,
+    consumers: Vec<Document<Health>>,
+    producers: Vec<Document<ProducerHealth>>,
+}
+
+fn read_pages(api: &Api, only: Option<&str>) -> Result<Page, Failure> {
+    let mut all = Page {
+        findings: Vec::new(),
+        tenants: Vec::new(),
+    };
+    let mut after = None;
+    loop {
+        let answer = api.call_newer(api.operator.findings(only, after.as_deref()))?;
+        let page: Page = serde_json::from_str(answer.json()).map_err(anyhow::Error::new)?;
+        all.findings.extend(page.findings);
+        all.tenants.extend(page.tenants);
+        after = answer.into_inner().next;
+        if after.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+fn as_value<T>(document: &Document<T>) -> Value {
+    serde_json::from_str(document.json()).unwrap_or_default()
+}
+
+/// Subjects of one kind, for people and for programs.
+struct Section {
+    table: Table,
+    documents: Vec<Value>,
+}
+
+impl Section {
+    fn new(head: &[&'static str]) -> Self {
+        Self {
+            table: Table::new(head),
+            documents: Vec::new(),
+        }
+    }
+
+    /// `cells` are those between the workspace and the hint.
+    fn add(
+        &mut self,
+        workspace: &Tenant,
+        commands: Commands<'_>,
+        findings: &[&Finding],
+        cells: Vec<Cell>,
+        mut document: Value,
+    ) {
+        let row = [Cell::value(&workspace.name)]
+            .into_iter()
+            .chain(cells)
+            .chain([commands.cell(findings)]);
+        self.table.row(row.collect());
+        document["tenant"] = json!(workspace.tenant);
+        document["tenant_name"] = json!(workspace.name);
+        document["hints"] = commands.hint_documents(findings).into();
+        self.documents.push(document);
+    }
+
+    fn print_if_any(&self) -> Result<(), Failure> {
+        if self.documents.is_empty() {
+            return Ok(());
+        }
+        output::text("\n")?;
+        self.table.print("")
+    }
+}
+
+struct Report<'a> {
+    findings: BTreeMap<&'a Subject, Vec<&'a Finding>>,
+    consumers: Section,
+    producers: Section,
+    stories: Section,
+}
+
+impl<'a> Report<'a> {
+    fn new(all: &'a [Document<Finding>]) -> Self {
+        let mut findings = BTreeMap::<_, Vec<_>>::new();
+        for finding in all {
+            findings.entry(&finding.subject).or_default().push(&**finding);
+        }
+        Self {
+            findings,
+            consumers: Section::new(&[
+                "WORKSPACE",
+                "CONSUMER",
+                "NAME",
+                "STATE",
+                "WAITING",
+                "IN FLIGHT",
+                "DEAD",
+                "OLDEST",
+                "HINT",
+            ]),
+            producers: Section::new(&["WORKSPACE", "PRODUCER", "NAME", "LAST ACCEPTED", "HINT"]),
+            stories: Section::new(&["WORKSPACE", "STORY", "REFUSED", "HINT"]),
+        }
+    }
+
+    fn add_consumer(&mut self, workspace: &Tenant, carried: &str, health: &Document<Health>) {
+        let [disabled, paused] = [Problem::Disabled, Problem::Paused].map(|it| health.problems.contains(&it));
+        let cells = vec![
+            Cell::value(&health.client_id),
+            Cell::value(&health.name),
+            state(disabled, paused),
+            Cell::value(&health.queue.visible),
+            Cell::value(&health.queue.in_flight),
+            queue::dead_letters(&health.queue),
+            queue::oldest_age(&health.queue),
+        ];
+        let mut document = as_value(health)["queue"].take();
+        document["client_id"] = json!(health.client_id);
+        document["name"] = json!(health.name);
+        document["disabled"] = disabled.into();
+        document["paused"] = paused.into();
+        let commands = Commands {
+            id: health.client_id.as_str(),
+            carried,
+            is_own: false,
+        };
+        self.consumers.add(
+            workspace,
+            commands,
+            &Vec::from_iter(&health.findings),
+            cells,
+            document,
+        );
+    }
+
+    fn add_producer(&mut self, workspace: &Tenant, carried: &str, health: &Document<ProducerHealth>) {
+        let subject = Subject::Producer {
+            tenant: workspace.tenant.clone(),
+            client_id: health.client_id.clone(),
+        };
+        let Some(findings) = self.findings.get(&subject) else {
+            return;
+        };
+        let cells = vec![
+            Cell::value(&health.client_id),
+            Cell::value(&health.name),
+            Cell::time(health.last_accepted_at),
+        ];
+        let commands = Commands {
+            id: subject.id(),
+            carried,
+            is_own: false,
+        };
+        self.producers
+            .add(workspace, commands, findings, cells, as_value(health));
+    }
+
+    /// Adds the story of a finding, unless an earlier finding has.
+    fn add_story(&mut self, workspace: &Tenant, carried: &str, finding: &Finding) {
+        let (FindingCause::KillRefused { refused_snapshot }
+        | FindingCause::InterruptedAndRefused { refused_snapshot }) = &finding.cause
+        else {
+            return;
+        };
+        let Some(findings) = self.findings.remove(&finding.subject) else {
+            return;
+        };
+        let id = finding.subject.id();
+        let cells = vec![Cell::value(&id), Cell::time(refused_snapshot.at)];
+        let document = json!({"story_id": id, "refused_snapshot": refused_snapshot});
+        self.stories.add(
+            workspace,
+            Commands {
+                id,
+                carried,
+                is_own: false,
+            },
+            &findings,
+            cells,
+            document,
+        );
+    }
+}
+
 pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
     let api = Api::new(&args.common)?;
     // A profile's or a credentials file's workspace does not narrow an overview; one that is asked for does.
-    let workspaces = if api.narrowed {
-        vec![api.call(api.operator.workspace(api.workspace_id()?))?]
-    } else {
-        api.all::<Tenant>()?
+    let only = api.narrowed.then(|| api.workspace_id()).transpose()?;
+    let mut workspaces = match only {
+        Some(id) => vec![api.call(api.operator.workspace(id))?],
+        None => api.all::<Tenant>()?,
     };
-    let mut table = Table::new(&[
-        "WORKSPACE",
-        "CONSUMER",
-        "NAME",
-        "STATE",
-        "WAITING",
-        "IN FLIGHT",
-        "DEAD",
-        "OLDEST",
-        "HINT",
-    ]);
+    let found = read_pages(&api, only)?;
     let names = Names::of(&workspaces);
-    let mut documents = Vec::new();
+    let flags = |id| match workspaces.len() {
+        1 => api.carried.clone(),
+        _ => args.common.carried(Some(names.only(id).unwrap_or(id))),
+    };
+    let by_id: HashMap<_, _> = workspaces
+        .iter()
+        .map(|it| (&it.tenant, (it, flags(it.id()))))
+        .collect();
+    let mut report = Report::new(&found.findings);
     let mut seen = 0_u64;
-    let mut producers = TroubledProducers::new();
-    let mut stories = TroubledStories::new();
-    for workspace in &workspaces {
-        let id = workspace.id();
-        let carried = if workspaces.len() > 1 {
-            args.common.carried(Some(names.only(id).unwrap_or(id)))
-        } else {
-            api.carried.clone()
+    for examined in &found.tenants {
+        // It may have been created since the workspaces were listed.
+        let Some((workspace, carried)) = by_id.get(&examined.tenant) else {
+            continue;
         };
-        producers.add_workspace(&api, workspace, &carried)?;
-        stories.add_workspace(&api, workspace, &carried)?;
-        for consumer in api.list(api.operator.consumers(id), &Paging::ALL)? {
+        for health in &examined.consumers {
             seen += 1;
-            let request = api.operator.queue(id, consumer.id());
-            let Some(queue) = api.optional(request, &[rule::CONSUMER_NOT_FOUND])? else {
-                // Deleted since it was listed.
-                continue;
-            };
-            let access = QueueAccess::Operator(&api.operator, Box::new(Consumer::clone(&consumer)));
-            let hints = hints(&api, &access, &queue, &carried)?;
-            if args.hints && hints.is_empty() {
-                continue;
+            if !args.hints || hints(&Vec::from_iter(&health.findings)).next().is_some() {
+                report.add_consumer(workspace, carried, health);
             }
-            documents.push(document(workspace, &consumer, &queue, &hints));
-            table.row(vec![
-                Cell::value(&workspace.name),
-                Cell::value(&consumer.client_id),
-                Cell::value(&consumer.name),
-                state(consumer.disabled, consumer.paused),
-                Cell::value(&queue.visible),
-                Cell::value(&queue.in_flight),
-                queue::dead_letters(&queue),
-                queue::oldest_age(&queue),
-                hint_cell(&hints),
-            ]);
+        }
+        for health in &examined.producers {
+            report.add_producer(workspace, carried, health);
         }
     }
-    let bus = api.call(api.operator.bus_health())?.into_inner();
-    let restores = OpenRestores::read(&api, &workspaces)?;
-    let mut bus_hints = Vec::from_iter(certificate_hint(&bus).into_iter().chain(backup_hint(&bus)));
-    if args.common.json {
-        bus_hints.extend(restores.hint(&api.carried));
-        return output::value(&json!({
-            "consumers": documents,
-            "producers": producers.documents,
-            "stories": stories.documents,
-            "hints": hint_documents(&bus_hints),
-            "restores": restores.documents(),
-            "last_backup_at": bus.last_backup_at.map(Millis::to_rfc3339),
-        }));
+    for finding in &found.findings {
+        if let Some((workspace, carried)) = finding.subject.workspace().and_then(|id| by_id.get(id)) {
+            report.add_story(workspace, carried, finding);
+        }
     }
     let none = match (workspaces.is_empty(), seen) {
         (true, _) => "there is no workspace yet: storybus workspaces create NAME".to_owned(),
@@ -138,22 +292,42 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
             output::count(seen, "consumer", "consumers")
         ),
     };
-    table.print(&none)?;
-    if !producers.documents.is_empty() {
-        output::text("\n")?;
-        producers.table.print("")?;
+    workspaces.retain(|it| {
+        report.findings.contains_key(&Subject::Workspace {
+            tenant: it.tenant.clone(),
+        })
+    });
+    let restores = OpenRestores::read(&api, &workspaces)?;
+    let last_backup_at = api.call(api.operator.bus_health())?.last_backup_at;
+    let of_bus = report.findings.remove(&Subject::Bus).unwrap_or_default();
+    let commands = Commands {
+        id: "",
+        carried: &api.carried,
+        is_own: false,
+    };
+    if args.common.json {
+        let mut bus_hints = commands.hint_documents(&of_bus);
+        bus_hints.extend(restores.hint(&api.carried));
+        return output::value(&json!({
+            "consumers": report.consumers.documents,
+            "producers": report.producers.documents,
+            "stories": report.stories.documents,
+            "hints": bus_hints,
+            "restores": restores.documents(),
+            "last_backup_at": last_backup_at.map(Millis::to_rfc3339),
+            "findings": Vec::from_iter(found.findings.iter().map(as_value)),
+        }));
     }
-    if !stories.documents.is_empty() {
-        output::text("\n")?;
-        stories.table.print("")?;
-    }
+    report.consumers.table.print(&none)?;
+    report.producers.print_if_any()?;
+    report.stories.print_if_any()?;
     let mut fields = Vec::new();
-    if let Some(at) = bus.last_backup_at.filter(|_| !args.hints) {
+    if let Some(at) = last_backup_at.filter(|_| !args.hints) {
         let age = output::span(at.until(output::times::now()).as_secs());
         fields.push(("last backup", Cell::new(format!("{age} ago"))));
     }
-    if !bus_hints.is_empty() {
-        fields.push(("bus", hint_cell(&bus_hints)));
+    if !of_bus.is_empty() {
+        fields.push(("bus", commands.cell(&of_bus)));
     }
     if !fields.is_empty() {
         output::text("\n")?;
@@ -163,210 +337,4 @@ pub(super) fn run(args: &StatusArgs) -> Result<(), Failure> {
         output::text("\n")?;
     }
     restores.print(&api.carried)
-}
-
-/// The producers that need attention, for people and for programs.
-struct TroubledProducers {
-    table: Table,
-    documents: Vec<Value>,
-}
-
-impl TroubledProducers {
-    fn new() -> Self {
-        Self {
-            table: Table::new(&["WORKSPACE", "PRODUCER", "NAME", "LAST ACCEPTED", "HINT"]),
-            documents: Vec::new(),
-        }
-    }
-
-    fn add_workspace(
-        &mut self,
-        api: &Api,
-        workspace: &Document<Tenant>,
-        carried: &str,
-    ) -> Result<(), Failure> {
-        // The workspace may just have been deleted.
-        let request = api.operator.producer_health(workspace.id()).all();
-        let all = api.optional(request, &[rule::TENANT_NOT_FOUND])?;
-        for producer in all.into_iter().flatten() {
-            let hints = Vec::from_iter(producer_hint(&producer, carried));
-            if hints.is_empty() {
-                continue;
-            }
-            self.table.row(vec![
-                Cell::value(&workspace.name),
-                Cell::value(&producer.client_id),
-                Cell::value(&producer.name),
-                Cell::time(producer.last_accepted_at),
-                hint_cell(&hints),
-            ]);
-            let mut document: Map<_, _> = serde_json::from_str(producer.json()).unwrap_or_default();
-            document.insert("tenant".to_owned(), json!(workspace.tenant));
-            document.insert("tenant_name".to_owned(), json!(workspace.name));
-            document.insert("hints".to_owned(), hint_documents(&hints));
-            self.documents.push(document.into());
-        }
-        Ok(())
-    }
-}
-
-/// The stories that need attention, for people and for programs.
-struct TroubledStories {
-    table: Table,
-    documents: Vec<Value>,
-}
-
-impl TroubledStories {
-    fn new() -> Self {
-        Self {
-            table: Table::new(&["WORKSPACE", "STORY", "REFUSED", "HINT"]),
-            documents: Vec::new(),
-        }
-    }
-
-    fn add_workspace(
-        &mut self,
-        api: &Api,
-        workspace: &Document<Tenant>,
-        carried: &str,
-    ) -> Result<(), Failure> {
-        let mut troubled: Vec<(String, RefusedSnapshot, Vec<Hint>)> = Vec::new();
-        for mark in [StoryTrouble::KillRefused, StoryTrouble::InterruptedAndRefused] {
-            let stories = api.operator.stories(workspace.id()).mark(mark.name());
-            let found = api.optional(stories.limit(MAX_STORIES).all(), &[rule::TENANT_NOT_FOUND])?;
-            for story in found.into_iter().flatten() {
-                let (Some(id), Some(refused)) = (&story.story_id, &story.refused_snapshot) else {
-                    continue;
-                };
-                let hint = story_hint(mark, refused, show_command(id, carried));
-                match troubled.iter_mut().find(|(known, ..)| known == id) {
-                    Some((.., hints)) => hints.push(hint),
-                    None => troubled.push((id.clone(), refused.clone(), vec![hint])),
-                }
-            }
-        }
-        for (id, refused, hints) in troubled {
-            self.table.row(vec![
-                Cell::value(&workspace.name),
-                Cell::value(&id),
-                Cell::time(refused.at),
-                hint_cell(&hints),
-            ]);
-            self.documents.push(json!({
-                "tenant": workspace.tenant,
-                "tenant_name": workspace.name,
-                "story_id": id,
-                "refused_snapshot": refused,
-                "hints": hint_documents(&hints),
-            }));
-        }
-        Ok(())
-    }
-}
-
-fn story_hint(mark: StoryTrouble, refused: &RefusedSnapshot, command: String) -> Hint {
-    let what = refused.ending_in_words().unwrap_or("newest snapshot");
-    let state = match mark {
-        StoryTrouble::KillRefused => "it is still live",
-        _ => "its last publish was interrupted",
-    };
-    Hint {
-        code: mark.name(),
-        why: format!("its {what} was refused by {}, and {state}", quoted(&refused.rule)),
-        command: Some(command),
-        purpose: "show who sent it",
-        advice: None,
-    }
-}
-
-fn producer_hint(health: &ProducerHealth, carried: &str) -> Option<Hint> {
-    let (code, why) = match &health.refusals {
-        Some(streak) => {
-            let messages = output::count(streak.count, "message", "messages");
-            let since = streak.first_at.to_rfc3339();
-            (
-                "refused",
-                format!(
-                    "{messages} refused since {since}, last by {}",
-                    quoted(&streak.rule)
-                ),
-            )
-        }
-        None if health.silent => ("silent", "silent for twice its longest pause".to_owned()),
-        None => return None,
-    };
-    Some(Hint {
-        code,
-        why,
-        command: Some(format!(
-            "storybus activity --producer {}{carried}",
-            health.client_id
-        )),
-        purpose: "list its last messages",
-        advice: None,
-    })
-}
-
-fn certificate_hint(health: &BusHealth) -> Option<Hint> {
-    let at = health
-        .certificate_expires_at
-        .filter(|_| health.certificate_expiring)?;
-    Some(Hint {
-        code: "certificate_expiring",
-        why: format!(
-            "its TLS certificate is valid only until {}: renew it",
-            at.to_rfc3339()
-        ),
-        command: None,
-        purpose: "Replace the files of --tls-cert and --tls-key",
-        advice: None,
-    })
-}
-
-fn backup_hint(health: &BusHealth) -> Option<Hint> {
-    let at = health.last_backup_at.filter(|_| health.backup_overdue)?;
-    Some(Hint {
-        code: "backup_overdue",
-        why: format!(
-            "it has had no backup since {}: look at the job that runs storybus backup",
-            at.to_rfc3339()
-        ),
-        command: None,
-        purpose: "Take a backup",
-        advice: None,
-    })
-}
-
-fn hint_cell(hints: &[Hint]) -> Cell {
-    let sentences = hints.iter().map(|h| match &h.command {
-        Some(command) => format!("{}: {command}", h.why),
-        None => h.why.clone(),
-    });
-    Cell::new(Vec::from_iter(sentences).join("; ")).toned(Tone::Warn)
-}
-
-fn hint_documents(hints: &[Hint]) -> Value {
-    hints
-        .iter()
-        .map(|h| match &h.command {
-            Some(command) => json!({ "code": h.code, "why": h.why, "command": command }),
-            None => json!({ "code": h.code, "why": h.why }),
-        })
-        .collect()
-}
-
-fn document(workspace: &Tenant, consumer: &Consumer, queue: &Document<Queue>, hints: &[Hint]) -> Value {
-    let mut document = json!({
-        "tenant": consumer.tenant,
-        "tenant_name": workspace.name,
-        "client_id": consumer.client_id,
-        "name": consumer.name,
-        "disabled": consumer.disabled,
-        "paused": consumer.paused,
-        "hints": hint_documents(hints),
-    });
-    if let Some(members) = document.as_object_mut() {
-        members.extend(serde_json::from_str::<Map<_, _>>(queue.json()).unwrap_or_default());
-    }
-    document
 }

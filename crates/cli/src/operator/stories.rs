@@ -1,8 +1,7 @@
 //! `storybus stories`.
 
 use clap::Subcommand;
-use storybus_core::ops::history::StoryTrouble;
-use storybus_protocol::admin::{Producer, Story, TimelineStory};
+use storybus_protocol::admin::{Producer, Story, StoryTrouble, TimelineStory};
 use storybus_protocol::rights::OperatorRole;
 use storybus_protocol::rule;
 
@@ -147,16 +146,6 @@ fn list(
         pager = pager.search(search);
     }
     let all = api.list(pager, paging)?;
-    if mark.is_some()
-        && all
-            .entries
-            .iter()
-            .any(|it| it.marks.is_empty() && it.refused_snapshot.is_none())
-    {
-        return Err(Failure::unusable(
-            "this bus is older than this program, and cannot filter by a mark",
-        ));
-    }
     if json {
         return output::answer(&all.json());
     }

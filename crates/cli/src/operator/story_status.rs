@@ -1,7 +1,8 @@
 //! The part of `storybus stories show` that says what holds for the story now.
 
-use storybus_core::ops::interruption::WITHOUT_RETRY_NOTE;
-use storybus_protocol::admin::{EditorialDecision, OpenItem, StoryHolder, StoryStatus};
+use storybus_protocol::admin::{
+    EditorialDecision, OpenItem, OpenItemsGap, SnapshotStatus, StoryHolder, StoryStatus, WITHOUT_RETRY_NOTE,
+};
 
 use super::names::Names;
 use crate::exit::Failure;
@@ -44,13 +45,16 @@ pub(super) fn fields(status: &StoryStatus, producers: &Names) -> Fields {
 /// Prints each table that has rows, with an empty line after it.
 pub(super) fn print_tables(status: &StoryStatus, producers: &Names) -> Result<(), Failure> {
     print_table(
-        &["OPEN", "STATE", "MESSAGE", "SUBJECT"],
+        &["OPEN", "STATE", "MESSAGE", "BLOCKS", "SUBJECT"],
         status.open.iter().map(open_row),
     )?;
     let head = ["DECISION", "ABOUT", "ID", "BY", "RECORDED", "REASON"];
     print_table(&head, status.decisions.iter().map(decision_row))?;
     if !status.complete {
-        output::note("more may be open or decided: the console's page of the story says why");
+        let why = status
+            .gap
+            .map_or("These are the first 50 of each.", OpenItemsGap::explanation);
+        output::note(&format!("more may be open or decided. {why}"));
     }
     let head = ["CONSUMER", "NAME", "STATE", "SNAPSHOT", "REASON"];
     print_table(&head, status.consumers.iter().map(holder_row))?;
@@ -79,12 +83,13 @@ fn print_table(head: &[&'static str], rows: impl ExactSizeIterator<Item = Vec<Ce
 fn open_row(item: &OpenItem) -> Vec<Cell> {
     let state = item.state.as_deref().unwrap_or("-");
     vec![
-        Cell::new(&item.kind),
+        Cell::value(&item.kind),
         match item.cleared {
             true => Cell::new(format!("{state} (cleared)")),
             false => Cell::new(state).toned(Tone::Warn),
         },
         Cell::value(&item.message_id),
+        Cell::list(&item.blocks, "-"),
         Cell::value(&item.subject),
     ]
 }
@@ -101,15 +106,16 @@ fn decision_row(decision: &EditorialDecision) -> Vec<Cell> {
 }
 
 fn holder_row(holder: &StoryHolder) -> Vec<Cell> {
-    let tone = match holder.state.as_str() {
-        "current" => Tone::Good,
-        "no_snapshot" | "behind" => Tone::Warn,
+    let tone = match holder.state {
+        SnapshotStatus::Current => Tone::Good,
+        SnapshotStatus::Missing | SnapshotStatus::Behind => Tone::Warn,
         _ => Tone::Plain,
     };
+    let state = serde_json::json!(holder.state);
     vec![
         Cell::value(&holder.client_id),
         Cell::new(&holder.name),
-        Cell::new(holder.state.replace('_', " ")).toned(tone),
+        Cell::new(state.as_str().unwrap_or_default().replace('_', " ")).toned(tone),
         Cell::value(&holder.sequence_number),
         Cell::value(&holder.reason),
     ]

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
+pub(crate) use storybus_protocol::words::{count, span};
 
 use serde::Serialize;
 use serde_json::Value;
@@ -257,21 +258,6 @@ pub(super) fn coloured() -> bool {
         let dumb = std::env::var_os("TERM").is_none_or(|t| t == "dumb");
         io::stdout().is_terminal() && !set("NO_COLOR") && !dumb
     })
-}
-
-/// A span of seconds in its largest unit.
-pub(crate) fn span(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} d", seconds / 86_400),
-    }
-}
-
-/// A number with its noun.
-pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { many })
 }
 
 #[cfg(test)]

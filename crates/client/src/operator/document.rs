@@ -7,7 +7,6 @@ use std::ops::Deref;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use storybus_protocol::health::{Health, Problem};
 
 /// An answer of the bus. It dereferences to its value, and keeps the JSON text, which also has the
 /// members that only a newer bus knows.
@@ -51,20 +50,6 @@ impl<T> Document<T> {
 
     pub(super) fn raw(&self) -> &RawValue {
         &self.json
-    }
-}
-
-impl Document<Health> {
-    /// The names of the problems that only a newer bus knows. [`Health::problems`] leaves them out.
-    #[must_use]
-    pub fn unknown_problems(&self) -> Vec<String> {
-        #[derive(Default, Deserialize)]
-        struct Names {
-            problems: Vec<String>,
-        }
-        let Names { mut problems } = serde_json::from_str(self.json()).unwrap_or_default();
-        problems.retain(|name| serde_json::from_value::<Problem>(name.as_str().into()).is_err());
-        problems
     }
 }
 

@@ -126,6 +126,11 @@ impl Pager<Activity> {
         self.filter("producer", producer)
     }
 
+    /// Only messages with this message id, correlation id or story id.
+    pub fn id(self, id: &str) -> Self {
+        self.filter("id", id)
+    }
+
     /// Only this exact type, `family.*` or `*`.
     pub fn message_type(self, pattern: &str) -> Self {
         self.filter("message_type", pattern)

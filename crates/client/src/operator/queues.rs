@@ -4,10 +4,10 @@ use http::Method;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use storybus_protocol::admin::{
-    DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, Job, Purged, Queue, RedriveMembers,
-    RedrivePreview, ReplayMembers, ReplayPreview,
+    DeadLetter, DeadLetterGroup, DeadLetterOrder, DeadLettersDeleted, Job, PurgePreview, Purged, Queue,
+    RedriveMembers, RedrivePreview, ReplayMembers, ReplayPreview,
 };
-use storybus_protocol::health::{BusHealth, Health, ProducerHealth};
+use storybus_protocol::health::{BusHealth, FindingList, Health, ProducerHealth};
 
 use super::pager::Paging;
 use super::{
@@ -26,6 +26,27 @@ impl Operator {
     /// Reads how full a consumer's queue is.
     pub async fn queue(&self, workspace: &str, consumer: &str) -> Result<Document<Queue>, Error> {
         self.get(&in_consumer(workspace, consumer, &["queue"])).await
+    }
+
+    /// Says what a purge would delete, and which kills are among it.
+    pub async fn preview_purge(
+        &self,
+        workspace: &str,
+        consumer: &str,
+    ) -> Result<Document<PurgePreview>, Error> {
+        self.get(&in_consumer(workspace, consumer, &["purge-preview"]))
+            .await
+    }
+
+    /// Reads a page of the findings of one workspace, or of all. `after` is the `next` of the page before.
+    pub async fn findings(
+        &self,
+        workspace: Option<&str>,
+        after: Option<&str>,
+    ) -> Result<Document<FindingList>, Error> {
+        let query = [("limit", Some("200")), ("tenant", workspace), ("after", after)];
+        let given = query.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        self.get(&with_query("admin/findings".to_owned(), given)).await
     }
 
     /// Deletes the messages of a consumer's queue, but not its dead letters. It waits up to ten

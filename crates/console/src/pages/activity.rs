@@ -5,12 +5,14 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_core::ops::history::{Activity, ActivityQuery, RuleCount, RuleCounts};
+use storybus_inspect::history::{Activity, ActivityQuery};
+use storybus_protocol::admin::{RuleCount, RuleCounts};
 use storybus_protocol::rule as rules;
 
 use super::names::Names;
 use super::refusal::Reasons;
-use crate::reply::{Answer, page};
+use crate::pasted;
+use crate::reply::{Answer, page, redirect};
 use crate::text;
 use crate::visit::{PAGE, Visit};
 
@@ -26,7 +28,7 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     async fn of(v: &'a Visit, query: ActivityQuery<'_>) -> Result<Self, Refusal> {
-        let found = v.principal.activity_list(v.tenant(), &query).await?;
+        let found = v.inspector.activity_list(v.tenant(), &query).await?;
         let ids = found
             .entries
             .iter()
@@ -40,7 +42,7 @@ impl<'a> Table<'a> {
             .iter()
             .any(|entry| matches!(entry, Activity::Refused(_)))
         {
-            v.principal.refusal_counts(v.tenant(), query.producer).await?
+            v.inspector.refusal_counts(v.tenant(), query.producer).await?
         } else {
             RuleCounts {
                 rules: Vec::new(),
@@ -92,7 +94,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         )
     })?;
     let filter = ActivityQuery {
-        rule: v.query.get("rule").map(str::trim),
+        rule: v.query.get("rule").map(pasted::bare),
         producer: v.query.get("producer"),
         id: v.query.get("id").map(str::trim),
         message_type: message_type.as_ref(),
@@ -110,6 +112,13 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         },
     )
     .await?;
+    if let Some(id) = filter
+        .id
+        .filter(|_| table.entries.is_empty() && v.cursor().is_none())
+        && let Some(unquoted) = pasted::readings(id).get(1)
+    {
+        return redirect(v.here().id(unquoted));
+    }
     let producers = if v.may_view() {
         v.principal
             .producer_list(v.tenant(), None, MAX_PAGE)

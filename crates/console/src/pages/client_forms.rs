@@ -3,6 +3,7 @@
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Issued, Members as _, Warning};
+use storybus_core::ops::rights::Principal;
 
 use super::secrets::Shown;
 use super::{clients, settings};
@@ -31,6 +32,13 @@ impl<'a> Editor<'a> {
 
     fn role(&self) -> Option<&Role> {
         self.client.as_ref().map(|client| &client.role)
+    }
+
+    /// The person, whose change applies only to the version that the form was compared with.
+    fn writer(&self) -> Principal {
+        self.v
+            .principal
+            .based_on(self.client.as_ref().map_or(0, |client| client.version))
     }
 
     fn form(&self, fields: Vec<Field>) -> Form {
@@ -97,14 +105,17 @@ pub(crate) async fn consumer(v: &Visit) -> Answer {
         _ => None,
     };
     let form = editor.form(settings::consumer::fields(v, old));
-    let members = settings::consumer::members(&form.edits(v));
+    let members = settings::consumer::members(&form.edits(v), old);
     let write = async {
         let members = members?;
         if old.is_none() {
             let created = v.principal.consumer_create(v.tenant(), &members).await?;
             return editor.created(created.written, members.warnings());
         }
-        let changed = v.principal.consumer_update(v.tenant(), v.id(), &members).await?;
+        let changed = editor
+            .writer()
+            .consumer_update(v.tenant(), v.id(), &members)
+            .await?;
         let notice = changed.settled_by.map_or("saved", |_| "settling");
         editor.saved(&changed.written, members.warnings(), notice)
     };
@@ -125,7 +136,10 @@ pub(crate) async fn producer(v: &Visit) -> Answer {
             let created = v.principal.producer_create(v.tenant(), &members).await?;
             return editor.created(created, members.warnings());
         }
-        let changed = v.principal.producer_update(v.tenant(), v.id(), &members).await?;
+        let changed = editor
+            .writer()
+            .producer_update(v.tenant(), v.id(), &members)
+            .await?;
         editor.saved(&changed, members.warnings(), "saved")
     };
     form.handle(v, write).await
@@ -146,7 +160,7 @@ pub(crate) async fn operator(v: &Visit) -> Answer {
             members.role.get_or_insert_default();
             return editor.created(v.principal.operator_create(&members).await?, Vec::new());
         }
-        let changed = v.principal.operator_update(v.id(), &members).await?;
+        let changed = editor.writer().operator_update(v.id(), &members).await?;
         editor.saved(&changed, Vec::new(), "saved")
     };
     form.handle(v, write).await

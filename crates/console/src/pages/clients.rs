@@ -96,6 +96,36 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     page(&client.name, &Details { v, client })
 }
 
+/// What goes with a client.
+async fn consequences(v: &Visit, kind: ConnectionKind) -> Result<String, Refusal> {
+    Ok(match kind {
+        // A consumer whose queue cannot be read must be deletable too.
+        Consumer => match v.principal.consumer_queue(v.tenant(), v.id()).await {
+            Ok(queue) => format!(
+                "Its queue is deleted with it, with {} and {}{}. It gets no kill of the stories that it shows.",
+                text::count(queue.visible + queue.in_flight, "message"),
+                if queue.has_more_dead_letters {
+                    "at least "
+                } else {
+                    ""
+                },
+                text::count(queue.dead_lettered, "dead letter")
+            ),
+            Err(_) => "Its queue, its waiting messages and its dead letters are deleted with it.".to_owned(),
+        },
+        Producer => {
+            let owners = match v.principal.tenant_get(v.tenant()).await?.enforce_story_owner {
+                true => {
+                    " This workspace enforces owners, so hand over its stories: until then the bus refuses another producer's snapshots of them, even a kill."
+                }
+                false => "",
+            };
+            format!("It cannot publish any more, and its system ids become free. Its messages stay.{owners}")
+        }
+        Operator => "Its sessions and tokens end at once. Its entries in the audit stay.".to_owned(),
+    })
+}
+
 pub(crate) async fn delete(v: &Visit) -> Answer {
     let ((kind, noun), name) = (kind(v), get(v).await?.name);
     let form = Form::new(
@@ -105,11 +135,7 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
         v.about(noun),
     )
     .dangerous()
-    .says(match kind {
-        Consumer => "Its queue, its waiting messages and its dead letters are deleted with it.",
-        Producer => "It cannot publish any more, and its system ids become free. Its messages stay.",
-        Operator => "Its sessions and tokens end at once. Its entries in the audit stay.",
-    });
+    .says(consequences(v, kind).await?);
     let write = async {
         match kind {
             Consumer => v.principal.consumer_delete(v.tenant(), v.id()).await?,

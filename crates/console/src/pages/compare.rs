@@ -5,25 +5,20 @@ use std::collections::BTreeMap;
 use askama::Template;
 use serde_json::value::RawValue;
 use storybus_core::domain::archived::Head;
-use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::history::Difference;
+use storybus_core::domain::refusal::{Refusal, RefusalKind};
+use storybus_core::domain::time::{Millis, ceil_millis};
+use storybus_core::ops::admin::MAX_PAGE;
+use storybus_protocol::admin::{Change, Difference};
+use storybus_protocol::id::MessageId;
+use storybus_protocol::rule;
 
 use super::story::label;
 use crate::reply::{Answer, page};
+use crate::text;
 use crate::visit::Visit;
 
-/// A string without its quotes, an object with a line for each member, anything else as JSON.
-fn value(json: &str) -> String {
-    if let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
-        && !members.is_empty()
-    {
-        return members
-            .iter()
-            .map(|(name, value)| format!("{name}: {value}\n"))
-            .collect();
-    }
-    serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
-}
+/// Among so many pages of a story's messages, the numbers of snapshots are looked for.
+const PAGES_SEARCHED: usize = 100;
 
 #[derive(Template)]
 #[template(path = "compare.html")]
@@ -33,10 +28,80 @@ struct Comparison<'a> {
     difference: Difference,
 }
 
+impl Comparison<'_> {
+    /// Both values of a change. Times that differ by less than a second stay as they were sent.
+    fn values(&self, change: &Change) -> [Option<String>; 2] {
+        let show =
+            |in_zone| [&change.before, &change.after].map(|json| Some(self.value(json.as_deref()?, in_zone)));
+        match show(true) {
+            [before, after] if before == after => show(false),
+            values => values,
+        }
+    }
+
+    /// A string without its quotes, an object with a line for each member, anything else as JSON.
+    fn value(&self, json: &str, in_zone: bool) -> String {
+        let time = |json: &str| {
+            let at = ceil_millis(serde_json::from_str(json).ok()?).filter(|_| in_zone)?;
+            Some(self.v.zone.full(&Millis(at)))
+        };
+        if let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+            && !members.is_empty()
+        {
+            let line = |(name, value): (&String, &&RawValue)| {
+                format!(
+                    "{name}: {}\n",
+                    time(value.get()).unwrap_or_else(|| value.to_string())
+                )
+            };
+            return members.iter().map(line).collect();
+        }
+        time(json)
+            .or_else(|| serde_json::from_str(json).ok())
+            .unwrap_or_else(|| json.to_owned())
+    }
+}
+
+/// The message id of a snapshot that the address names by that id, or by its number in a story. After a reset, a
+/// number means the last snapshot that has it.
+async fn message_id(v: &Visit, name: &str) -> Result<String, Refusal> {
+    let wanted = v.query.text(name).trim();
+    let Some(story) = v
+        .query
+        .get("story")
+        .filter(|_| wanted.parse::<MessageId>().is_err())
+    else {
+        return Ok(wanted.to_owned());
+    };
+    let (mut found, mut after) = (None, None);
+    for _ in 0..PAGES_SEARCHED {
+        let messages = v
+            .inspector
+            .story_timeline(v.tenant(), story, after.as_deref(), MAX_PAGE)
+            .await?
+            .messages;
+        let has_number = |head: &&Head| head.about.sequence_number.as_deref() == Some(wanted);
+        found = messages
+            .entries
+            .iter()
+            .rfind(has_number)
+            .map(|head| head.message_id)
+            .or(found);
+        after = messages.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    found.map(|id| id.to_string()).ok_or_else(|| {
+        let why = format!("the archive has no snapshot {} of this story. Go back, and give the number or the message id of one in its timeline", text::cut(wanted, 40));
+        Refusal::policy(RefusalKind::NotFound, rule::MESSAGE_NOT_FOUND, why)
+    })
+}
+
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let (old, new) = (v.query.text("old"), v.query.text("new"));
-    let difference = v.principal.message_difference(v.tenant(), old, new).await?;
-    let heads = [head(v, old).await?, head(v, new).await?];
+    let (old, new) = (message_id(v, "old").await?, message_id(v, "new").await?);
+    let difference = v.inspector.message_difference(v.tenant(), &old, &new).await?;
+    let heads = [head(v, &old).await?, head(v, &new).await?];
     page(
         format!(
             "{} compared with {}",
@@ -48,5 +113,5 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 }
 
 async fn head(v: &Visit, id: &str) -> Result<Head, Refusal> {
-    Ok(v.principal.message_get(v.tenant(), id).await?.head)
+    Ok(v.inspector.message_get(v.tenant(), id).await?.head)
 }

@@ -3,10 +3,11 @@
 use askama::Template;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::ConsumerMembers;
+use storybus_protocol::finding::NextStep;
 use storybus_protocol::health::Problem;
 
 use super::clients::Details;
-use super::diagnosis::{DELIBERATE, Diagnosis, READS_DESPITE_PAUSE, reads_despite_pause};
+use super::diagnosis::Diagnosis;
 use crate::form::Form;
 use crate::reply::{Answer, Content, Page, redirect};
 use crate::text;
@@ -25,13 +26,12 @@ struct Consumer<'a> {
 
 pub(crate) async fn show(v: &Visit) -> Answer {
     let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
-    let d = Diagnosis::of(
-        v,
-        v.principal.health_get(v.tenant(), v.id()).await?,
-        Some(&consumer),
-    );
+    let d = Diagnosis::of(v, v.inspector.health_get(v.tenant(), v.id()).await?);
     let is_paused = d.health.problems.contains(&Problem::Paused);
-    let alert = (d.rank() < DELIBERATE).then(|| d.findings[0].label.to_owned());
+    let alert = d
+        .severity()
+        .needs_attention()
+        .then(|| d.notes[0].label.to_owned());
     let details = Details { v, client: &consumer };
     let page = Page::new(
         &consumer.name,
@@ -69,8 +69,8 @@ async fn set_paused(v: &Visit, paused: bool) -> Answer {
 
 pub(crate) async fn pause(v: &Visit) -> Answer {
     let consumer = v.principal.consumer_get(v.tenant(), v.id()).await?;
-    let effect = match reads_despite_pause(v, &consumer) {
-        true => READS_DESPITE_PAUSE,
+    let effect = match consumer.has_direct_reader() && v.bus.limits().role_arn_prefix.is_some() {
+        true => NextStep::StopReader.advice().unwrap_or_default(),
         false => "It gets no messages until you resume it. Messages wait for up to 14 days.",
     };
     let form = confirmation(v, "Pause").await?.says(effect);
@@ -84,22 +84,53 @@ pub(crate) async fn resume(v: &Visit) -> Answer {
     form.handle(v, set_paused(v, false)).await
 }
 
+/// Resuming a consumer also ends the back-offs of its endpoint.
+pub(crate) async fn send_waiting(v: &Visit) -> Answer {
+    let form = confirmation(v, "Send all waiting messages to")
+        .await?
+        .says("The bus sends them now, whatever their back-off and Retry-After are. If the consumer is paused, this resumes it.");
+    form.handle(v, set_paused(v, false)).await
+}
+
+pub(crate) async fn enable(v: &Visit) -> Answer {
+    let members = ConsumerMembers {
+        disabled: Some(false),
+        ..ConsumerMembers::default()
+    };
+    let write = async {
+        v.principal.consumer_update(v.tenant(), v.id(), &members).await?;
+        redirect(v.about("consumer").with("done", "saved"))
+    };
+    let form = confirmation(v, "Enable")
+        .await?
+        .says("It can log in again, and receives the waiting messages unless it is paused.");
+    form.handle(v, write).await
+}
+
 pub(crate) async fn purge(v: &Visit) -> Answer {
-    let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?;
-    let messages = text::count(queue.visible + queue.in_flight, "message");
+    let preview = v.principal.purge_preview(v.tenant(), v.id()).await?;
+    let messages = text::count(preview.messages, "message");
     let mut form = confirmation(v, "Purge the queue of")
         .await?
         .dangerous()
-        .says(format!(
-            "This deletes the {messages} in the queue, and any that arrive before you confirm."
-        ))
-        .says("Dead letters stay. A replay can deliver the messages again from the archive. Kills are deleted too. So afterwards replay the type story.context for the period of these messages.");
-    if !v.bus.ports().capabilities.purge_lasts.is_zero() {
-        form = form.says(SLOW_PURGE);
-    }
+        .says(format!("This deletes the {messages} in the queue, and any that arrive before you confirm."))
+        .says_if_any(preview.takedowns.warning())
+        .says(match preview.replay_from {
+            Some(from) => format!("Dead letters stay. A replay from {} delivers the messages again from the archive.", v.zone.full(&from)),
+            None => "Dead letters stay. A replay can deliver the messages again from the archive.".to_owned(),
+        })
+        .says_if_any(preview.unfinished_jobs.first().map(|job| {
+            format!("The job {job} has not finished, and will fill the queue again. To prevent that, cancel it first.")
+        }));
+    let lasts = !v.bus.ports().capabilities.purge_lasts.is_zero();
+    form = form.says_if_any(lasts.then_some(SLOW_PURGE));
     let write = async {
         let purged = v.principal.consumer_purge(v.tenant(), v.id()).await?;
-        redirect(v.about("consumer").with("done", "purged").with("count", purged))
+        let done = v.about("consumer").with("done", "purged").with("count", purged);
+        // SQS does not say how old its messages are, so the operator must check this time in the replay's form.
+        let unknown = lasts.then(|| v.now.minus(std::time::Duration::from_hours(24)));
+        let from = preview.replay_from.or(unknown).map(|at| at.to_rfc3339());
+        redirect(done.with("purged-from", from.unwrap_or_default()))
     };
     form.handle(v, write).await
 }

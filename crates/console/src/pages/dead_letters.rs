@@ -4,13 +4,13 @@
 //! (`until`), optionally with one `reason`. With `outdated`, a deletion takes only the outdated snapshots.
 
 use askama::Template;
-use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead, Takedown};
+use storybus_core::domain::dead_letter::{Cause, DeadLetterFilter, DeadLetterHead};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::dead_letters::{Group, TakedownCount, groups};
+use storybus_core::ops::dead_letters::{Group, groups};
 use storybus_core::ops::jobs::{DeadLetterSelection as _, RedriveMembers};
 use storybus_core::ops::rights::DeadLetterSummary;
-use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue};
+use storybus_protocol::admin::{KEPT_LETTERS_NOTE, Queue, Takedown};
 use storybus_protocol::rule;
 
 use super::jobs::overlap_warning;
@@ -41,22 +41,6 @@ fn takedown_name(row: &DeadLetterSummary) -> Option<&'static str> {
         Takedown::Kill => "Kill",
         Takedown::Spike => "Spike",
     })
-}
-
-fn takedown_warning(found: TakedownCount) -> Option<String> {
-    let amount = match (found.count, found.is_complete) {
-        (0, true) => return None,
-        (0, false) => "There are too many to check, and some may kill or spike a story".to_owned(),
-        (1, true) => "1 of them kills or spikes a story".to_owned(),
-        (count, true) => format!("{} of them kill or spike a story", text::number(count)),
-        (count, false) => format!(
-            "Kills and spikes are among them, at least {}",
-            text::number(count)
-        ),
-    };
-    Some(format!(
-        "{amount}. The consumer may go on showing such a story, and after the deletion no page warns of that. Redrive it, or have the producer kill the story again."
-    ))
 }
 
 /// The group that the address names.
@@ -257,14 +241,19 @@ impl Selection {
 }
 
 pub(crate) async fn redrive(v: &Visit) -> Answer {
-    let selection = Selection::of(v).await?;
-    let mut form = selection.confirmation(v, "Redrive").says(
-        "They go to the end of the queue, the oldest first. If the cause is not fixed, they come back.",
-    );
+    let mut selection = Selection::of(v).await?;
     let preview = v
         .principal
         .redrive_preview(v.tenant(), v.id(), &selection.members)
         .await?;
+    // Someone who has chosen only outdated snapshots means those.
+    let are_all_outdated = preview.complete && preview.outdated == preview.count;
+    if preview.outdated > 0 && preview.complete && !are_all_outdated {
+        selection.amount = text::count(preview.count - preview.outdated, "dead letter");
+    }
+    let mut form = selection.confirmation(v, "Redrive").says(
+        "They go to the end of the queue, the oldest first. If the cause is not fixed, they come back.",
+    );
     if preview.outdated > 0 {
         let ids = Vec::from_iter(preview.outdated_message_ids.iter().map(ToString::to_string));
         form = form.says(format!(
@@ -276,22 +265,19 @@ pub(crate) async fn redrive(v: &Visit) -> Answer {
             },
             text::cut(&ids.join(", "), 188)
         ));
-        let meaning = "Leave out those that the consumer does not need. They stay dead letters";
+        let meaning = "Redrive those, and then the newest snapshots. Otherwise the ones that the consumer does not need stay dead letters";
         form.fields = vec![Field::checkbox(
-            "skip_outdated",
+            "with_outdated",
             "Outdated snapshots",
             meaning,
-            true,
+            are_all_outdated,
         )];
-    } else {
-        // A story may be killed while the form is open, and the preview may not have seen all dead letters.
-        form.hidden.0.push(("skip_outdated".to_owned(), "yes".to_owned()));
     }
     if let Some(warning) = overlap_warning(v).await? {
         form = form.says(warning);
     }
     let members = RedriveMembers {
-        skip_outdated: v.form.get("skip_outdated").map(|_| true),
+        skip_outdated: Some(v.form.get("with_outdated").is_none()),
         ..selection.members
     };
     let write = async {
@@ -307,10 +293,12 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
     if v.query.get("outdated").is_some() {
         selection.narrow_to_outdated(v).await?;
     } else if !v.is_post {
-        let found = v
+        let preview = v
             .principal
-            .dead_letter_takedowns(v.tenant(), v.id(), &selection.members);
-        warning = takedown_warning(found.await?);
+            .redrive_preview(v.tenant(), v.id(), &selection.members)
+            .await?;
+        let found = preview.takedowns.and_then(|takedowns| takedowns.warning());
+        warning = found.map(|it| it + " Redrive it, or have the producer kill the story again.");
     }
     let mut form = selection.confirmation(v, "Delete").dangerous().says(
         "The consumer will not get these messages. They stay in the archive, so a replay can deliver them.",
@@ -327,7 +315,7 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
             return redirect(
                 v.about("dead-letters")
                     .with("done", "discarded")
-                    .with("count", deleted.count),
+                    .with("count", deleted.deleted),
             );
         };
         let mut form = Form::new(
@@ -340,7 +328,7 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
         form.dangerous()
             .says(format!(
                 "Deleted {} so far. One request works for ten seconds.",
-                text::count(deleted.count, "dead letter")
+                text::count(deleted.deleted, "dead letter")
             ))
             .show()
     };

@@ -1,111 +1,64 @@
-//! A consumer's health in words, with the next step.
+//! Prints the bus's findings about a consumer: each cause as a sentence, and each next step as a link.
 
-use storybus_core::domain::connection::Connection;
-use storybus_core::examples::{DEMO_CONSUMERS, DEMO_WORKSPACE};
+use storybus_core::ops::rights::Action;
+use storybus_protocol::finding::{Finding, FindingCause as Cause, NextStep, Severity};
 use storybus_protocol::health::{FailurePattern, Health, Problem};
+use storybus_protocol::push::LastAnswer;
 
 use crate::chart::Chart;
 use crate::link::Link;
 use crate::text;
 use crate::visit::Visit;
 
-pub(super) const READS_DESPITE_PAUSE: &str = "A pause does not hold its AWS role, which reads the queue directly. Stop that reader, or let an admin disable the consumer.";
-
-/// The rank of a consumer that an operator has paused or disabled.
-pub(super) const DELIBERATE: u8 = 3;
-
-/// One problem, or the statement that there is none.
-pub(super) struct Finding {
+/// One finding, or the statement that there is none.
+pub(super) struct Note {
     pub(super) label: &'static str,
     pub(super) class: &'static str,
     pub(super) sentence: String,
-    pub(super) advice: &'static str,
-    /// The button for the next step, if the person may take it.
-    pub(super) step: Option<(&'static str, Link)>,
+    /// The next steps that the person may take, with their buttons.
+    pub(super) buttons: Vec<(&'static str, Link)>,
+    pub(super) advice: String,
+    /// Whether the first button is for the first step.
+    pub(super) starts_with_button: bool,
 }
 
 pub(super) struct Diagnosis {
     pub(super) health: Health,
-    /// At least one, the most urgent first.
-    pub(super) findings: Vec<Finding>,
+    /// At least one, in the order of the findings.
+    pub(super) notes: Vec<Note>,
     pub(super) chart: Chart,
 }
 
+/// The class of a badge or a note.
+pub(super) fn class(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Critical | Severity::Error => "bad",
+        Severity::Warning | Severity::Intended => "warn",
+        Severity::Notice => "info",
+    }
+}
+
 impl Diagnosis {
-    /// Only a paused consumer needs its `client`.
-    pub(super) fn of(v: &Visit, health: Health, client: Option<&Connection>) -> Self {
-        let mut findings: Vec<_> = health
-            .problems
-            .iter()
-            .map(|problem| finding(v, &health, *problem, client))
-            .collect();
-        findings.extend(health.queue.expired_dead_letters.map(|count| Finding {
-            label: "Dead letters expired",
-            class: "bad",
-            sentence: format!(
-                "{} of {} expired.",
-                text::count(count, "dead letter"),
-                health.name
-            ),
-            advice: "Dead letters are kept for 14 days. Replay the messages while the archive has them.",
-            step: v.may_operate().then(|| ("Replay", link(&health, "replay"))),
-        }));
-        if findings.is_empty() {
-            let sentence = match health.last_receive_at {
-                _ if health.push.as_ref().is_some_and(|push| push.failures > 0) => {
-                    format!(
-                        "The last push to {} failed. No message has waited for a minute.",
-                        health.name
-                    )
-                }
-                _ if health.push.is_some() => format!("The bus pushes to the endpoint of {}.", health.name),
-                Some(at) => format!(
-                    "{} last asked for messages at {}.",
-                    health.name,
-                    v.zone.short(at, v.now)
-                ),
-                None => format!("{} has not asked the bus for messages yet.", health.name),
-            };
-            findings.push(Finding {
-                label: "Fine",
-                class: "good",
-                sentence,
-                advice: "",
-                step: None,
-            });
+    pub(super) fn of(v: &Visit, health: Health) -> Self {
+        let mut notes = Vec::from_iter(health.findings.iter().map(|finding| note(v, &health, finding)));
+        if notes.is_empty() {
+            notes.push(fine(v, &health));
         }
         Self {
             chart: Chart::of(v, &health),
-            findings,
+            notes,
             health,
         }
     }
 
-    /// Its place among the consumers with problems: an outage first, and what an operator has chosen last.
-    pub(super) fn rank(&self) -> u8 {
-        let rank = |problem: &Problem| match problem {
-            Problem::NotReading | Problem::PushStalled
-                if matches!(self.findings[0].class, "warn" | "info") =>
-            {
-                2
-            }
-            Problem::DeadLetters => 1,
-            Problem::Paused | Problem::Disabled => DELIBERATE,
-            _ => 0,
-        };
-        // A consumer that is switched off needs no secret.
-        let is_off = self
-            .health
-            .problems
+    /// That of its most urgent finding.
+    pub(super) fn severity(&self) -> Severity {
+        self.health
+            .findings
             .iter()
-            .any(|problem| rank(problem) == DELIBERATE);
-        let expired = self
-            .health
-            .queue
-            .expired_dead_letters
-            .map(|_| &Problem::DeadLetters);
-        let ranks = self.health.problems.iter().chain(expired).map(rank);
-        ranks.filter(|rank| !is_off || *rank > 0).min().unwrap_or(u8::MAX)
+            .map(|finding| finding.severity)
+            .min()
+            .unwrap_or(Severity::Notice)
     }
 
     pub(super) fn link(&self, page: &str) -> Link {
@@ -121,171 +74,144 @@ impl Diagnosis {
     }
 }
 
-/// What to do about the messages of a consumer of the demo.
-pub(super) const DEMO_ADVICE: &str = "The demo's consumers read only while it runs. The command “storybus demo --receive” lets them take what waits.";
-
-pub(super) fn is_demo_consumer(v: &Visit, workspace: &str, name: &str) -> bool {
-    v.workspace_name(workspace) == DEMO_WORKSPACE && DEMO_CONSUMERS.contains(&name)
-}
-
-/// Whether the consumer's role reads SQS, where the bus cannot hold messages back.
-pub(super) fn reads_despite_pause(v: &Visit, client: &Connection) -> bool {
-    client.has_direct_reader() && v.bus.ports().capabilities.role_arn_prefix.is_some()
-}
-
 fn link(health: &Health, page: &str) -> Link {
     Link::to(page).with("w", &health.tenant).id(&health.client_id)
 }
 
-fn finding(v: &Visit, health: &Health, problem: Problem, client: Option<&Connection>) -> Finding {
-    let Health { name, queue, .. } = health;
-    let waiting = match queue.visible + queue.in_flight {
-        0 => "no message waits".to_owned(),
-        1 => "1 message waits".to_owned(),
-        n => format!("{} messages wait", text::number(n)),
-    };
-    let step = |allowed: bool, label, page| allowed.then(|| (label, link(health, page)));
-    let time = |at| v.zone.short(at, v.now);
-    let failing = health.failing.as_ref();
-    let open_failing = failing.map(|it| ("Open the message", link(health, "message").id(it.message_id)));
-    if problem == Problem::NotReading && is_demo_consumer(v, health.tenant.as_str(), name) {
-        return Finding {
-            label: "Waits for the demo",
-            class: "info",
-            sentence: format!("{name} belongs to the demo, which has ended; {waiting}."),
-            advice: DEMO_ADVICE,
-            step: None,
-        };
-    }
-    let label = health.diagnosis(problem, v.now);
-    let (class, cause, advice, step) = match problem {
-        Problem::Disabled => (
-            "bad",
-            "is disabled".to_owned(),
-            "It cannot log in or receive until an admin enables it.",
-            step(v.is_admin(), "Enable", "consumer-form"),
-        ),
-        Problem::Paused => (
-            "warn",
-            match client.and_then(Connection::pause) {
-                Some(pause) => format!("was paused by {} at {}", pause.by, time(pause.at)),
-                None => "is paused".to_owned(),
-            },
-            match client.is_some_and(|client| reads_despite_pause(v, client)) {
-                true => READS_DESPITE_PAUSE,
-                false => "It gets no messages until an operator resumes it.",
-            },
-            step(v.may_operate(), "Resume", "resume"),
-        ),
-        Problem::NoSecret => (
-            "bad",
-            "has no secret and cannot log in".to_owned(),
-            "Create a secret, and configure the consumer's program with it.",
-            step(v.is_admin(), "Create a secret", "consumer-secret-new"),
-        ),
-        Problem::NotReading if health.behind => (
-            "warn",
-            "is slow or has stopped".to_owned(),
-            "Check that its program runs, and does not hang. If it works, raise its concurrency, or start more instances.",
-            None,
-        ),
-        Problem::NotReading if health.is_running(v.now) => (
-            "warn",
-            "is slow or has just stopped".to_owned(),
-            "It called the bus within the last two minutes. If its program still works, raise its concurrency, or start more instances.",
-            None,
-        ),
-        Problem::NotReading => (
-            "bad",
-            health.last_receive_at.map_or_else(
-                || "is not receiving".to_owned(),
-                |at| format!("has not received since {}", time(at)),
-            ),
-            "Check that the consumer's program runs and can reach the bus. Messages wait for 14 days.",
-            None,
-        ),
-        Problem::NotAcknowledging => match failing {
-            Some(message) => (
-                "bad",
-                format!(
-                    "has received one message {} without acknowledging it",
-                    text::count(message.attempts, "time")
-                ),
-                message.pattern.advice(),
-                open_failing,
-            ),
-            None => (
-                "bad",
-                health.last_acknowledge_at.map_or_else(
-                    || "receives but does not acknowledge".to_owned(),
-                    |at| format!("receives but has not acknowledged since {}", time(at)),
-                ),
-                "Look in the consumer's log. It may need a longer visibility timeout.",
-                None,
-            ),
-        },
-        Problem::PushGone => (
-            "bad",
-            "has an endpoint that answered 410 Gone".to_owned(),
-            "The bus sends nothing until you resume the consumer or change its endpoint.",
-            step(v.may_operate(), "Resume", "resume"),
-        ),
-        Problem::PushStalled if health.is_endpoint_slow() => (
-            "warn",
-            format!("is behind: {}", health.why_pushes_wait()),
-            "Raise its push concurrency if the endpoint can take more requests at a time, or make the endpoint faster.",
-            step(true, "Show the attempts", "push-attempts"),
-        ),
-        Problem::PushStalled => {
-            let mut cause = format!("is behind: {}", health.why_pushes_wait());
-            if let Some(last) = health.push.as_ref().and_then(|push| push.last_failure.as_ref()) {
-                cause += &format!(" (last failure: {last})");
-            }
-            let pattern = failing.map(|it| it.pattern);
-            let advice = pattern.map_or(
-                "Messages wait for 14 days. The attempts show what the endpoint answers.",
-                FailurePattern::advice,
-            );
-            let blamed = open_failing.filter(|_| pattern == Some(FailurePattern::AmongSuccesses));
-            (
-                "bad",
-                cause,
-                advice,
-                blamed.or(step(true, "Show the attempts", "push-attempts")),
-            )
+fn fine(v: &Visit, health: &Health) -> Note {
+    let name = &health.name;
+    let sentence = match (&health.push, health.last_receive_at) {
+        (Some(push), _) if push.failures > 0 => {
+            format!("The last push to {name} failed. No message has waited for a minute.")
         }
-        Problem::DeadLetters => {
-            return Finding {
-                label,
-                class: "bad",
-                sentence: format!(
-                    "{name} could not process {}{}.",
-                    queue.dead_letter_bound(),
-                    text::count(queue.dead_lettered, "message")
-                ),
-                advice: "Read the reason, fix the cause, then redrive.",
-                step: step(true, "Open dead letters", "dead-letters"),
-            };
-        }
+        (Some(_), _) => format!("The bus pushes to the endpoint of {name}."),
+        (None, Some(at)) => format!("{name} last asked for messages at {}.", v.zone.short(at, v.now)),
+        (None, None) => format!("{name} has not asked the bus for messages yet."),
     };
-    let mut sentence = format!("{name} {cause}; {waiting}.");
-    let lags = matches!(
-        problem,
-        Problem::NotReading | Problem::NotAcknowledging | Problem::PushStalled
-    );
-    if let Some(trend) = health.trend(v.now).filter(|_| lags) {
-        sentence.push_str(&format!(" Its queue {trend}."));
-    }
-    if let Some(limit) = health.push.as_ref().and_then(|push| push.concurrency_limit)
-        && problem == Problem::PushStalled
-    {
-        sentence.push_str(&format!(" Its pushes at a time are {limit}."));
-    }
-    Finding {
-        label,
-        class,
+    Note {
+        label: "Fine",
+        class: "good",
         sentence,
-        advice,
-        step,
+        buttons: Vec::new(),
+        advice: String::new(),
+        starts_with_button: false,
     }
+}
+
+fn note(v: &Visit, health: &Health, finding: &Finding) -> Note {
+    let buttons = Vec::from_iter(finding.next.iter().map(|step| button(v, health, *step)));
+    Note {
+        label: finding.cause.label(),
+        class: class(finding.severity),
+        sentence: sentence(v, health, finding),
+        starts_with_button: buttons.first().is_some_and(Option::is_some),
+        buttons: buttons.into_iter().flatten().collect(),
+        advice: Vec::from_iter(finding.next.iter().filter_map(|step| step.advice())).join(" "),
+    }
+}
+
+/// `None` for a step that has no page, or that the person may not take.
+fn button(v: &Visit, health: &Health, step: NextStep) -> Option<(&'static str, Link)> {
+    let may = |action| v.principal.may(action, health.tenant.as_str());
+    let (may_operate, is_admin) = (may(Action::ControlQueue), may(Action::ManageWorkspace));
+    let to = |page| link(health, page);
+    Some(match step {
+        NextStep::Enable if is_admin => ("Enable", to("enable")),
+        NextStep::CreateSecret if is_admin => ("Create a secret", to("consumer-secret-new")),
+        NextStep::Resume | NextStep::ResumePushes if may_operate => ("Resume", to("resume")),
+        NextStep::SendWaiting if may_operate => ("Send all waiting messages now", to("push-retry-all")),
+        NextStep::Replay if may_operate => ("Replay", to("replay")),
+        NextStep::ShowMessage { message_id } => ("Open the message", to("message").id(message_id)),
+        NextStep::GiveUp { message_id } if may_operate => (
+            "Move to the dead letters",
+            to("dead-letter").with("m", message_id),
+        ),
+        NextStep::ShowAttempts => ("Show the attempts", to("push-attempts")),
+        NextStep::ListDeadLetters => ("Open dead letters", to("dead-letters")),
+        _ => return None,
+    })
+}
+
+fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
+    let Health { name, queue, .. } = health;
+    let time = |at| v.zone.short(at, v.now);
+    let stalled = |why: &str, last: &Option<LastAnswer>| match last {
+        Some(last) => format!("is behind: {why} (last failure: {last})"),
+        None => format!("is behind: {why}"),
+    };
+    let cause = match &finding.cause {
+        Cause::Disabled => "is disabled".to_owned(),
+        Cause::Paused {
+            by: Some(by),
+            since: Some(at),
+        } => format!("was paused by {by} at {}", time(*at)),
+        Cause::Paused { .. } => "is paused".to_owned(),
+        Cause::NoSecret => "has no secret and cannot log in".to_owned(),
+        Cause::NotReading { since: Some(at) } => format!("has not received since {}", time(*at)),
+        Cause::NotReading { since: None } => "is not receiving".to_owned(),
+        Cause::Slow => "is slow or has just stopped".to_owned(),
+        Cause::CatchingUp => "is catching up".to_owned(),
+        Cause::WaitsForDemo => "belongs to the demo, which has ended".to_owned(),
+        Cause::NotAcknowledging { since: Some(at) } => {
+            format!("receives but has not acknowledged since {}", time(*at))
+        }
+        Cause::NotAcknowledging { since: None } => "receives but does not acknowledge".to_owned(),
+        Cause::MessageFails { failing } => {
+            let times = text::count(failing.attempts, "time");
+            match failing.pattern {
+                FailurePattern::NothingSucceeds => {
+                    format!("receives messages, and nothing succeeds. It has received the oldest {times}")
+                }
+                _ => format!("has received one message {times} without acknowledging it"),
+            }
+        }
+        Cause::RejectsAll => "turns its messages into dead letters, and nothing succeeds".to_owned(),
+        Cause::EndpointGone => "has an endpoint that answered 410 Gone".to_owned(),
+        Cause::PushesSwitchedOff => stalled("the bus was started without pushes", &None),
+        Cause::EndpointAskedToWait { until } => {
+            let until = until.map(|at| format!(" until {}", time(at))).unwrap_or_default();
+            stalled(&format!("its endpoint has asked the bus to wait{until}"), &None)
+        }
+        Cause::EndpointDown { last_failure } => stalled("its endpoint takes no message at all", last_failure),
+        Cause::EndpointFails {
+            failing,
+            last_failure,
+        } => stalled(
+            Cause::why_pushes_fail(failing.as_ref(), last_failure.as_ref()),
+            last_failure,
+        ),
+        Cause::EndpointSlow => stalled("its endpoint is slow", &None),
+        Cause::DeadLetters => {
+            return format!(
+                "{name} could not process {}{}.",
+                queue.dead_letter_bound(),
+                text::count(queue.dead_lettered, "message")
+            );
+        }
+        Cause::DeadLettersExpired => {
+            return format!(
+                "{} of {name} expired.",
+                text::count(queue.expired_dead_letters.unwrap_or_default(), "dead letter")
+            );
+        }
+        _ => return format!("{name}: {}.", finding.summary),
+    };
+    let mut sentence = match (queue.visible, queue.in_flight) {
+        (0, 0) => format!("{name} {cause}; no message waits"),
+        (0, in_flight) => format!("{name} {cause}; {} in flight", text::count(in_flight, "message")),
+        (1, _) => format!("{name} {cause}; 1 message waits"),
+        (waiting, _) => format!("{name} {cause}; {} messages wait", text::number(waiting)),
+    };
+    if queue.visible > 0 && queue.in_flight > 0 {
+        sentence += &format!(", with {} more in flight", text::number(queue.in_flight));
+    }
+    sentence.push('.');
+    if let Some(trend) = finding.trend {
+        sentence += &format!(" Its queue {trend}.");
+    }
+    let limit = health.push.as_ref().and_then(|push| push.concurrency_limit);
+    if let Some(limit) = limit.filter(|_| finding.cause.problem() == Some(Problem::PushStalled)) {
+        sentence += &format!(" Its pushes at a time are {limit}.");
+    }
+    sentence
 }

@@ -55,14 +55,13 @@ impl<'a> Locator<'a> {
     }
 }
 
-/// The path of an unknown member is that of its object, and the message names the member.
+/// The path of an unknown or a forbidden member is that of its object, and the message names the member.
 fn place(violation: &Violation) -> Option<String> {
     let path = violation.path.as_ref()?;
-    let member = violation
-        .message
-        .split('`')
-        .nth(1)
-        .filter(|_| violation.rule.ends_with(".additionalProperties"));
+    let member =
+        violation.message.split('`').nth(1).filter(|_| {
+            violation.rule.ends_with(".additionalProperties") || violation.rule.ends_with(".not")
+        });
     Some(member.map_or_else(|| path.clone(), |member| format!("{path}/{member}")))
 }
 

@@ -3,8 +3,9 @@
 use askama::Template;
 use storybus_core::domain::job::{Job, JobState, Work};
 use storybus_core::domain::refusal::Refusal;
+use storybus_protocol::demo::{DEMO_CONSUMERS, DEMO_WORKSPACE};
+use storybus_protocol::finding::NextStep;
 
-use super::diagnosis::{DEMO_ADVICE, is_demo_consumer};
 use super::names::Names;
 use super::story::holders::{SnapshotHolders, TELL_BY_HAND};
 use crate::form::Form;
@@ -131,11 +132,9 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     if let Work::Erasure(erasure) = &job.work
         && erasure.is_published
     {
-        let status = v.principal.story_status(v.tenant(), &erasure.story_id).await?;
-        is_reset = !status.is_erased;
-        holders = status
-            .is_erased
-            .then(|| SnapshotHolders::new(v, status.consumers, true));
+        let status = v.inspector.story_status(v.tenant(), &erasure.story_id).await?;
+        is_reset = !status.erased;
+        holders = status.erased.then(|| SnapshotHolders::new(v, &status));
     }
     page(
         title(job, names),
@@ -145,7 +144,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             names,
             holders,
             is_reset,
-            is_demo: is_demo_consumer(v, v.tenant(), names.get(consumer(job))),
+            is_demo: v.workspace_name(v.tenant()) == DEMO_WORKSPACE
+                && DEMO_CONSUMERS.contains(&names.get(consumer(job))),
         },
     )
 }

@@ -6,18 +6,18 @@ use askama::Template;
 use futures::future::join_all;
 use storybus_core::domain::kill_notice::is_kill_notice_id;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
-use storybus_core::ops::history::{
-    ConsumerTrace, Delivery, DeliveryRemark, DeliveryState, MessageTrace, Neighbours, NotRoutedBecause, Title,
-};
+use storybus_inspect::history::{Neighbours, Title};
 use storybus_json::Document;
-use storybus_protocol::admin::INBOX_NOTE;
+use storybus_protocol::admin::{
+    ConsumerTrace, Delivery, DeliveryState, INBOX_NOTE, MessageTrace, NotRoutedBecause,
+};
 use storybus_protocol::answer::MessageState;
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::push::PushAttempt;
 use storybus_protocol::rule;
 
-use super::names::{self, Names};
-use super::reach::{self, Reach, Status};
+use super::names::Names;
+use super::reach::{Reach, Status};
 use crate::link::Link;
 use crate::outline::Outline;
 use crate::reply::{self, Answer, Content, Page};
@@ -42,11 +42,7 @@ struct Message<'a> {
 }
 
 fn may_be_first_in_queue(delivery: &Delivery) -> bool {
-    let is_queued = matches!(
-        delivery.state,
-        DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::Delivered
-    );
-    is_queued && delivery.waits_behind.is_none()
+    delivery.may_be_queued() && delivery.waits_behind.is_none()
 }
 
 /// A consumer whose attempts the person may not see, or that was just deleted, has none.
@@ -54,7 +50,7 @@ async fn failed_pushes(v: &Visit, trace: &MessageTrace) -> HashMap<ConnectionId,
     let mut reads = Vec::new();
     let queued = (trace.consumers.iter()).filter(|it| it.deliveries.iter().any(may_be_first_in_queue));
     for consumer in queued.take(PAGE) {
-        let id = &consumer.consumer;
+        let id = &consumer.client_id;
         reads.push(async move {
             v.principal
                 .consumer_get(v.tenant(), id.as_str())
@@ -71,14 +67,13 @@ async fn failed_pushes(v: &Visit, trace: &MessageTrace) -> HashMap<ConnectionId,
 
 impl Message<'_> {
     fn failed_push(&self, consumer: &ConsumerTrace) -> Option<&PushAttempt> {
-        self.failed_pushes.get(&consumer.consumer)
+        self.failed_pushes.get(&consumer.client_id)
     }
 
-    fn badge(&self, consumer: &ConsumerTrace, delivery: &Delivery) -> (&'static str, &'static str) {
-        let has_failed_push = self.failed_push(consumer).is_some() && may_be_first_in_queue(delivery);
-        match has_failed_push || reach::is_failing(delivery) {
-            true => Status::Failing.badge(),
-            false => names::delivery(&delivery.state),
+    fn badge(consumer: &ConsumerTrace, delivery: &Delivery) -> (&'static str, &'static str) {
+        match Status::of_delivery(consumer, delivery) {
+            Status::Queued => ("Put in its queue", "info"),
+            status => status.badge(),
         }
     }
 
@@ -86,24 +81,21 @@ impl Message<'_> {
     fn action(&self, page: &str, consumer: &ConsumerTrace) -> Link {
         self.v
             .to(page)
-            .id(&consumer.consumer)
+            .id(&consumer.client_id)
             .with("m", self.trace.message_id)
     }
 
     /// Not where it is a dead letter or still queued, or where the consumer's filter would leave it out.
     fn may_resend(&self, consumer: &ConsumerTrace) -> bool {
         let has_left = |delivery: &Delivery| match delivery.state {
-            DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::DeadLettered(_) => false,
+            DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::DeadLettered => false,
             DeliveryState::NotRouted => matches!(
                 delivery.excluded_by,
                 Some(NotRoutedBecause::JoinedLater | NotRoutedBecause::FormerFilter)
             ),
-            DeliveryState::Delivered
-            | DeliveryState::Acknowledged
-            | DeliveryState::Gone
-            | DeliveryState::MaybePurged => true,
+            DeliveryState::Delivered | DeliveryState::Acknowledged | DeliveryState::Gone => true,
         };
-        self.v.may_redeliver() && self.trace.archived.is_some() && consumer.deliveries.iter().all(has_left)
+        self.v.may_redeliver() && self.trace.archived && consumer.deliveries.iter().all(has_left)
     }
 
     /// Where it may hold back its story. SQS does not say whether it does.
@@ -111,8 +103,8 @@ impl Message<'_> {
         let may_block = |delivery: &Delivery| match delivery.state {
             _ if delivery.waits_behind.is_some() => false,
             DeliveryState::Waiting | DeliveryState::InFlight => delivery.receive_count > Some(0),
-            DeliveryState::Delivered | DeliveryState::MaybePurged => true,
-            _ => false,
+            DeliveryState::Delivered => true,
+            _ => delivery.may_be_purged,
         };
         self.v.may_redeliver()
             && (consumer.deliveries.iter().any(may_block) || self.failed_push(consumer).is_some())
@@ -127,7 +119,7 @@ impl Message<'_> {
 }
 
 async fn trace(v: &Visit) -> Result<MessageTrace, Refusal> {
-    match v.principal.message_trace(v.tenant(), v.id()).await {
+    match v.inspector.message_trace(v.tenant(), v.id()).await {
         Ok(trace) => Ok(trace),
         Err(refusal) if refusal.kind != RefusalKind::NotFound => Err(refusal),
         _ => {
@@ -153,27 +145,25 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         trace => trace?,
     };
     let (mut neighbours, mut message) = (Neighbours::default(), None);
-    if let Some(head) = &trace.archived {
-        if v.may_view() {
-            neighbours = v.principal.message_neighbours(v.tenant(), head).await?;
-        }
-        if v.may_read() {
-            message = Some(v.principal.message_get(v.tenant(), v.id()).await?);
-        }
+    if trace.archived && v.may_view() {
+        neighbours = v
+            .inspector
+            .message_neighbours(v.tenant(), trace.message_id)
+            .await?;
     }
-    let producer = v.consumer().is_none().then_some(trace.producer.as_str());
+    if trace.archived && v.may_read() {
+        message = Some(v.inspector.message_get(v.tenant(), v.id()).await?);
+    }
+    let producer = v.consumer().is_none().then_some(trace.producer_id.as_str());
     let names = Names::of(v, producer.into_iter().collect()).await;
     let failed_pushes = failed_pushes(v, &trace).await;
-    let has_failed_push = |consumer: &ConsumerTrace| failed_pushes.contains_key(&consumer.consumer);
-    let reach = Reach::with_failed_pushes([(None, &trace.consumers[..])], has_failed_push);
+    let reach = Reach::of([(None, &trace.consumers[..])]);
     let delivery = (reach.sentence(), reach.class());
     trace.consumers.sort_by_cached_key(|consumer| {
-        let is_dead = consumer
-            .deliveries
-            .iter()
-            .any(|d| matches!(d.state, DeliveryState::DeadLettered(_)));
-        let is_failing = has_failed_push(consumer) || consumer.deliveries.iter().any(reach::is_failing);
-        (!is_dead, !is_failing, consumer.name.to_lowercase())
+        (
+            Status::of(consumer).min(Status::Waiting),
+            consumer.name.to_lowercase(),
+        )
     });
     let skipped = v
         .query
@@ -192,10 +182,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let headline = document
         .as_ref()
         .and_then(|document| Title::of(document.root().get("payload")?).headline);
-    let message_type = trace
-        .archived
-        .as_ref()
-        .map(|head| text::cut(&head.attributes.message_type, 100));
+    let message_type = trace.message_type.as_deref().map(|name| text::cut(name, 100));
     let outline = document
         .as_ref()
         .map(|document| Outline::of(document.root(), v.query.text("at"), v.about("message")));
@@ -218,7 +205,7 @@ pub(crate) async fn show(v: &Visit) -> Answer {
 
 pub(crate) async fn download(v: &Visit) -> Answer {
     let id = trace(v).await?.message_id.to_string();
-    let message = v.principal.message_get(v.tenant(), &id).await?;
+    let message = v.inspector.message_get(v.tenant(), &id).await?;
     v.principal
         .audit_download("message", &[v.tenant(), &id], 1)
         .await?;

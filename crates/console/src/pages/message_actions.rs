@@ -1,7 +1,10 @@
 //! The forms with which an operator, or the consumer itself, resends one message or gives it up.
 
 use storybus_core::ops::jobs::ReplayMembers;
-use storybus_protocol::admin::INBOX_NOTE;
+use storybus_inspect::history::Title;
+use storybus_json::Document;
+use storybus_protocol::admin::{INBOX_NOTE, Takedown};
+use storybus_protocol::id::MessageId;
 
 use super::jobs::overlap_warning;
 use crate::form::Form;
@@ -22,6 +25,34 @@ fn confirmation(v: &Visit, title: String, button: String) -> Form {
     Form::new(v, title, button, message_page(v)).says(format!("Message {message}"))
 }
 
+/// Adds the story of the message that a form gives up, and whether the message takes that story down.
+pub(super) async fn name_story(v: &Visit, form: Form) -> Form {
+    // A message that the archive lacks can be given up all the same.
+    let Ok(trace) = v.inspector.message_trace(v.tenant(), v.query.text("m")).await else {
+        return form;
+    };
+    let story = match (headline(v, trace.message_id).await, trace.story_id) {
+        (Some(headline), Some(id)) => Some(format!("“{headline}” ({})", text::cut(&id, 160))),
+        (_, id) => id.map(|id| text::cut(&id, 160)),
+    };
+    let group = trace
+        .correlation_id
+        .map(|id| format!("with the correlation id {id}"));
+    form.says_if_any(
+        story
+            .or(group)
+            .map(|story| format!("It belongs to the story {story}.")),
+    )
+    .says_if_any(trace.takedown.map(Takedown::warning))
+}
+
+/// The headline in a message, if it has one and the person may read it.
+pub(super) async fn headline(v: &Visit, id: MessageId) -> Option<String> {
+    let message = v.inspector.message_get(v.tenant(), &id.to_string()).await.ok()?;
+    let document = Document::parse(&message.body).ok()?;
+    Title::of(document.root().get("payload")?).headline
+}
+
 pub(crate) async fn resend(v: &Visit) -> Answer {
     let name = v.principal.consumer_get(v.tenant(), v.id()).await?.name;
     let message = v.query.text("m");
@@ -35,7 +66,7 @@ pub(crate) async fn resend(v: &Visit) -> Answer {
     };
     let mut form = confirmation(v, format!("Resend this message to {name}?"), format!("Resend to {name}"))
         .says("It goes to the end of the queue, behind the later messages of its story. The consumer's filter applies.");
-    if v.principal.is_outdated_snapshot(v.tenant(), message).await? {
+    if v.inspector.is_outdated_snapshot(v.tenant(), message).await? {
         form =
             form.says("This snapshot is outdated, so the bus sends the story's newest one again after it.");
     }
@@ -55,7 +86,8 @@ pub(crate) async fn dead_letter(v: &Visit) -> Answer {
         redirect(message_page(v).with("done", if order.done { "given-up" } else { "give-up-ordered" }))
     };
     let title = format!("Move this message to the dead letters of {name}?");
-    confirmation(v, title, "Move to the dead letters".to_owned())
+    name_story(v, confirmation(v, title, "Move to the dead letters".to_owned()))
+        .await
         .dangerous()
         .says(ONLY_THIS_MESSAGE)
         .says(format!(

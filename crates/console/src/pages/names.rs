@@ -1,9 +1,8 @@
-//! Names for the ids of clients, and words for the states of deliveries.
+//! Names for the ids of clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use storybus_core::ops::history::DeliveryState;
 use storybus_protocol::id::ConnectionId;
 
 use crate::visit::Visit;
@@ -26,22 +25,13 @@ impl Names {
         )
     }
 
+    /// Whether the client still exists.
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.0.contains_key(id)
+    }
+
     /// The name, or the id of a client that was deleted.
     pub(super) fn get<'a>(&'a self, id: &'a str) -> &'a str {
         self.0.get(id).map_or(id, String::as_str)
-    }
-}
-
-/// A state in words, and the class of its badge.
-pub(super) fn delivery(state: &DeliveryState) -> (&'static str, &'static str) {
-    match state {
-        DeliveryState::Waiting => ("Waiting", "warn"),
-        DeliveryState::InFlight => ("In flight", "info"),
-        DeliveryState::DeadLettered(_) => ("Dead letter", "bad"),
-        DeliveryState::Delivered => ("Put in its queue", "info"),
-        DeliveryState::Acknowledged => ("Acknowledged", "good"),
-        DeliveryState::Gone => ("No longer queued", "plain"),
-        DeliveryState::MaybePurged => ("Not known, may be purged", "warn"),
-        DeliveryState::NotRouted => ("Not routed", "plain"),
     }
 }

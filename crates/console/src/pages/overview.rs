@@ -4,16 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use askama::Template;
-use futures::future::try_join_all;
 use storybus_core::domain::job::Job;
-use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::health::RefusedStoryScope;
-use storybus_core::ops::history::StoryTrouble;
-use storybus_protocol::health::Problem;
+use storybus_protocol::admin::StoryTrouble;
+use storybus_protocol::finding::{Finding, FindingCause, NextStep, Severity};
 use storybus_protocol::id::WorkspaceId;
 
-use super::diagnosis::{DELIBERATE, Diagnosis};
+use super::diagnosis::Diagnosis;
 use super::jobs::JobTable;
 use super::restore::OpenRestores;
 use super::traffic::Producers;
@@ -34,6 +31,7 @@ struct Overview<'a> {
     troubled: Vec<Diagnosis>,
     /// Those that an operator has paused or disabled.
     stopped: Vec<Diagnosis>,
+    catching_up: Vec<Diagnosis>,
     fine: Vec<Diagnosis>,
     producers: Producers,
     refused_kills: Vec<RefusedStories<'a>>,
@@ -68,21 +66,23 @@ impl RefusedStories<'_> {
     }
 }
 
-async fn refused_stories<'a>(
-    v: &Visit,
-    workspaces: &[&'a WorkspaceId],
-    scope: RefusedStoryScope,
-) -> Result<Vec<RefusedStories<'a>>, Refusal> {
-    let ids = try_join_all(
-        workspaces
+/// The stories whose finding has a cause, by workspace.
+fn refused_stories(findings: &[Finding], has_cause: fn(&FindingCause) -> bool) -> Vec<RefusedStories<'_>> {
+    let found = Vec::from_iter(
+        findings
             .iter()
-            .map(|id| v.principal.refused_story_ids(id, scope)),
-    )
-    .await?;
-    let found = workspaces.iter().zip(ids).filter(|(_, ids)| !ids.is_empty());
-    Ok(found
-        .map(|(workspace, ids)| RefusedStories { workspace, ids })
-        .collect())
+            .filter(|it| has_cause(&it.cause))
+            .map(|it| &it.subject),
+    );
+    let groups = found
+        .chunk_by(|a, b| a.workspace() == b.workspace())
+        .filter_map(|stories| {
+            Some(RefusedStories {
+                workspace: stories[0].workspace()?,
+                ids: stories.iter().map(|story| story.id().to_owned()).collect(),
+            })
+        });
+    groups.collect()
 }
 
 impl Overview<'_> {
@@ -99,82 +99,69 @@ impl Overview<'_> {
     }
 }
 
-/// A cursor is the workspace to continue with, and the last consumer of it that was shown.
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let (first, after) = v.cursor().and_then(|cursor| cursor.split_once('.')).unzip();
-    let mut after = after.filter(|id| !id.is_empty());
-    let workspaces: Vec<_> = v
-        .workspaces
-        .iter()
-        .map(|w| &w.id)
-        .skip_while(|id| first.is_some_and(|first| first != id.as_str()))
-        .collect();
-    let (mut consumers, mut jobs, mut next) = (Vec::new(), Vec::<Job>::new(), None);
-    let mut shown = Vec::new();
-    for (seen, workspace) in workspaces.into_iter().enumerate() {
-        if seen == PAGE || consumers.len() == CONSUMERS {
-            next = Some(format!("{workspace}."));
-            break;
-        }
-        let found = v
-            .principal
-            .health_list(workspace.as_str(), after.take(), CONSUMERS - consumers.len())
-            .await?;
-        shown.push(workspace);
-        consumers.extend(found.entries);
-        jobs.extend(v.principal.jobs_running(workspace).await?);
-        if let Some(last) = found.next {
-            next = Some(format!("{workspace}.{last}"));
-            break;
-        }
+    let mut list = v.inspector.findings(None, v.cursor(), CONSUMERS).await?;
+    let (mut all, mut jobs) = (Vec::new(), Vec::<Job>::new());
+    for workspace in &mut list.tenants {
+        all.extend(
+            workspace
+                .consumers
+                .drain(..)
+                .map(|health| Diagnosis::of(v, health)),
+        );
+        jobs.extend(v.principal.jobs_running(&workspace.tenant).await?);
     }
     jobs.truncate(PAGE);
-    let mut all = Vec::new();
-    for health in consumers {
-        let mut client = None;
-        if health.problems.contains(&Problem::Paused) {
-            client = v
-                .principal
-                .consumer_get(health.tenant.as_str(), health.client_id.as_str())
-                .await
-                .ok();
-        }
-        all.push(Diagnosis::of(v, health, client.as_ref()));
-    }
     all.sort_by_cached_key(|d| {
         (
-            d.rank(),
-            Reverse(d.health.problems.len()),
+            d.severity(),
+            Reverse(d.health.findings.len()),
             d.health.name.to_lowercase(),
         )
     });
-    let fine = all.split_off(all.partition_point(|d| d.rank() <= DELIBERATE));
-    let stopped = all.split_off(all.partition_point(|d| d.rank() < DELIBERATE));
-
+    let fine = all.split_off(all.partition_point(|d| !d.health.findings.is_empty()));
+    let catching_up = all.split_off(all.partition_point(|d| d.severity() < Severity::Notice));
+    let stopped = all.split_off(all.partition_point(|d| d.severity().needs_attention()));
     let is_unused = match &v.workspaces[..] {
         [only] => v
-            .principal
+            .inspector
             .story_search(only.id.as_str(), "", None, 1)
             .await?
             .entries
             .is_empty(),
         _ => false,
     };
-    let bus = v.bus.health();
+    let causes = || list.findings.iter().map(|finding| &finding.cause);
+    let is_restored = |id| {
+        list.findings
+            .iter()
+            .any(|it| it.cause == FindingCause::RestoreOpen && it.subject.workspace() == Some(&id))
+    };
     let overview = Overview {
-        certificate_end: bus.certificate_expires_at.filter(|_| bus.certificate_expiring),
-        overdue_backup: bus.last_backup_at.filter(|_| bus.backup_overdue),
-        restores: OpenRestores::of(v, |workspace| shown.contains(&&workspace.id)).await?,
+        certificate_end: causes().find_map(|cause| match cause {
+            FindingCause::CertificateExpiring { until } => Some(*until),
+            _ => None,
+        }),
+        overdue_backup: causes().find_map(|cause| match cause {
+            FindingCause::BackupOverdue { last_backup_at } => Some(*last_backup_at),
+            _ => None,
+        }),
+        restores: OpenRestores::of(v, |workspace| is_restored(workspace.id.clone())).await?,
         is_unused,
         v,
         troubled: all,
         stopped,
+        catching_up,
         fine,
-        producers: Producers::of(v, &shown).await?,
-        refused_kills: refused_stories(v, &shown, RefusedStoryScope::Endings).await?,
-        interrupted: refused_stories(v, &shown, RefusedStoryScope::Interrupted).await?,
+        producers: Producers::of(v, &list),
+        refused_kills: refused_stories(&list.findings, |it| {
+            matches!(it, FindingCause::KillRefused { .. })
+        }),
+        interrupted: refused_stories(&list.findings, |it| {
+            matches!(it, FindingCause::InterruptedAndRefused { .. })
+        }),
         jobs: JobTable::of(v, jobs).await,
-        next,
+        next: list.next.clone(),
     };
     let alert = match overview.attention() {
         0 => None,

@@ -6,12 +6,12 @@ use askama::Template;
 use futures::future::join_all;
 use storybus_core::domain::connection::Role;
 use storybus_core::domain::refusal::Refusal;
-use storybus_core::ops::history::Title;
 use storybus_core::ops::push::Order;
 use storybus_json::Document;
 use storybus_protocol::id::MessageId;
 use storybus_protocol::push::{PushAttempt, PushResult};
 
+use super::message_actions::{ONLY_THIS_MESSAGE, headline, name_story};
 use crate::form::Form;
 use crate::link::Link;
 use crate::outline::Outline;
@@ -24,6 +24,8 @@ struct Attempts<'a> {
     v: &'a Visit,
     name: &'a str,
     has_endpoint: bool,
+    /// How many messages are in the queue besides those that the page lists as waiting.
+    unlisted: u64,
     /// The one message whose attempts these are.
     message: Option<MessageId>,
     attempts: Vec<PushAttempt>,
@@ -41,12 +43,6 @@ struct FoldedAttempts<'a> {
     newest: &'a PushAttempt,
     oldest: &'a PushAttempt,
     count: usize,
-}
-
-async fn headline(v: &Visit, id: MessageId) -> Option<(MessageId, String)> {
-    let message = v.principal.message_get(v.tenant(), &id.to_string()).await.ok()?;
-    let document = Document::parse(&message.body).ok()?;
-    Some((id, Title::of(document.root().get("payload")?).headline?))
 }
 
 impl Attempts<'_> {
@@ -81,8 +77,11 @@ impl Attempts<'_> {
         Some(crate::text::cut(name, 160))
     }
 
+    /// By story, so that a retry moves no row from under the pointer.
     fn waiting(&self) -> Vec<&PushAttempt> {
-        self.attempts.iter().filter(|attempt| attempt.waiting).collect()
+        let mut waiting = Vec::from_iter(self.attempts.iter().filter(|attempt| attempt.waiting));
+        waiting.sort_by_key(|attempt| (&attempt.story_id, attempt.message_id));
+        waiting
     }
 }
 
@@ -116,7 +115,16 @@ pub(crate) async fn attempts(v: &Visit) -> Answer {
         .rev()
         .filter(|attempt| attempt.waiting)
         .take(MAX_HEADLINES);
-    let reads: Vec<_> = waiting.map(|attempt| headline(v, attempt.message_id)).collect();
+    let reads: Vec<_> = waiting
+        .map(|attempt| attempt.message_id)
+        .map(|id| async move { Some((id, headline(v, id).await?)) })
+        .collect();
+    let listed = attempts.iter().filter(|attempt| attempt.waiting).count() as u64;
+    let mut unlisted = 0;
+    if listed > 0 && message.is_none() {
+        let queue = v.principal.consumer_queue(v.tenant(), v.id()).await?;
+        unlisted = (queue.visible + queue.in_flight).saturating_sub(listed);
+    }
     let headlines = join_all(reads).await.into_iter().flatten().collect();
     let pushed = match message.filter(|_| v.may_read()) {
         Some(id) => v.principal.pushed_message(v.tenant(), v.id(), id).await?,
@@ -132,6 +140,7 @@ pub(crate) async fn attempts(v: &Visit) -> Answer {
             v,
             name: &consumer.name,
             has_endpoint: consumer.push().is_some(),
+            unlisted,
             message,
             attempts,
             headlines,
@@ -151,11 +160,13 @@ pub(crate) async fn dead_letter(v: &Visit) -> Answer {
         v,
         "Move this message to the dead letters?",
         "Move to the dead letters",
-    )
-    .dangerous()
-    .says(super::message_actions::ONLY_THIS_MESSAGE)
-    .says("The later messages of its story are then pushed without it.")
-    .says("A redrive can return it, but behind those.");
+    );
+    let form = name_story(v, form)
+        .await
+        .dangerous()
+        .says(ONLY_THIS_MESSAGE)
+        .says("The later messages of its story are then pushed without it.")
+        .says("A redrive can return it, but behind those.");
     form.handle(v, place(v, Order::DeadLetter, "giving-up")).await
 }
 

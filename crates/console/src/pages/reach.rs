@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use storybus_core::domain::archived::Head;
-use storybus_core::ops::history::{ConsumerTrace, Delivery, DeliveryState};
+use storybus_protocol::admin::{ConsumerTrace, Delivery, DeliveryState};
+use storybus_protocol::health::FailingMessage;
 
 use crate::text;
 
@@ -22,26 +23,28 @@ pub(super) enum Status {
     NotRouted,
 }
 
-/// Whether a consumer has received the message more than once, and still has not settled it.
-pub(super) fn is_failing(delivery: &Delivery) -> bool {
-    matches!(delivery.state, DeliveryState::Waiting | DeliveryState::InFlight)
-        && delivery.receive_count > Some(1)
-        && delivery.waits_behind.is_none()
-}
-
 impl Status {
-    fn of(deliveries: &[Delivery]) -> Self {
-        let each = deliveries.iter().map(|delivery| match delivery.state {
-            DeliveryState::DeadLettered(_) => Self::DeadLetter,
-            _ if is_failing(delivery) => Self::Failing,
+    /// That of one of a trace's deliveries.
+    pub(super) fn of_delivery(trace: &ConsumerTrace, delivery: &Delivery) -> Self {
+        let is_first = delivery.may_be_queued() && delivery.waits_behind.is_none();
+        match delivery.state {
+            _ if is_first && trace.failing.as_ref().is_some_and(FailingMessage::has_failed) => Self::Failing,
+            DeliveryState::DeadLettered => Self::DeadLetter,
             DeliveryState::Waiting => Self::Waiting,
             DeliveryState::InFlight => Self::InFlight,
-            DeliveryState::MaybePurged => Self::MaybePurged,
+            DeliveryState::Gone if delivery.may_be_purged => Self::MaybePurged,
             DeliveryState::Gone => Self::Gone,
             DeliveryState::Delivered => Self::Queued,
             DeliveryState::Acknowledged => Self::Acknowledged,
             DeliveryState::NotRouted => Self::NotRouted,
-        });
+        }
+    }
+
+    pub(super) fn of(trace: &ConsumerTrace) -> Self {
+        let each = trace
+            .deliveries
+            .iter()
+            .map(|delivery| Self::of_delivery(trace, delivery));
         // A consumer that has acknowledged a message has it, also while a replay of it waits.
         match each.clone().min().unwrap_or(Self::Unknown) {
             Self::DeadLetter => Self::DeadLetter,
@@ -90,21 +93,10 @@ pub(super) struct Reach<'a>(pub(super) Vec<(Status, Vec<Member<'a>>)>);
 impl<'a> Reach<'a> {
     /// `messages` are the newest first.
     pub(super) fn of(messages: impl IntoIterator<Item = (Option<&'a Head>, &'a [ConsumerTrace])>) -> Self {
-        Self::with_failed_pushes(messages, |_| false)
-    }
-
-    /// The same, with what the push attempts say: a queue does not count each of them as a receive.
-    pub(super) fn with_failed_pushes(
-        messages: impl IntoIterator<Item = (Option<&'a Head>, &'a [ConsumerTrace])>,
-        has_failed_push: impl Fn(&ConsumerTrace) -> bool,
-    ) -> Self {
         let mut consumers = BTreeMap::new();
         for (head, traces) in messages {
             for trace in traces {
-                let status = match has_failed_push(trace) {
-                    true => Status::of(&trace.deliveries).min(Status::Failing),
-                    false => Status::of(&trace.deliveries),
-                };
+                let status = Status::of(trace);
                 let messages = 0;
                 let new = || {
                     (
@@ -116,7 +108,7 @@ impl<'a> Reach<'a> {
                         },
                     )
                 };
-                let worst = consumers.entry(&trace.consumer).or_insert_with(new);
+                let worst = consumers.entry(&trace.client_id).or_insert_with(new);
                 // A message that was purged or has expired counts only until a later one has arrived.
                 let is_made_up_for =
                     matches!(status, Status::Gone | Status::MaybePurged) && worst.0 != Status::NotRouted;

@@ -18,6 +18,7 @@ pub(super) struct Reasons<'a> {
     /// The page of a rule, in the workspace of the refusal.
     page: Link,
     reasons: Vec<Reason<'a>>,
+    has_more: bool,
 }
 
 impl<'a> Reasons<'a> {
@@ -48,6 +49,7 @@ impl<'a> Reasons<'a> {
         Self {
             page: Link::to("rule").with("w", &refused.workspace),
             reasons,
+            has_more: refused.has_more_violations,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A replay: choose a range or the last snapshots, look at the preview, start the job.
 
 use std::time::Duration;
+use storybus_core::ops::admin::{ConsumerMembers, Members as _, Warning};
 
 use askama::Template;
 use storybus_core::domain::time::Millis;
@@ -22,6 +23,8 @@ struct Preview<'a> {
     /// Has the range of the preview in UTC, so the job delivers what was shown.
     start: Link,
     overlap_warning: Option<String>,
+    /// Why a chosen message type matches nothing.
+    type_warnings: Vec<Warning>,
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
@@ -72,6 +75,11 @@ pub(crate) async fn show(v: &Visit) -> Answer {
                 name: &name,
                 preview,
                 start,
+                type_warnings: ConsumerMembers {
+                    message_types: members.message_types.clone(),
+                    ..ConsumerMembers::default()
+                }
+                .warnings(),
                 overlap_warning: overlap_warning(v).await?,
             },
         )

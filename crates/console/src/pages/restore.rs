@@ -47,11 +47,11 @@ impl<'a> OpenRestores<'a> {
     pub(super) async fn of(v: &'a Visit, is_shown: impl Fn(&Workspace) -> bool) -> Result<Self, Refusal> {
         let mut workspaces = Vec::new();
         for workspace in &v.workspaces {
-            if workspace.open_restore().is_none() || !is_shown(workspace) {
+            if !is_shown(workspace) {
                 continue;
             }
             let tenant = workspace.id.as_str();
-            let restore = v.principal.restore_status(tenant).await?.open;
+            let restore = v.inspector.restore_status(tenant).await?.open;
             workspaces.extend(restore.map(|restore| RestoredWorkspace {
                 workspace,
                 restore,
@@ -87,7 +87,7 @@ pub(crate) async fn close(v: &Visit) -> Answer {
     let title = format!("Close the restore of {}?", v.workspace_name(v.tenant()));
     let mut form = Form::new(v, title, "Close the restore", v.to("overview"))
         .says("The overview then no longer shows it. A relay that comes later still resends its messages.");
-    let open = v.principal.restore_status(v.tenant()).await?.open;
+    let open = v.inspector.restore_status(v.tenant()).await?.open;
     if let Some(open) = &open
         && open.producers.len() + open.stories.len() > 0
     {

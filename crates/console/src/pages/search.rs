@@ -5,13 +5,14 @@ use futures::future::try_join_all;
 use storybus_core::domain::connection::{Connection, Role, Workspace};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::ops::admin::MAX_PAGE;
-use storybus_core::ops::history::{Activity, ActivityQuery};
 use storybus_core::ops::search::fold;
+use storybus_inspect::history::{Activity, ActivityQuery};
 use storybus_protocol::id::CorrelationId;
 use storybus_protocol::rule;
 
 use super::refusal::Reasons;
 use crate::link::Link;
+use crate::pasted;
 use crate::reply::{Answer, page, redirect};
 use crate::text;
 use crate::visit::Visit;
@@ -31,6 +32,8 @@ struct Hit {
 struct Found<'a> {
     workspace: &'a Workspace,
     hits: Vec<Hit>,
+    /// Whether a correlation id has more messages than the hits.
+    has_more_messages: bool,
     refusals: Vec<Activity>,
     /// Where the search of the refusals has stopped.
     next: Option<String>,
@@ -78,18 +81,16 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
     let mut found = Found {
         workspace,
         hits: Vec::new(),
+        has_more_messages: false,
         refusals: Vec::new(),
         next: None,
     };
-    if let Some(trace) = if_there(principal.message_trace(tenant, wanted).await)? {
-        let name = trace
-            .archived
-            .as_ref()
-            .map_or(wanted, |head| &head.attributes.message_type);
+    if let Some(trace) = if_there(v.inspector.message_trace(tenant, wanted).await)? {
+        let name = trace.message_type.as_deref().unwrap_or(wanted);
         found.add("Message", name, "message", trace.message_id);
     }
     if v.may_view() {
-        if if_there(principal.story_timeline(tenant, wanted, None, 1).await)?.is_some() {
+        if if_there(v.inspector.story_timeline(tenant, wanted, None, 1).await)?.is_some() {
             found.add("Story", wanted, "story", wanted);
         }
         // Logs and deliveries name a job with its kind.
@@ -121,18 +122,21 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
     // A story's page has its refusals, and no refusal has the id of a client or a job.
     let may_be_refused = found.hits.iter().all(|hit| hit.noun == "Message");
     if let Ok(correlation) = wanted.parse::<CorrelationId>() {
-        let heads = principal
+        let correlated = v
+            .inspector
             .messages_correlated(&workspace.id, correlation, MOST)
             .await?;
-
-        if let Some(story) = heads.iter().find_map(|head| head.about.story_id.as_ref())
-            && v.may_view()
-            && story != wanted
+        for story in correlated
+            .story_ids
+            .iter()
+            .filter(|story| v.may_view() && *story != wanted)
         {
             found.add("Story", story, "story", story);
         }
+        found.has_more_messages = correlated.has_more;
         // A message may have its own id as its correlation id.
-        for head in heads
+        for head in correlated
+            .messages
             .iter()
             .filter(|head| !head.message_id.to_string().eq_ignore_ascii_case(wanted))
         {
@@ -152,21 +156,13 @@ async fn search<'a>(v: &Visit, workspace: &'a Workspace, wanted: &str) -> Result
             limit: MOST,
             ..ActivityQuery::default()
         };
-        let refused = principal.activity_list(tenant, &query).await?;
+        let refused = v.inspector.activity_list(tenant, &query).await?;
         (found.refusals, found.next) = (refused.entries, refused.next);
     }
     Ok(found)
 }
 
-pub(crate) async fn find(v: &Visit) -> Answer {
-    // Ids are often copied from a log, with their quotes.
-    let wanted = v.query.text("q").trim().trim_matches(['"', '`']);
-    if v.consumer().is_some() {
-        return redirect(v.to("message").id(wanted));
-    }
-    if rule::page(wanted).is_some() {
-        return redirect(v.to("rule").id(wanted));
-    }
+async fn search_everywhere<'a>(v: &'a Visit, wanted: &str) -> Result<Vec<Found<'a>>, Refusal> {
     let mut found = Vec::new();
     for workspaces in v.workspaces.chunks(AT_ONCE) {
         let searches: Vec<_> = workspaces
@@ -181,6 +177,28 @@ pub(crate) async fn find(v: &Visit) -> Answer {
         let operators = v.principal.operator_list(None, MAX_PAGE).await?.entries;
         for operator in operators.iter().filter(|operator| is_called(operator, wanted)) {
             first.add("Operator", &operator.name, "operator", &operator.id);
+        }
+    }
+    Ok(found)
+}
+
+pub(crate) async fn find(v: &Visit) -> Answer {
+    let typed = v.query.text("q");
+    let bare = pasted::bare(typed);
+    if v.consumer().is_some() {
+        return redirect(v.to("message").id(bare));
+    }
+    if rule::page(bare).is_some() {
+        return redirect(v.to("rule").id(bare));
+    }
+    let (mut wanted, mut found) = (bare, Vec::new());
+    for reading in pasted::readings(typed) {
+        (wanted, found) = (reading, search_everywhere(v, reading).await?);
+        if found
+            .iter()
+            .any(|it| !it.hits.is_empty() || !it.refusals.is_empty())
+        {
+            break;
         }
     }
     let hits: Vec<_> = found.iter().flat_map(|found| &found.hits).collect();

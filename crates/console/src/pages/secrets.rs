@@ -1,9 +1,9 @@
 //! Creates and deletes the secrets of a client.
 
 use askama::Template;
-use storybus_core::client_setup::{self, FirstCommand};
 use storybus_core::domain::connection::{Connection, Role};
 use storybus_core::ops::admin::{ConnectionPath, NewSecret, Warning};
+use storybus_protocol::client_setup::{self, FirstCommand};
 use storybus_protocol::id::ConnectionKind;
 
 use super::clients;
@@ -25,7 +25,11 @@ impl Shown<'_> {
     /// The shell commands for the client's vendor.
     fn commands(&self) -> Option<String> {
         let command = match &self.client.role {
-            Role::Producer(role) => FirstCommand::for_producer(&role.system_ids, &role.message_types),
+            Role::Producer(role) => FirstCommand::for_producer(
+                &role.system_ids,
+                &role.message_types,
+                storybus_core::examples::types().map(|(name, _)| name),
+            ),
             Role::Consumer(_) => FirstCommand::for_consumer(),
             Role::Operator(_) => FirstCommand::for_operator(),
         };

@@ -4,11 +4,13 @@ use askama::Template;
 use storybus_core::domain::record::story_digest;
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::history::{ChangedStory, MarkedStory, StoryFilter, StoryTrouble, Title, TitledStory};
+use storybus_inspect::history::{ChangedStory, MarkedStory, StoryFilter, Title, TitledStory};
+use storybus_protocol::admin::StoryTrouble;
 
 use super::story::words;
 use crate::link::Link;
-use crate::reply::{Answer, page};
+use crate::pasted;
+use crate::reply::{Answer, page, redirect};
 use crate::text;
 use crate::visit::{PAGE, Visit};
 
@@ -152,7 +154,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         let wanted =
             wanted.ok_or_else(|| Refusal::request_invalid("", "the address names no mark of a story"))?;
         let found = v
-            .principal
+            .inspector
             .marked_stories(v.tenant(), wanted, &filter, v.cursor(), PAGE)
             .await?;
         list.rows = found
@@ -163,11 +165,11 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         list.next = found.next;
         list.is_filtered = true;
         list.by_beginning = false;
-        return page("Stories", &list);
+        return show(&list);
     }
     if !list.by_beginning {
         match v
-            .principal
+            .inspector
             .stories_by_change(v.tenant(), &filter, v.cursor(), PAGE)
             .await
         {
@@ -188,7 +190,7 @@ pub(crate) async fn list(v: &Visit) -> Answer {
     }
     if list.by_beginning {
         let found = v
-            .principal
+            .inspector
             .story_search(v.tenant(), filter.search, v.cursor(), PAGE)
             .await?;
         list.rows = found
@@ -199,11 +201,22 @@ pub(crate) async fn list(v: &Visit) -> Answer {
         list.next = found.next;
     }
     let digests: Vec<_> = list.rows.iter().map(|row| row.digest).collect();
-    let troubles = v.principal.story_troubles(v.tenant(), &digests).await?;
+    let troubles = v.inspector.story_troubles(v.tenant(), &digests).await?;
     for (row, troubles) in list.rows.iter_mut().zip(troubles) {
         row.marks.splice(..0, troubles.into_iter().map(mark));
     }
-    page("Stories", &list)
+    show(&list)
+}
+
+/// A search that finds nothing is tried again without the quotes around it.
+fn show(list: &List<'_>) -> Answer {
+    let v = list.v;
+    match pasted::readings(v.query.text("q")).get(1) {
+        Some(unquoted) if list.rows.is_empty() && v.cursor().is_none() => {
+            redirect(v.here().with("q", unquoted))
+        }
+        _ => page("Stories", list),
+    }
 }
 
 fn mark(trouble: StoryTrouble) -> (&'static str, &'static str) {

@@ -52,7 +52,7 @@ pub(crate) async fn dismiss_refusals(v: &Visit) -> Answer {
 
 pub(crate) async fn hand_over(v: &Visit) -> Answer {
     let story = v
-        .principal
+        .inspector
         .story_timeline(v.tenant(), v.id(), None, 1)
         .await?
         .story;

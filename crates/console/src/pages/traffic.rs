@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use askama::Template;
-use storybus_core::domain::refusal::Refusal;
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::admin::MAX_PAGE;
-use storybus_core::ops::health::{TRAFFIC_HISTORY, TRAFFIC_STEP, Traffic};
-use storybus_protocol::health::ProducerHealth;
-use storybus_protocol::id::WorkspaceId;
+use storybus_inspect::health::{TRAFFIC_STEP, traffic_start};
+use storybus_protocol::finding::{FindingCause, Subject};
+use storybus_protocol::health::{FindingList, ProducerHealth};
 
+use super::diagnosis::class;
 use crate::link::Link;
 use crate::text;
 use crate::visit::Visit;
@@ -56,97 +55,105 @@ pub(super) struct Producers {
     has_many_workspaces: bool,
 }
 
-fn sentence(v: &Visit, health: &ProducerHealth, traffic: &Traffic) -> String {
+fn sentence(v: &Visit, health: &ProducerHealth, cause: Option<&FindingCause>) -> String {
     let time = |at: Millis| v.zone.short(at, v.now);
-    let accepted = match health.last_accepted_at {
-        Some(at) if health.silent && health.refusals.is_none() => {
-            let rhythm = traffic.producers.get(&health.client_id);
-            let pause = text::span(&rhythm.map_or(0, |it| it.pause_seconds));
+    let accepted = match (health.last_accepted_at, cause) {
+        (
+            Some(at),
+            Some(FindingCause::Silent {
+                longest_pause_seconds,
+            }),
+        ) => {
             format!(
-                "Nothing published since {}; its longest pause before was {pause}.",
-                time(at)
+                "Nothing published since {}; its longest pause before was {}.",
+                time(at),
+                text::span(longest_pause_seconds)
             )
         }
-        Some(at) => format!("Last published at {}.", time(at)),
-        None => "Nothing published lately.".to_owned(),
+        (Some(at), _) => format!("Last published at {}.", time(at)),
+        (None, _) => "Nothing published lately.".to_owned(),
     };
-    match &health.refusals {
-        Some(streak) => format!(
+    match cause {
+        Some(FindingCause::Refused { refusals }) => format!(
             "The bus has refused {} since {}, last by the rule {}. {accepted}",
-            text::count(streak.count, "message"),
-            time(streak.first_at),
-            streak.rule
+            text::count(refusals.count, "message"),
+            time(refusals.first_at),
+            refusals.rule
         ),
-        None => accepted,
+        _ => accepted,
     }
 }
 
 impl Producers {
-    pub(super) async fn of(v: &Visit, workspaces: &[&WorkspaceId]) -> Result<Self, Refusal> {
-        let first = Traffic::step_of(v.now.minus(TRAFFIC_HISTORY)).plus(TRAFFIC_STEP);
-        let starts = std::iter::successors(Some(first), |at| Some(at.plus(TRAFFIC_STEP)));
+    pub(super) fn of(v: &Visit, list: &FindingList) -> Self {
+        let starts = std::iter::successors(Some(traffic_start(v.now)), |at| Some(at.plus(TRAFFIC_STEP)));
         let mut steps: BTreeMap<_, _> = starts
             .take_while(|at| *at <= v.now)
             .map(|at| (at.0, (0, 0)))
             .collect();
-        let (mut rules, mut silent, mut others, mut bound) = (Vec::new(), Vec::new(), Vec::new(), "");
-        let mut failing = Vec::new();
-        for (workspace, traffic) in workspaces.iter().zip(v.principal.traffic(workspaces).await?) {
-            let producers = v
-                .principal
-                .producer_list(workspace.as_str(), None, MAX_PAGE)
-                .await?
-                .entries;
-            let activity = |producer| {
-                Link::to("activity")
-                    .with("w", workspace)
-                    .with("producer", producer)
-            };
+        let findings: BTreeMap<_, _> = list.findings.iter().map(|it| (&it.subject, it)).collect();
+        let (mut rules, mut failing, mut silent, mut others) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for workspace in &list.tenants {
+            let tenant = &workspace.tenant;
+            let activity = |producer| Link::to("activity").with("w", tenant).with("producer", producer);
             let mut counts = BTreeMap::<_, u64>::new();
-            for (start, step) in &traffic.steps {
-                let Some(sum) = steps.get_mut(start) else { continue };
+            for step in &workspace.traffic {
+                let Some(sum) = steps.get_mut(&step.from.0) else {
+                    continue;
+                };
                 *sum = (sum.0 + step.accepted, sum.1 + step.refused);
-                for (rule, producer, count) in &step.rules {
-                    *counts.entry((rule, producer)).or_default() += count;
+                for it in &step.rules {
+                    *counts.entry((&it.rule, &it.producer_id)).or_default() += it.count;
                 }
             }
             rules.extend(counts.into_iter().map(|((rule, id), count)| {
                 RuleRow {
                     rule: rule.clone(),
-                    producer: (producers.iter().find(|it| it.id == *id))
+                    producer: (workspace.producers.iter().find(|it| it.client_id == *id))
                         .map_or_else(|| id.to_string(), |it| it.name.clone()),
                     link: activity(id).with("rule", rule),
                     count,
                 }
             }));
-            if traffic.uncounted_until.max(traffic.refusals_uncounted_until) >= Some(first) {
-                bound = "at least ";
-            }
-            for producer in &producers {
-                let health = traffic.producer_health(producer, v.now);
-                let (state, list) = match health.last_accepted_at {
-                    _ if producer.disabled => (("Disabled", "plain"), &mut others),
-                    _ if health.refusals.is_some() => (("Refused", "bad"), &mut failing),
-                    _ if health.silent => (("Silent", "warn"), &mut silent),
-                    Some(_) => (("Fine", "good"), &mut others),
-                    None => (("Idle", "plain"), &mut others),
+            for health in &workspace.producers {
+                let subject = Subject::Producer {
+                    tenant: tenant.clone(),
+                    client_id: health.client_id.clone(),
                 };
-                let sentence = sentence(v, &health, &traffic);
-                list.push(Producer {
-                    name: producer.name.clone(),
-                    workspace: v.workspace_name(workspace.as_str()).to_owned(),
-                    activity: activity(&producer.id),
+                let finding = findings.get(&subject);
+                let state = match finding {
+                    Some(finding) => (finding.cause.label(), class(finding.severity)),
+                    None if health.disabled => ("Disabled", "plain"),
+                    None if health.last_accepted_at.is_some() => ("Fine", "good"),
+                    None => ("Idle", "plain"),
+                };
+                let cause = finding.map(|finding| &finding.cause);
+                let group = match cause {
+                    Some(FindingCause::Silent { .. }) => &mut silent,
+                    Some(_) => &mut failing,
+                    None => &mut others,
+                };
+                group.push(Producer {
+                    name: health.name.clone(),
+                    workspace: v.workspace_name(tenant.as_str()).to_owned(),
+                    activity: activity(&health.client_id),
                     state,
-                    sentence,
+                    sentence: sentence(v, health, cause),
                 });
             }
         }
+        let bound = if list.tenants.iter().any(|it| it.more_traffic) {
+            "at least "
+        } else {
+            ""
+        };
         rules.sort_by_key(|rule| Reverse(rule.count));
         rules.truncate(RULES);
         for list in [&mut failing, &mut silent, &mut others] {
             list.sort_by_cached_key(|producer| producer.name.to_lowercase());
         }
-        Ok(Self {
+        Self {
             accepted: steps.values().map(|step| step.0).sum(),
             refused: steps.values().map(|step| step.1).sum(),
             steps: (steps.into_iter())
@@ -158,7 +165,7 @@ impl Producers {
             silent,
             others,
             has_many_workspaces: v.workspaces.len() > 1,
-        })
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

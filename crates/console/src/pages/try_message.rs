@@ -27,6 +27,12 @@ struct Try<'a> {
 }
 
 impl Try<'_> {
+    /// The button is part of the editor's form, so it publishes what the box shows.
+    fn may_publish(&self) -> bool {
+        let has_passed = matches!(self.result, Some(Ok(Published::Accepted(accepted))) if accepted.dry_run);
+        has_passed && self.v.producer().is_some()
+    }
+
     fn action(&self) -> Link {
         self.v.to("try").with(
             "producer",

@@ -92,7 +92,12 @@ pub(crate) async fn change(v: &Visit) -> Answer {
     let old = v.principal.tenant_get(v.tenant()).await?;
     let (form, members) = form(v, &format!("Change {}", old.name), "Save", Some(&old));
     form.handle(v, async {
-        saved(&v.principal.tenant_update(v.tenant(), &members?).await?)
+        saved(
+            &v.principal
+                .based_on(old.version)
+                .tenant_update(v.tenant(), &members?)
+                .await?,
+        )
     })
     .await
 }
@@ -107,7 +112,7 @@ pub(crate) async fn delete(v: &Visit) -> Answer {
         format!("Delete {name}"),
         v.to("workspaces"),
     );
-    let form = form.dangerous().says("Its stories and messages cannot be opened any more. Its producers and consumers must be deleted first.");
+    let form = form.dangerous().says("Its stories, snapshots and archived messages are deleted for good: no later workspace can open them. Its producers and consumers must be deleted first.");
     let write = async {
         v.principal.tenant_delete(tenant).await?;
         redirect(Link::to("workspaces").with("done", "deleted"))

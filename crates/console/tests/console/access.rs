@@ -265,7 +265,15 @@ fn every_link_works_and_hostile_values_stay_text() {
         .collect();
     assert_eq!(
         unreached,
-        ["restore-resume", "zone", "sign-out", "search", "resume"]
+        [
+            "restore-resume",
+            "zone",
+            "sign-out",
+            "search",
+            "resume",
+            "enable",
+            "push-retry-all"
+        ]
     );
     let audit = world.audit();
     let is_change = |entry: &&Value| {

@@ -77,7 +77,7 @@ fn a_story_says_what_it_is_now_and_what_happened() {
 
     let page = world.get(&cookie, "story?id=desk");
     page.says("Strike will not end today Breaking Active Priority urgent The ferries stay in port.")
-        .says("Harbour camera Video Ready")
+        .says("Harbour camera Video Held Ready")
         .says("Legal review Holds Harbour camera Gate pending")
         .says("Why it happened:")
         .says("Harbour camera was committed to news at six by eve; its gate is cleared")

@@ -10,7 +10,11 @@ use crate::world::World;
 fn pass(world: &World, minutes: u64) {
     for _ in 0..minutes {
         world.wait(60);
-        run(world.api.bus().sample_queues(Duration::from_secs(10))).unwrap();
+        run(storybus_inspect::health::sample_queues(
+            world.api.bus(),
+            Duration::from_secs(10),
+        ))
+        .unwrap();
     }
 }
 

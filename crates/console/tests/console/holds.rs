@@ -59,7 +59,7 @@ impl Story {
         let kind = if id == LINK { "LINK" } else { "ASSET" };
         let payload = json!({
             "message_type": "system.audit", "audit_id": LINK, "action": "CLEARED", "target": {"kind": kind, "id": id},
-            "actor": {"actor_id": "Lena", "actor_type": "user"}, "recorded_at": "2020-01-02T10:00:00Z",
+            "actor": {"actor_id": "Lena", "actor_type": "user"}, "recorded_at": "2026-09-11T16:42:00Z",
         });
         self.publish(payload, cause);
     }
@@ -298,7 +298,7 @@ fn an_index_of_the_earlier_rules_is_not_used() {
     let begun_at = ceil_millis(story.get("stories")["stories"][0]["begun_at"].as_str().unwrap());
     let digest = u128::from_be_bytes(story_digest("desk"));
     let key = format!(
-        "story-index-2/{}/{digest:x}/{}/0",
+        "story-index-3/{}/{digest:x}/{}/0",
         story.room.id,
         begun_at.unwrap()
     );

@@ -4,7 +4,9 @@
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod access;
+mod comparisons;
 mod editors;
+mod edits;
 mod erasure;
 mod find;
 mod flow;

@@ -1,8 +1,6 @@
 //! A consumer that had a story stays behind, however many snapshots have passed it by since.
 
 use serde_json::{Value, json};
-use storybus_core::domain::record::story_digest;
-use storybus_testkit::executor::run;
 
 use crate::world::{Client, Room, World};
 
@@ -98,33 +96,25 @@ fn with_too_many_topics_the_page_does_not_know() {
 }
 
 #[test]
-fn an_index_that_an_earlier_release_has_saved_lacks_nothing() {
-    let world = World::new();
-    let room = world.room("desk");
-    let sport = world.consumer(&room, json!({"name": "sport", "topic_prefixes": [SPORT]}));
-    world.wait(1);
-    let begun_at = world.api.bus().ports().clock.now();
-    let mut first = world.snapshot(&room, "Derby");
-    first["topic"] = json!(SPORT);
-    world.publish(&room, first);
-    publish(&world, &room, "som.story.news", "desk", 25);
-    assert_eq!(state(&world, &room, &sport), "behind");
-    let digest = u128::from_be_bytes(story_digest("desk"));
-    let keys = [format!("story-index-3/{}/{digest:x}/{}/0", room.id, begun_at.0)];
-    let memos = &world.api.bus().ports().memos;
-    let saved = run(memos.get(&keys)).unwrap().remove(0).expect("the saved index");
-    let mut index: Value = serde_json::from_str(&saved).unwrap();
-    index
-        .as_object_mut()
-        .unwrap()
-        .remove("routes")
-        .expect("its routes");
-    run(memos.put(
-        &keys,
-        &index.to_string(),
-        begun_at.plus(std::time::Duration::from_hours(1)),
-    ))
-    .unwrap();
-    publish(&world, &room, "som.story.news", "desk", 25);
-    assert_eq!(state(&world, &room, &sport), "behind");
+fn the_list_marks_a_story_that_has_left_a_consumer_and_no_other() {
+    for (first_topic, is_behind) in [(SPORT, true), ("som.story.local", false)] {
+        let world = World::new();
+        let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+        let sport = world.consumer(&room, json!({"name": "sport", "topic_prefixes": [SPORT]}));
+        world.wait(1);
+        for topic in [first_topic, "som.story.news"] {
+            let mut snapshot = world.snapshot(&room, "Derby");
+            snapshot["topic"] = json!(topic);
+            world.publish(&room, snapshot);
+        }
+        world.settle_all(&room, &sport, None);
+        assert_eq!(state(&world, &room, &sport) == "behind", is_behind);
+        assert_eq!(
+            world
+                .get(&cookie, "stories")
+                .text_of_list()
+                .contains("Consumer behind"),
+            is_behind
+        );
+    }
 }

@@ -67,9 +67,9 @@ fn a_pause_warns_only_of_a_role_that_reads_the_queue() {
         let cookie = world.sign_in(&world.admin);
         let form = world.get(&cookie, &room.page("pause"));
         let done = world.submit(&cookie, &form, &[]);
+        assert_eq!(form.text().contains("gets no messages"), !is_warned);
         for page in [form, world.get(&cookie, done.header("location"))] {
             assert_eq!(page.text().contains("does not hold its AWS role"), is_warned);
-            assert_eq!(page.text().contains("gets no messages"), !is_warned);
         }
     }
 }

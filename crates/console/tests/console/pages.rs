@@ -43,9 +43,10 @@ fn the_overview_leads_to_the_message_that_blocks_a_consumer() {
         world.call(&room.consumer, "GET", &messages, json!({}));
     }
     let overview = world.get(&cookie, "overview");
-    overview.says("rundown has received one message 2 times without acknowledging it; 2 messages wait.");
+    overview.says("rundown receives messages, and nothing succeeds. It has received the oldest 2 times");
+    let details = world.get(&cookie, &overview.link("See the details"));
     world
-        .get(&cookie, &overview.link("Open the message"))
+        .get(&cookie, &details.link("Open the message"))
         .says(first["message_id"].as_str().unwrap());
 }
 
@@ -76,10 +77,9 @@ fn all_means_all_that_were_there_when_the_page_was_loaded() {
             serde_json::from_str(&world.get(&cookie, &list.link("Download all")).html).unwrap();
         assert_eq!(file.len(), 52);
         let address = list.link(&format!("{verb} all"));
-        world
-            .get(&cookie, &address)
-            .says(&format!("{verb} 52 dead letters of rundown?"));
-        assert_eq!(world.post(&cookie, &address, &[]).status, 303);
+        let form = world.get(&cookie, &address);
+        form.says(&format!("{verb} 52 dead letters of rundown?"));
+        assert_eq!(world.submit(&cookie, &form, &[]).status, 303);
         world.finish_jobs();
         world
             .get(&cookie, &room.page("dead-letters"))
@@ -102,10 +102,13 @@ fn all_on_a_later_page_counts_the_whole_queue() {
     }
     let first = world.get(&cookie, &room.page("dead-letters"));
     let second = world.get(&cookie, &first.link("Next page"));
-    for verb in ["Redrive", "Delete"] {
+    for (verb, words) in [
+        ("Redrive", "59 snapshots are older"),
+        ("Delete", "Delete 60 dead letters"),
+    ] {
         world
             .get(&cookie, &second.link(&format!("{verb} all")))
-            .says(&format!("{verb} 60 dead letters of rundown?"));
+            .says(words);
     }
 }
 

@@ -12,7 +12,11 @@ fn pass(world: &World, minutes: u64) -> Vec<String> {
     let mut refused = Vec::new();
     for _ in 0..minutes {
         world.wait(60);
-        refused = run(world.api.bus().sample_queues(Duration::from_secs(10))).unwrap();
+        refused = run(storybus_inspect::health::sample_queues(
+            world.api.bus(),
+            Duration::from_secs(10),
+        ))
+        .unwrap();
     }
     refused.into_iter().map(|health| health.name).collect()
 }

@@ -11,10 +11,10 @@ const PAGES: [&str; 4] = [
     "stories story activity rule message search consumers consumer dead-letters push-attempts producers producer jobs job",
     "compare message-download dead-letters-download try snapshot-download",
     "pause resume purge dead-letters-delete redrive replay job-cancel story-reset story-handover push-retry push-dead-letter push-test \
-     resend dead-letter story-dismiss-refusals",
+     resend dead-letter story-dismiss-refusals push-retry-all",
     "consumer-form consumer-delete consumer-secret-new consumer-secret-delete workspace-form \
      producer-form producer-delete producer-secret-new producer-secret-delete \
-     push-secrets push-secret-new push-secret-delete story-erase restore-close",
+     push-secrets push-secret-new push-secret-delete story-erase restore-close enable",
 ];
 const OF_THE_BUS: &str = "workspace-new workspace-delete operators operator operator-form operator-delete \
                           operator-secret-new operator-secret-delete sign-out-everyone restore-resume";
@@ -220,13 +220,14 @@ fn the_core_refuses_what_a_front_forgot_to_check() {
     let message = world.dead_letter(&room, "HEADLINE", "no");
     let token = world.token(&world.create("operators", json!({"name": "v", "role": "viewer"})));
     let (viewer, _) = run(world.api.bus().as_operator(token["access_token"].as_str())).unwrap();
+    let inspector = storybus_inspect::Inspector::new(viewer.clone());
     for refusal in [
-        run(viewer.message_get(&room.id, &message)).unwrap_err(),
+        run(inspector.message_get(&room.id, &message)).unwrap_err(),
         run(viewer.erasure_start(&room.id, "own")).unwrap_err(),
         run(viewer.consumer_purge(&room.id, &room.consumer.id)).unwrap_err(),
     ] {
         assert!(refusal.rules().eq(["operator.not_registered"]));
     }
-    let story = run(viewer.story_in_full(&room.id, "own", None)).unwrap();
+    let story = run(inspector.story_in_full(&room.id, "own", None)).unwrap();
     assert!(!format!("{story:?}").contains("HEADLINE"));
 }

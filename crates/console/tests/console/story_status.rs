@@ -281,7 +281,11 @@ fn the_list_follows_the_decisions() {
         Vec::from_iter(all.filter(|mark| text.contains(mark))).join(" ")
     };
     let decide = |action, kind, id| {
-        event(&world, &room, decision(action, kind, id, "2020-01-02T10:00:00Z"));
+        event(
+            &world,
+            &room,
+            decision(action, kind, id, &world.clock.now().to_rfc3339()),
+        );
         assert_eq!(marks(&viewer), "");
         marks(&cookie)
     };

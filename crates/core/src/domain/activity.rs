@@ -30,6 +30,9 @@ pub struct RefusedPublish {
     /// The first [`MAX_PATHS`] violations with their sentences, which name members and never quote a value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violations: Vec<Violation>,
+    /// Whether it had more violations than those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_more_violations: bool,
     /// The envelope's `message_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_id: Option<String>,
@@ -91,10 +94,11 @@ impl RefusedPublish {
 
 /// The story types that end a story.
 pub const ENDINGS: [&str; 3] = ["KILLED", "SPIKED", ARCHIVED];
-pub(crate) const ARCHIVED: &str = "ARCHIVED";
+/// The one of them that takes no story down.
+pub const ARCHIVED: &str = "ARCHIVED";
 
 /// Whether it is an ending that takes a story down, as archiving does not.
-pub(crate) fn is_urgent(ending: Option<&str>) -> bool {
+pub fn is_urgent(ending: Option<&str>) -> bool {
     matches!(ending, Some("KILLED" | "SPIKED"))
 }
 

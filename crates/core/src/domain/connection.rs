@@ -9,6 +9,7 @@ use storybus_protocol::push::PushSecret;
 use storybus_protocol::rights::Rights;
 use storybus_protocol::skills::Registration;
 
+use super::archived::Head;
 use super::filter::{Filter, TypePattern};
 use super::message::Attributes;
 use super::push_header::PushHeader;
@@ -126,9 +127,27 @@ impl Connection {
         self.disabled || matches!(&self.role, Role::Consumer(consumer) if consumer.paused)
     }
 
+    /// Whether it is a consumer whose filter has changed.
+    #[must_use]
+    pub fn has_former_filter(&self) -> bool {
+        matches!(&self.role, Role::Consumer(consumer) if !consumer.former_filters.is_empty())
+    }
+
+    /// Whether the topic has put a message into its queue. `None` if its filter of that time is not known, or was
+    /// still settling.
+    #[must_use]
+    pub fn took(&self, message: &Head, settles_in: Duration) -> Option<bool> {
+        match &self.role {
+            Role::Consumer(consumer) if self.created_at <= message.published_at => {
+                consumer.took(&message.attributes, message.published_at, settles_in)
+            }
+            _ => Some(false),
+        }
+    }
+
     /// Whether it is a consumer, and its present or a former filter passes a test. A former filter
     /// that is no longer known does.
-    pub(crate) fn ever_had_filter(&self, passes: impl Fn(&Filter) -> bool) -> bool {
+    pub fn ever_had_filter(&self, passes: impl Fn(&Filter) -> bool) -> bool {
         let Role::Consumer(consumer) = &self.role else {
             return false;
         };
@@ -474,3 +493,7 @@ impl Consumer {
         }
     }
 }
+
+/// On AWS each consumer has an alarm for a message of this age, or of the consumer's
+/// [working time](Consumer::working_time) if that is longer.
+pub const ALARM_AGE: Duration = Duration::from_secs(300);

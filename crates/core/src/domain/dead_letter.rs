@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use storybus_protocol::admin::Takedown;
 use storybus_protocol::id::{JobId, MessageId};
 
 use super::archived::Position;
@@ -29,6 +30,16 @@ impl Cause {
         match self {
             Self::MaxReceives => None,
             Self::Rejected(reason) => Some(reason),
+        }
+    }
+
+    /// The cause for people, of a message that was received so often.
+    #[must_use]
+    pub fn in_words(&self, receives: u32) -> String {
+        match (self, receives) {
+            (Self::Rejected(reason), _) => reason.clone(),
+            (Self::MaxReceives, 1) => "received once and never acknowledged".to_owned(),
+            (Self::MaxReceives, _) => format!("received {receives} times and never acknowledged"),
         }
     }
 
@@ -67,25 +78,11 @@ pub struct DeadLetter {
     pub taken_by: Option<JobId>,
 }
 
-/// How a snapshot takes its story down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Takedown {
-    /// Its `story_type` is `KILLED`.
-    Kill,
-    /// Its `story_type` is `SPIKED`.
-    Spike,
-}
-
 impl DeadLetter {
     /// Whether it is a snapshot that kills or spikes its story.
     #[must_use]
     pub fn takedown(&self) -> Option<Takedown> {
-        let snapshot = self.attributes.is_snapshot().then_some(&self.body)?;
-        match super::envelope::read_story_type(snapshot)?.as_str() {
-            "KILLED" => Some(Takedown::Kill),
-            "SPIKED" => Some(Takedown::Spike),
-            _ => None,
-        }
+        super::envelope::read_takedown(&self.attributes, &self.body)
     }
 
     /// The digest of its story, if it is a snapshot.

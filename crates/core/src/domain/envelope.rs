@@ -5,9 +5,10 @@
 
 use serde_json::Value;
 use storybus_json::{Document, Kind};
+use storybus_protocol::admin::Takedown;
 
 use super::activity::{ARCHIVED, is_urgent};
-use super::message::MAX_DEPTH;
+use super::message::{Attributes, MAX_DEPTH};
 
 /// The whole envelope, to show it to people. A number beyond `f64` becomes its text. `null` if the body is damaged.
 #[must_use]
@@ -39,6 +40,13 @@ pub fn read_story_type(body: &[u8]) -> Option<String> {
 #[must_use]
 pub fn is_takedown(body: &[u8]) -> bool {
     is_urgent(read_story_type(body).as_deref())
+}
+
+/// How a message takes its story down, if it is a snapshot that does.
+#[must_use]
+pub fn read_takedown(attributes: &Attributes, body: &[u8]) -> Option<Takedown> {
+    let snapshot = attributes.is_snapshot().then_some(body)?;
+    Takedown::of_story_type(&read_story_type(snapshot)?)
 }
 
 /// Whether a snapshot archives its story.

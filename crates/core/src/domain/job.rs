@@ -275,7 +275,7 @@ pub enum ErasureStage {
 
 impl Work {
     /// The messages that it selects for a consumer with this filter. Only a replay narrows the filter.
-    pub(crate) fn selection(&self, filter: Filter) -> Selection {
+    pub fn selection(&self, filter: Filter) -> Selection {
         match self {
             Self::Replay {
                 message_types,

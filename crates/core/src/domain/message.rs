@@ -1,6 +1,7 @@
 //! A message on its way through the bus.
 
 use std::borrow::Cow;
+use storybus_protocol::admin::MAX_STORY_ID;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -157,9 +158,6 @@ pub struct About {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence_number: Option<String>,
 }
-
-/// The longest `story_id` that is kept to be shown, in bytes.
-pub const MAX_STORY_ID: usize = 1024;
 
 impl About {
     /// Reads it from the bytes of a message that the bus has accepted.

@@ -55,3 +55,9 @@ pub struct QueuedMessage {
     /// last receive that it has seen.
     pub received_at: Option<Millis>,
 }
+
+/// Whether a message with so many attempts fails. A second one may only follow a restart of the consumer.
+#[must_use]
+pub fn keeps_failing(attempts: u32) -> bool {
+    attempts > 2
+}

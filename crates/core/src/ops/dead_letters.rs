@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use storybus_protocol::admin::RedrivePreview;
+use storybus_protocol::admin::{DeadLettersDeleted, RedrivePreview, Takedowns};
 use storybus_protocol::id::MessageId;
 
 use super::admin::{Actor, Page, details, not_a_place, refuse_faults, refused_by_registry};
 use super::jobs::{DeadLetterSelection as _, RedriveMembers};
+use super::losses::{PREVIEW_MESSAGES, PREVIEW_TIME, count_takedown};
 use super::refused_by_store;
 use super::scan::{CHUNK, Scan};
 use crate::bus::Bus;
@@ -24,9 +25,7 @@ use crate::ports::{Memo, StoreError};
 const WORKING_TIME: Duration = Duration::from_secs(10);
 /// The most bytes of an export. With base64, it must fit the 6 MB of a Lambda function's answer.
 const EXPORT_BYTES: usize = 4_000_000;
-/// A preview counts so many dead letters, for so long, and names so many.
-const PREVIEW_LETTERS: usize = 10_000;
-const PREVIEW_TIME: Duration = Duration::from_secs(3);
+/// A preview names so many outdated letters.
 const PREVIEW_IDS: usize = 100;
 const PART: DeadLetterLimits = DeadLetterLimits {
     letters: CHUNK,
@@ -69,24 +68,6 @@ pub fn groups(letters: &[DeadLetterHead]) -> Vec<Group> {
     groups
 }
 
-/// How many of some dead letters kill or spike a story.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct TakedownCount {
-    /// Those that were found.
-    pub count: usize,
-    /// Whether all dead letters were read.
-    pub is_complete: bool,
-}
-
-/// The result of a deletion.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Deleted {
-    /// How many dead letters were deleted.
-    pub count: usize,
-    /// If the time ran out: repeat the request with this as `after`.
-    pub next: Option<String>,
-}
-
 impl Bus {
     fn dead_letter_position(&self, text: Option<&str>) -> Result<Option<Position>, Refusal> {
         match text.map(|text| Position(text.to_owned())) {
@@ -124,7 +105,7 @@ impl Bus {
         }
     }
 
-    /// Counts what a redrive would find, and the outdated snapshots among it. Writes nothing.
+    /// Counts what a redrive would find, and the outdated snapshots and the kills among it. Writes nothing.
     ///
     /// # Errors
     ///
@@ -139,7 +120,8 @@ impl Bus {
         let queue = self.queue_key(tenant, consumer).await?;
         let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
         let (mut preview, mut after, mut counted) = (RedrivePreview::default(), None, 0);
-        while !preview.complete && counted < PREVIEW_LETTERS && self.ports.clock.now() < deadline {
+        let mut takedowns = Takedowns::default();
+        while !preview.complete && counted < PREVIEW_MESSAGES && self.ports.clock.now() < deadline {
             let listed = self
                 .ports
                 .dead_letters
@@ -155,6 +137,9 @@ impl Bus {
             }
             let outdated = self.dead_letters_outdated(&queue.workspace, &letters).await?;
             for (letter, is_outdated) in letters.iter().zip(outdated) {
+                // The copy of a job does not tell when its message was published.
+                let published_at = letter.redelivery.is_none().then_some(letter.enqueued_at);
+                count_takedown(&mut takedowns, &letter.attributes, &letter.body, published_at);
                 preview.count += 1;
                 preview.outdated += u64::from(is_outdated);
                 if is_outdated && preview.outdated_message_ids.len() < PREVIEW_IDS {
@@ -163,38 +148,9 @@ impl Bus {
             }
             preview.complete = !more;
         }
+        takedowns.complete = preview.complete;
+        preview.takedowns = Some(takedowns);
         Ok(preview)
-    }
-
-    /// Counts the kills and spikes among the selected dead letters, within the limits of a preview.
-    ///
-    /// # Errors
-    ///
-    /// `400 request.invalid`, `404 tenant.not_found`, `404 consumer.not_found`.
-    pub(crate) async fn dead_letter_takedowns(
-        &self,
-        tenant: &str,
-        consumer: &str,
-        members: &RedriveMembers,
-    ) -> Result<TakedownCount, Refusal> {
-        let selected = selection(members, |_| ())?;
-        let queue = self.queue_key(tenant, consumer).await?;
-        let deadline = self.ports.clock.now().plus(PREVIEW_TIME);
-        let mut found = TakedownCount::default();
-        let mut after = None;
-        let mut counted = 0;
-        while !found.is_complete && counted < PREVIEW_LETTERS && self.ports.clock.now() < deadline {
-            let listed = self.ports.dead_letters.list(&queue, None, after.as_ref(), PART);
-            let (letters, more) = listed
-                .await
-                .map_err(|e| refused_by_store("dead_letter_takedowns", &e))?;
-            counted += letters.len();
-            after = letters.last().map(|letter| letter.position.clone());
-            let is_counted = |letter: &&DeadLetter| selected(&letter.head()) && letter.takedown().is_some();
-            found.count += letters.iter().filter(is_counted).count();
-            found.is_complete = !more;
-        }
-        Ok(found)
     }
 
     /// The dead letters of one message.
@@ -273,7 +229,7 @@ impl Bus {
         consumer: &str,
         members: &RedriveMembers,
         after: Option<&str>,
-    ) -> Result<Deleted, Refusal> {
+    ) -> Result<DeadLettersDeleted, Refusal> {
         if members.skip_outdated.is_some() {
             return Err(Refusal::request_invalid(
                 "/skip_outdated",
@@ -326,8 +282,8 @@ impl Bus {
                     .len();
             }
             if after.is_none() || began.until(self.ports.clock.now()) >= WORKING_TIME {
-                return Ok(Deleted {
-                    count,
+                return Ok(DeadLettersDeleted {
+                    deleted: count as u64,
                     next: after.map(|position| position.0),
                 });
             }

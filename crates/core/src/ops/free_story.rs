@@ -6,12 +6,14 @@ use storybus_protocol::id::MessageId;
 use storybus_protocol::rule;
 
 use super::admin::Actor;
-use super::history::{DeliveryState, MessageTrace};
 use super::push::{Order, check_self_service};
 use super::refused_by_store;
 use crate::bus::Bus;
+use crate::domain::archived::Head;
 use crate::domain::connection::{Connection, Role};
 use crate::domain::delivery::QueueKey;
+use crate::domain::envelope::read_takedown;
+use crate::domain::record::RecordKey;
 use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::ports::queue_control::DeadLettering;
 
@@ -35,19 +37,6 @@ fn not_received(first: Option<MessageId>) -> Refusal {
     not_found(&format!(
         "the consumer has not received this message yet, so it has not failed; {advice}"
     ))
-}
-
-/// Whether the topic may have put a message into this queue.
-fn may_be_routed(trace: &MessageTrace, queue: &QueueKey) -> bool {
-    let own = trace.consumers.iter().filter(|it| it.consumer == queue.consumer);
-    let mut states = own.flat_map(|it| &it.deliveries).map(|it| &it.state);
-    trace.archived.is_none()
-        || states.any(|state| {
-            matches!(
-                state,
-                DeliveryState::Delivered | DeliveryState::Gone | DeliveryState::MaybePurged
-            )
-        })
 }
 
 impl Bus {
@@ -82,15 +71,23 @@ impl Bus {
                     .await
             }
         };
-        match made {
+        let done = match made {
             Err(refusal)
                 if refusal.kind == RefusalKind::NotFound
                     && !self.dead_letters_of(&queue, message_id).await?.is_empty() =>
             {
-                Ok(DeadLetterOrder::new(true))
+                true
             }
-            made => made.map(DeadLetterOrder::new),
-        }
+            made => made?,
+        };
+        // The order stands, so a failure of this read must not refuse it.
+        let message = self
+            .message_find(&queue.workspace, message_id)
+            .await
+            .ok()
+            .flatten();
+        let takedown = message.and_then(|it| read_takedown(&it.head.attributes, &it.body));
+        Ok(DeadLetterOrder { done, takedown })
     }
 
     /// Returns whether it is a dead letter now.
@@ -108,7 +105,7 @@ impl Bus {
             return Err(Refusal::request_invalid("", why));
         }
         if !self.ports.capabilities.sees_waiting {
-            self.require_possible_receive(queue, message_id).await?;
+            self.require_possible_receive(consumer, queue, message_id).await?;
         }
         let subject = vec![
             queue.workspace.to_string(),
@@ -125,8 +122,8 @@ impl Bus {
             DeadLettering::Done => Ok(true),
             DeadLettering::Ordered => Ok(false),
             DeadLettering::NotReceived => {
-                let trace = self.trace_if_known(queue, message_id).await?;
-                let first = self.first_of_its_group(queue, trace.as_ref()).await?;
+                let head = self.archived_head(queue, message_id).await?;
+                let first = self.first_of_its_group(queue, head.as_ref()).await?;
                 Err(not_received(first.filter(|first| *first != message_id)))
             }
             DeadLettering::NotInQueue => Err(not_in_queue()),
@@ -135,17 +132,25 @@ impl Bus {
 
     /// For an engine that cannot look into its queues: refuses a message that the consumer cannot have
     /// received, as far as the bus can tell. It keeps a mistaken id from looking like a success.
-    async fn require_possible_receive(&self, queue: &QueueKey, message_id: MessageId) -> Result<(), Refusal> {
+    async fn require_possible_receive(
+        &self,
+        consumer: &Connection,
+        queue: &QueueKey,
+        message_id: MessageId,
+    ) -> Result<(), Refusal> {
         let seen = self.ports.queue_control.was_seen_again(queue, message_id).await;
         if seen.map_err(|e| refused_by_store("message_dead_letter", &e))? {
             return Ok(());
         }
-        let trace = self.trace_if_known(queue, message_id).await?;
-        let first = self.first_of_its_group(queue, trace.as_ref()).await?;
+        let head = self.archived_head(queue, message_id).await?;
+        let first = self.first_of_its_group(queue, head.as_ref()).await?;
         if first == Some(message_id) {
             return Ok(());
         }
-        if !trace.is_some_and(|trace| may_be_routed(&trace, queue)) {
+        let may_be_queued = self
+            .may_be_queued(consumer, queue, message_id, head.as_ref())
+            .await;
+        if !may_be_queued? {
             return Err(not_in_queue());
         }
         match first {
@@ -154,27 +159,50 @@ impl Bus {
         }
     }
 
-    async fn trace_if_known(
+    async fn archived_head(&self, queue: &QueueKey, message_id: MessageId) -> Result<Option<Head>, Refusal> {
+        let found = self.ports.archive.find(&queue.workspace, message_id).await;
+        Ok(found
+            .map_err(|e| refused_by_store("message_dead_letter", &e))?
+            .into_iter()
+            .next())
+    }
+
+    /// Whether the topic may have put a message into this queue, and that copy is no dead letter.
+    async fn may_be_queued(
         &self,
+        consumer: &Connection,
         queue: &QueueKey,
         message_id: MessageId,
-    ) -> Result<Option<MessageTrace>, Refusal> {
-        match self
-            .message_trace(queue.workspace.as_str(), &message_id.to_string())
+        head: Option<&Head>,
+    ) -> Result<bool, Refusal> {
+        let refused = |e| refused_by_store("message_dead_letter", &e);
+        let Some(head) = head else {
+            let key = RecordKey {
+                workspace: queue.workspace.clone(),
+                message_id,
+            };
+            let reading = self.ports.ledger.read(&key, None, self.ports.clock.now()).await;
+            return Ok(reading.map_err(refused)?.record.is_some());
+        };
+        let recipients = self
+            .kill_recipients(&queue.workspace, head)
             .await
-        {
-            Err(refusal) if refusal.kind == RefusalKind::NotFound => Ok(None),
-            trace => trace.map(Some),
-        }
+            .map_err(refused)?;
+        let was_routed = consumer.took(head, self.ports.capabilities.filter_settles_in) != Some(false);
+        let letters = self.dead_letters_of(queue, message_id).await?;
+        let is_replayed = |mark: &str| mark.starts_with("replay:");
+        Ok((was_routed || recipients.contains(&consumer.id))
+            && letters
+                .iter()
+                .all(|letter| letter.redelivery.as_deref().is_some_and(is_replayed)))
     }
 
     /// The message of the same group that is first in the queue, as far as the engine knows.
     async fn first_of_its_group(
         &self,
         queue: &QueueKey,
-        trace: Option<&MessageTrace>,
+        head: Option<&Head>,
     ) -> Result<Option<MessageId>, Refusal> {
-        let head = trace.and_then(|trace| trace.archived.as_ref());
         let Some(group) = head.and_then(|head| head.attributes.correlation_id.parse().ok()) else {
             return Ok(None);
         };

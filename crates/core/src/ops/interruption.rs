@@ -18,12 +18,7 @@ use crate::ports::StoreError;
 use crate::ports::snapshots::unless_damaged;
 
 /// How many heads are checked together. DynamoDB reads that many items in one request.
-pub(crate) const HEADS_AT_ONCE: usize = 100;
-
-/// What the console and the command line advise if the interrupted message is not sent again.
-pub const WITHOUT_RETRY_NOTE: &str = "A producer must send a new snapshot with a higher number. After an interrupted \
-    kill or spike, that must be one too. If the bus refuses it for missing assets or members, reset the story first. \
-    After a reset the bus begins a new epoch, and takes any snapshot, even one that undoes a kill.";
+pub const HEADS_AT_ONCE: usize = 100;
 
 /// A story's head that no attempt is publishing any more, and that is not known to be published.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +33,7 @@ pub struct InterruptedHead {
 
 impl Bus {
     /// Checks a story's head. For a recent publish that went well, this reads only its record.
-    pub(crate) async fn interrupted_head(
+    pub async fn interrupted_head(
         &self,
         story: &StoryKey,
         head: MessageId,
@@ -63,7 +58,7 @@ impl Bus {
 
     /// The digests of those stories whose head was interrupted. Give at most [`HEADS_AT_ONCE`]. Two reads
     /// rule out all ordinary stories, and [`interrupted_head`](Self::interrupted_head) decides on the rest.
-    pub(crate) async fn interrupted_among(
+    pub async fn interrupted_among(
         &self,
         heads: Vec<(StoryKey, MessageId)>,
     ) -> Result<BTreeSet<[u8; 16]>, StoreError> {
@@ -104,7 +99,7 @@ impl Bus {
     }
 
     /// The same for any number of stories, whose heads are not read yet.
-    pub(crate) async fn interrupted_stories(
+    pub async fn interrupted_stories(
         &self,
         workspace: &WorkspaceId,
         stories: BTreeSet<[u8; 16]>,
@@ -141,11 +136,7 @@ impl Bus {
     }
 
     /// The snapshot that outdates all others of a story: its head, or the one before an interrupted head.
-    pub(crate) async fn newest_published(
-        &self,
-        story: &StoryKey,
-        head: MessageId,
-    ) -> Result<MessageId, StoreError> {
+    pub async fn newest_published(&self, story: &StoryKey, head: MessageId) -> Result<MessageId, StoreError> {
         let interrupted = self.interrupted_head(story, head).await?;
         Ok(interrupted.and_then(|it| it.last_published).unwrap_or(head))
     }

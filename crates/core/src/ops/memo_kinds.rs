@@ -13,8 +13,7 @@ use sha2::{Digest as _, Sha256};
 use storybus_protocol::id::{ConnectionId, MessageId, WorkspaceId};
 use storybus_protocol::push::PushAttempt;
 
-use super::health::{EndedRefusals, Traffic};
-use super::history::StoryIndex;
+use super::dismissal::EndedRefusals;
 use super::push::{ATTEMPTS_KEPT_FOR, EndpointState, PlacedOrder, WaitingMessage};
 use super::reordered_events::ReorderSearch;
 use super::restore::ResendReport;
@@ -32,14 +31,6 @@ const MONTH: Duration = Duration::from_hours(30 * 24);
 
 // Health and history
 
-impl Memo<Traffic> {
-    /// What the sampler has counted. Without it, a refused kill no longer fires its alarm once it is older
-    /// than a new count reaches: eight days on one machine, and three hours on AWS.
-    pub(crate) fn traffic(workspace: &WorkspaceId) -> Self {
-        Self::new(format!("traffic/{workspace}"), ACTIVITY_RETENTION)
-    }
-}
-
 impl Memo<EndedRefusals> {
     /// Without it, the refusals that an operator has ended are open again.
     pub(crate) fn ended_refusals(story: &StoryKey) -> Self {
@@ -51,62 +42,36 @@ impl Memo<EndedRefusals> {
 
 impl Memo<Millis> {
     /// Without it, the consumer seems never to have asked for messages, until it next does.
-    pub(crate) fn last_receive(consumer: &ConnectionId) -> Self {
+    pub fn last_receive(consumer: &ConnectionId) -> Self {
         Self::new(format!("received/{consumer}"), MONTH)
     }
 
     /// Its last extension, return or rejection of a message. Without it, a program that works long on a
     /// message seems to have stopped, until it next extends it.
-    pub(crate) fn last_release(consumer: &ConnectionId) -> Self {
+    pub fn last_release(consumer: &ConnectionId) -> Self {
         Self::new(format!("released/{consumer}"), MONTH)
     }
 
     /// Its first acknowledgment after a time without any. Without it, a message that has failed only during
     /// an outage seems to fail among good ones, until its next attempt.
-    pub(crate) fn last_recovery(consumer: &ConnectionId) -> Self {
+    pub fn last_recovery(consumer: &ConnectionId) -> Self {
         Self::new(format!("recovered/{consumer}"), MONTH)
     }
 
     /// Without it, the consumer seems never to have acknowledged, until it next does.
-    pub(crate) fn last_acknowledgment(consumer: &ConnectionId) -> Self {
+    pub fn last_acknowledgment(consumer: &ConnectionId) -> Self {
         Self::new(format!("acknowledged/{consumer}"), MONTH)
-    }
-}
-
-impl Memo<Vec<(i64, u64)>> {
-    /// Pairs of seconds and messages, so that three hours on AWS fit one write unit. Without it, the
-    /// queue's chart begins again.
-    pub(crate) fn queue_depths(consumer: &ConnectionId) -> Self {
-        Self::new(format!("depth/{consumer}"), MONTH)
-    }
-}
-
-impl Memo<StoryIndex> {
-    /// It lasts as long as the archive, or an hour if the archive lags. Without it, the story's page reads
-    /// the messages again. The number in its key changes with its form, and with the rules that fill it.
-    pub(crate) fn story_index(
-        story: &StoryKey,
-        Millis(begun_at): Millis,
-        epoch: u64,
-        lifetime: Duration,
-    ) -> Self {
-        let workspace = &story.workspace;
-        let digest = u128::from_be_bytes(story.digest);
-        Self::new(
-            format!("story-index-3/{workspace}/{digest:x}/{begun_at}/{epoch}"),
-            lifetime,
-        )
     }
 }
 
 impl Memo<PlainText> {
     /// A mark. Without it, a trace takes the message for acknowledged.
-    pub(crate) fn deleted_dead_letter(consumer: &ConnectionId, message: MessageId) -> Self {
+    pub fn deleted_dead_letter(consumer: &ConnectionId, message: MessageId) -> Self {
         Self::new(format!("deleted/{consumer}/{message}"), RETENTION)
     }
 
     /// The same mark for any message of the consumer.
-    pub(crate) fn any_deleted_dead_letter(consumer: &ConnectionId) -> Self {
+    pub fn any_deleted_dead_letter(consumer: &ConnectionId) -> Self {
         Self::new(format!("deleted/{consumer}"), RETENTION)
     }
 }

@@ -2,13 +2,16 @@
 
 pub mod admin;
 mod authorise;
+pub mod calls;
+pub mod dead_letter_list;
 pub mod dead_letters;
+pub mod dismissal;
 mod free_story;
-pub mod health;
-pub mod history;
 mod hold;
 pub mod interruption;
 pub mod jobs;
+pub mod lookup;
+mod losses;
 mod memo_kinds;
 pub mod message_state;
 mod newest_snapshots;
@@ -19,7 +22,7 @@ pub mod push;
 mod reordered_events;
 mod restore;
 pub mod rights;
-mod scan;
+pub mod scan;
 pub mod search;
 pub mod session;
 pub mod story;
@@ -53,7 +56,7 @@ impl Caller {
 }
 
 /// A store that fails before anything was written.
-pub(crate) fn refused_by_store(operation: &'static str, error: &StoreError) -> Refusal {
+pub fn refused_by_store(operation: &'static str, error: &StoreError) -> Refusal {
     tracing::error!(operation, %error, "store failed");
     match error {
         StoreError::Unavailable { .. } | StoreError::Unknown { .. } => Refusal::unavailable(),

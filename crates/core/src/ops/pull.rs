@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use storybus_protocol::rule;
 
-use super::health::Call;
+use super::calls::Call;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::{Consumer, Role};

@@ -2,13 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use storybus_protocol::restore::{
-    NewestRestore, OpenRestore, RESEND_REACH, RefusedStory, ResendState, RestoreCheck, RestoreStatus,
-    UnfinishedResend,
+    NewestRestore, OpenRestore, RESEND_REACH, ResendState, RestoreCheck, RestoreStatus, UnfinishedResend,
 };
 use storybus_protocol::rule;
 
 use super::admin::MAX_PAGE;
-use super::health::RefusedStoryScope;
 use super::{Caller, refused_by_store};
 use crate::bus::Bus;
 use crate::domain::connection::Workspace;
@@ -16,8 +14,6 @@ use crate::domain::refusal::{Refusal, RefusalKind};
 use crate::domain::restore::RestoreRecord;
 use crate::domain::time::Millis;
 use crate::ports::Memo;
-
-const LISTED_STORIES: usize = 100;
 
 /// A producer's last report about its resend, which is stored as a memo.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,27 +106,18 @@ impl Bus {
         ))
     }
 
-    /// The work that remains in a workspace after a restore.
+    /// The work that remains in a workspace after a restore, without its refused stories.
     ///
     /// # Errors
     ///
     /// `404 tenant.not_found`.
-    pub(crate) async fn restore_status(&self, tenant: &str) -> Result<RestoreStatus, Refusal> {
+    pub(crate) async fn restore_progress(&self, tenant: &str) -> Result<RestoreStatus, Refusal> {
         let workspace = self.tenant_get(tenant).await?;
         let mut status = RestoreStatus::default();
         if let Some(restore) = workspace.open_restore() {
             let mut open = OpenRestore::new(restore.restored_at, restore.backed_up_at);
             open.held = workspace.is_held();
             open.producers = self.unfinished_resends(tenant, &restore).await?;
-            let refused = self.refused_stories(&workspace.id, RefusedStoryScope::All).await;
-            let refused = refused.map_err(|error| refused_by_store("restore_status", &error))?;
-            let marked = refused.len();
-            // The bus keeps no id of a story of which it has accepted nothing.
-            let named = refused
-                .into_iter()
-                .filter_map(|it| Some(RefusedStory::new(it.story?.story_id?, it.refused.rule)));
-            open.stories = named.take(LISTED_STORIES).collect();
-            open.has_more_stories = marked > open.stories.len();
             let reordered = self.reordered_stories(&workspace).await;
             let reordered = reordered.map_err(|error| refused_by_store("restore_status", &error))?;
             open.reordered_stories = Vec::from_iter(reordered.names);

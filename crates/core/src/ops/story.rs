@@ -27,7 +27,7 @@ use crate::ports::stories::NamedStory;
 pub(super) const READS_AT_ONCE: usize = 50;
 
 /// `404 story.not_found`.
-pub(crate) fn story_not_found() -> Refusal {
+pub fn story_not_found() -> Refusal {
     Refusal::policy(
         RefusalKind::NotFound,
         rule::STORY_NOT_FOUND,
@@ -53,7 +53,8 @@ pub(crate) fn erased() -> Refusal {
     )
 }
 
-pub(crate) fn story_key(workspace: &Workspace, story_id: &str) -> StoryKey {
+/// The key of a story in the stores.
+pub fn story_key(workspace: &Workspace, story_id: &str) -> StoryKey {
     StoryKey {
         workspace: workspace.id.clone(),
         digest: story_digest(story_id),
@@ -86,7 +87,7 @@ impl Bus {
     /// # Errors
     ///
     /// `404 story.not_found`.
-    pub(crate) async fn snapshot(&self, workspace: &Workspace, story_id: &str) -> Result<Archived, Refusal> {
+    pub async fn snapshot(&self, workspace: &Workspace, story_id: &str) -> Result<Archived, Refusal> {
         let found = self.ports.snapshots.get(&story_key(workspace, story_id)).await;
         found
             .map_err(|e| refused_by_store("snapshot", &e))?
@@ -96,7 +97,7 @@ impl Bus {
     }
 
     /// Whether a stored snapshot is served.
-    pub(crate) fn keeps_snapshot(&self, workspace: &Workspace, snapshot: &Archived) -> bool {
+    pub fn keeps_snapshot(&self, workspace: &Workspace, snapshot: &Archived) -> bool {
         self.keeps_snapshot_of_type(workspace, &snapshot.head, None)
             || self.keeps_snapshot_of_type(
                 workspace,
@@ -106,7 +107,7 @@ impl Bus {
     }
 
     /// Whether a snapshot of this age would be served if it had this `story_type`.
-    pub(crate) fn keeps_snapshot_of_type(
+    pub fn keeps_snapshot_of_type(
         &self,
         workspace: &Workspace,
         head: &Head,
@@ -119,7 +120,7 @@ impl Bus {
 
     /// Whether the archive has all messages from this time on, as far as the bus knows.
     /// Ask after reading them, because the sweeper may delete some meanwhile.
-    pub(crate) async fn archive_reaches(
+    pub async fn archive_reaches(
         &self,
         workspace: &WorkspaceId,
         time: Option<Millis>,
@@ -139,7 +140,7 @@ impl Bus {
     }
 
     /// A story, unless it was erased.
-    pub(crate) async fn story_find(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
+    pub async fn story_find(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
         let found = self.story_stored(key).await?;
         Ok(found.filter(|named| !named.story.state.is_erased()))
     }
@@ -163,7 +164,7 @@ impl Bus {
     }
 
     /// A story, or its tombstone.
-    pub(crate) async fn story_stored(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
+    pub async fn story_stored(&self, key: &StoryKey) -> Result<Option<NamedStory>, Refusal> {
         let found = self.ports.stories.get(key).await;
         found.map_err(|e| refused_by_store("stories.get", &e))
     }

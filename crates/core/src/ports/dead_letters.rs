@@ -120,16 +120,15 @@ pub trait DeadLetters: Send + Sync {
         Ok((letters.iter().map(DeadLetter::head).collect(), more))
     }
 
-    /// When the newest dead letter of a queue became one.
-    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
-        let mut newest = None;
-        let mut after = None;
+    /// When each of the last `limit` dead letters of a queue became one, the last first.
+    async fn last_times(&self, queue: &QueueKey, limit: usize) -> Result<Vec<Millis>, StoreError> {
+        let (mut times, mut after) = (Vec::new(), None);
         loop {
             let (heads, more) = self.heads(queue, after.as_ref(), 500).await?;
-            newest = newest.max(heads.iter().map(|head| head.dead_at).max());
+            times.extend(heads.iter().map(|head| head.dead_at));
             match heads.last() {
                 Some(last) if more => after = Some(last.position.clone()),
-                _ => return Ok(newest),
+                _ => return Ok(times.into_iter().rev().take(limit).collect()),
             }
         }
     }

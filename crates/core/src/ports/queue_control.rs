@@ -37,6 +37,19 @@ pub struct Redelivery {
     pub attributes: Attributes,
 }
 
+/// A message in a queue, as an operator's preview reads it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeekedMessage {
+    /// Its place in the queue.
+    pub place: u64,
+    /// When it was published. An engine may give the time at which it entered the queue.
+    pub published_at: Millis,
+    /// Its attributes.
+    pub attributes: Attributes,
+    /// The producer's bytes.
+    pub body: Bytes,
+}
+
 /// The result of a redelivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redelivered {
@@ -110,6 +123,17 @@ pub trait QueueControl: Send + Sync {
         message_id: MessageId,
         audit: &AuditEntry,
     ) -> Result<DeadLettering, StoreError>;
+
+    /// Up to `limit` messages after the place `after` that wait or are in flight, the oldest first. It receives
+    /// none of them. `None` if the engine cannot look into its queues.
+    async fn peek(
+        &self,
+        _queue: &QueueKey,
+        _after: Option<u64>,
+        _limit: usize,
+    ) -> Result<Option<Vec<PeekedMessage>>, StoreError> {
+        Ok(None)
+    }
 
     /// When the oldest message that is not in flight came, if the engine can look into its queues.
     async fn waiting_since(&self, _queue: &QueueKey) -> Result<Option<Millis>, StoreError> {

@@ -10,9 +10,7 @@ use crate::domain::time::Millis;
 
 /// Takes a damaged message for a missing one, so that it does not stop the work on other stories. A call
 /// that AWS has denied looks the same, so the error is logged.
-pub(crate) fn unless_damaged(
-    read: Result<Option<Archived>, StoreError>,
-) -> Result<Option<Archived>, StoreError> {
+pub fn unless_damaged(read: Result<Option<Archived>, StoreError>) -> Result<Option<Archived>, StoreError> {
     match read {
         Err(error @ StoreError::Internal { .. }) => {
             tracing::warn!(%error, "cannot read a snapshot, so it counts as missing");

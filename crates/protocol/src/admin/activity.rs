@@ -62,7 +62,6 @@ pub struct RulePath {
 /// The latest rejections, by rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RuleCounts {
     /// The most frequent rule first.
     pub rules: Vec<RuleCount>,
@@ -73,7 +72,6 @@ pub struct RuleCounts {
 /// The rejections by one rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct RuleCount {
     /// The rule id.
     pub rule: String,

@@ -1,5 +1,6 @@
 //! Replays and redrives.
 
+use super::Takedowns;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -332,6 +333,9 @@ pub struct RedrivePreview {
     pub outdated_message_ids: Vec<MessageId>,
     /// Whether all dead letters were counted.
     pub complete: bool,
+    /// The kills and spikes among the selected ones, which a deletion would lose. A bus before 0.15.0 does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takedowns: Option<Takedowns>,
 }
 
 impl StandIn for JobKind {

@@ -1,10 +1,11 @@
 //! Archived messages, and where a message is.
 
+use super::Takedown;
 use serde::{Deserialize, Serialize};
 
 use crate::answer::MessageState;
 use crate::failing::FailingMessage;
-use crate::id::{ConnectionId, MessageId};
+use crate::id::{ConnectionId, JobId, MessageId};
 use crate::newer::{StandIn, or_stand_in};
 #[cfg(feature = "schema")]
 use crate::schema::{ConsumerId, ProducerId, RedeliveryMark};
@@ -53,6 +54,9 @@ pub struct MessageTrace {
     /// knows that of a consumer that pulls only for its oldest message. Not for producers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<FailingMessage>,
+    /// Present if it is in the archive, and kills or spikes its story.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takedown: Option<Takedown>,
 }
 
 /// Where a message is, for one consumer.
@@ -66,6 +70,9 @@ pub struct ConsumerTrace {
     pub name: String,
     /// The first delivery, and those by jobs.
     pub deliveries: Vec<Delivery>,
+    /// Present if the message has failed there or is held for long, and holds back its story.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<FailingMessage>,
 }
 
 /// One delivery of a message to one consumer.
@@ -92,15 +99,48 @@ pub struct Delivery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<RedeliveryMark>"))]
     pub redelivery: Option<String>,
-    /// Of a message that was not routed: the setting of the consumer's filter that left it out, which
-    /// is `message_types`, `topic_prefixes` or `sources`. Or `former_filter` if the filter has changed
-    /// since, or `created_at` if the consumer is newer. Only in the trace of one message.
+    /// Of a message that was not routed: the setting of the consumer that left it out. Only in the trace of
+    /// one message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub excluded_by: Option<String>,
+    pub excluded_by: Option<NotRoutedBecause>,
     /// The earlier message of its correlation id that the consumer must settle first. Only in the trace
     /// of one message, and on AWS only once that message has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_behind: Option<MessageId>,
+    /// Of one that is `gone`: it entered the queue while a purge was running, which may have deleted it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_purged: bool,
+    /// The last replay that has delivered a message which seems to have been missed. Only in the trace of one
+    /// message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replayed_by: Option<JobId>,
+}
+
+impl Delivery {
+    /// A delivery of which only the state is known.
+    #[must_use]
+    pub fn new(state: DeliveryState) -> Self {
+        Self {
+            state,
+            receive_count: None,
+            at: None,
+            reason: None,
+            redelivery: None,
+            excluded_by: None,
+            waits_behind: None,
+            may_be_purged: false,
+            replayed_by: None,
+        }
+    }
+
+    /// Whether it is in the queue, or the engine cannot tell that it has left.
+    #[must_use]
+    pub fn may_be_queued(&self) -> bool {
+        matches!(
+            self.state,
+            DeliveryState::Waiting | DeliveryState::InFlight | DeliveryState::Delivered
+        )
+    }
 }
 
 /// The state of a delivery.
@@ -122,6 +162,59 @@ pub enum DeliveryState {
     Gone,
     /// The consumer's filter did not match, or the consumer is newer than the message.
     NotRouted,
+}
+
+/// Why the bus did not put a message into a consumer's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub enum NotRoutedBecause {
+    /// The consumer was created later.
+    #[serde(rename = "created_at")]
+    JoinedLater,
+    /// Its filter has other message types.
+    #[serde(rename = "message_types")]
+    MessageType,
+    /// Its filter has other topics.
+    #[serde(rename = "topic_prefixes")]
+    Topic,
+    /// Its filter has other sources.
+    #[serde(rename = "sources")]
+    Source,
+    /// Its filter has changed since.
+    #[serde(rename = "former_filter")]
+    FormerFilter,
+    /// A reason that only a newer bus knows.
+    #[serde(other)]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    Unknown,
+}
+
+impl NotRoutedBecause {
+    /// The text of the console and the command line for any message.
+    #[must_use]
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::JoinedLater => "the consumer was created after this message",
+            Self::MessageType => "the message types of its filter leave out this type",
+            Self::Topic => "the topic prefixes of its filter leave out this topic",
+            Self::Source => "the sources of its filter leave out this system",
+            Self::FormerFilter => "its filter of that time left it out, and has changed since",
+            Self::Unknown => "its filter left it out",
+        }
+    }
+
+    /// The text for a story's last snapshot, which follows the consumer's name.
+    #[must_use]
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::JoinedLater => "joined later, so only from a replay",
+            Self::MessageType => "its filter no longer takes snapshots",
+            Self::Topic => "its filter leaves out the topic of the last snapshot",
+            Self::Source => "its filter leaves out the source of the last snapshot",
+            Self::FormerFilter => "its former filter left out the last snapshot, so only from a replay",
+            Self::Unknown => "its filter left out the last snapshot",
+        }
+    }
 }
 
 /// A message of the archive.

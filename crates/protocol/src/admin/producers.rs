@@ -98,3 +98,19 @@ impl RateMembers {
         Self { per_second, burst }
     }
 }
+
+/// Why a system id is probably a mistake. SOM allows any text, so it is neither refused nor split.
+#[must_use]
+pub fn system_id_mistake(id: &str) -> Option<&'static str> {
+    if id.contains([',', ';']) {
+        Some(
+            "it is one id, not a list; give each as a separate entry. In the console, write one on each line",
+        )
+    } else if id.contains('*') {
+        Some("an id has no wildcards; name each system. A consumer without sources receives from all")
+    } else if id.trim() != id {
+        Some("the space at its start or end is a part of it")
+    } else {
+        None
+    }
+}

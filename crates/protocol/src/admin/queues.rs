@@ -1,5 +1,6 @@
 //! Queues and their dead letters.
 
+use super::Takedown;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ConnectionId, JobId, MessageId};
@@ -116,7 +117,6 @@ pub enum Cause {
 /// The dead letters that have one cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DeadLetterGroup {
     /// Why they became dead letters.
     ///
@@ -140,7 +140,6 @@ pub struct DeadLetterGroup {
 /// The answer to a deletion of dead letters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DeadLettersDeleted {
     /// How many this request has deleted.
     pub deleted: u64,
@@ -152,18 +151,12 @@ pub struct DeadLettersDeleted {
 /// The answer to a request that makes one message a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct DeadLetterOrder {
     /// Whether it is a dead letter now. If not, it becomes one when the queue next hands it out again.
     pub done: bool,
-}
-
-impl DeadLetterOrder {
-    /// An order that is carried out, or that waits for its message.
-    #[must_use]
-    pub fn new(done: bool) -> Self {
-        Self { done }
-    }
+    /// Present if the message kills or spikes its story.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takedown: Option<Takedown>,
 }
 
 impl StandIn for Cause {

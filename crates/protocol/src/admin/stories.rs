@@ -130,7 +130,6 @@ pub enum TimelineStory {
 /// A message of a story, with its deliveries and what it changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct StoryEvent {
     /// The message.
     pub message: StoryMessage,
@@ -142,16 +141,15 @@ pub struct StoryEvent {
     /// Of a snapshot: the one before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<MessageId>,
-    /// The first eight changes since that snapshot. Empty for viewers.
+    /// The first eight changes since that snapshot, with the first 2,000 bytes of each value. Empty for viewers.
     pub changes: Vec<Change>,
     /// Whether there are more changes.
     pub more_changes: bool,
 }
 
 /// What changed from one payload to another.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Difference {
     /// The first 200 changes.
     pub changes: Vec<Change>,
@@ -162,14 +160,13 @@ pub struct Difference {
 /// A value that was added, changed or removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Change {
     /// The names that lead to it. An entry of a list is named by its id, such as its `asset_id`.
     pub path: Vec<String>,
-    /// The first 2,000 bytes of its former value, as JSON text. Absent if it was added.
+    /// Its former value, as JSON text. Absent if it was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// The first 2,000 bytes of its new value, as JSON text. Absent if it was removed.
+    /// Its new value, as JSON text. Absent if it was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -221,29 +218,6 @@ pub struct StoryOwner {
     pub owner: ConnectionId,
 }
 
-impl StoryEvent {
-    /// An event without changes.
-    #[must_use]
-    pub fn new(message: StoryMessage, consumers: Vec<ConsumerTrace>) -> Self {
-        Self {
-            message,
-            consumers,
-            phase: None,
-            previous: None,
-            changes: Vec::new(),
-            more_changes: false,
-        }
-    }
-}
-
-impl Change {
-    /// The change of the value at `path`.
-    #[must_use]
-    pub fn new(path: Vec<String>, before: Option<String>, after: Option<String>) -> Self {
-        Self { path, before, after }
-    }
-}
-
 impl RefusalsDismissed {
     /// The answer for this story.
     #[must_use]
@@ -268,3 +242,11 @@ impl StoryOwner {
         Self { story_id, owner }
     }
 }
+
+/// What the console and the command line advise if the interrupted message is not sent again.
+pub const WITHOUT_RETRY_NOTE: &str = "A producer must send a new snapshot with a higher number. After an interrupted \
+    kill or spike, that must be one too. If the bus refuses it for missing assets or members, reset the story first. \
+    After a reset the bus begins a new epoch, and takes any snapshot, even one that undoes a kill.";
+
+/// The longest `story_id` that is kept to be shown, in bytes.
+pub const MAX_STORY_ID: usize = 1024;

@@ -1,75 +1,55 @@
 //! The difference between two snapshots, member by member.
 
 use std::collections::{HashMap, HashSet};
+use storybus_protocol::admin::{Change, Difference};
 
-use serde::Serialize;
 use storybus_json::{Array, Kind, Value};
 
 /// The most changes of a difference.
 const MAX_CHANGES: usize = 200;
-/// The most bytes of a value in a change.
-const MAX_VALUE: usize = 2000;
 /// The most bytes of one name or id in a path.
 const MAX_NAME: usize = 100;
 
-/// What changed from one payload to another.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Difference {
-    /// The first 200 changes.
-    pub changes: Vec<Change>,
-    /// Whether there are more.
-    pub more: bool,
-}
-
-/// A value that was added, changed or removed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Change {
-    /// The names that lead to it. An entry of a list is named by its id, such as its `asset_id`.
-    pub path: Vec<String>,
-    /// The start of its former value, as JSON text. Absent if it was added.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub before: Option<String>,
-    /// The start of its new value, as JSON text. Absent if it was removed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub after: Option<String>,
-}
-
 type Entries<'d> = Vec<(&'d str, Value<'d>)>;
 
-impl Difference {
-    /// Compares two payloads. The order of members, and of list entries with ids, does not count.
-    pub fn between<'d>(before: Value<'d>, after: Value<'d>) -> Self {
-        let mut difference = Self::default();
-        difference.compare(&mut Vec::new(), Some(before), Some(after));
-        difference
-    }
+/// Compares two payloads. The order of members, and of list entries with ids, does not count.
+#[must_use]
+pub fn difference<'d>(before: Value<'d>, after: Value<'d>) -> Difference {
+    let mut found = Difference::default();
+    compare(&mut found, &mut Vec::new(), Some(before), Some(after));
+    found
+}
 
-    fn compare<'d>(&mut self, path: &mut Vec<&'d str>, before: Option<Value<'d>>, after: Option<Value<'d>>) {
-        if let Some((old, new)) = before.zip(after).and_then(entries) {
-            let mut unmatched: HashMap<_, _> = old.iter().copied().collect();
-            for (name, value) in new {
-                path.push(name);
-                self.compare(path, unmatched.remove(name), Some(value));
-                path.pop();
-            }
-            for (name, value) in old.into_iter().filter(|(name, _)| unmatched.contains_key(name)) {
-                path.push(name);
-                self.compare(path, Some(value), None);
-                path.pop();
-            }
-            return;
+fn compare<'d>(
+    found: &mut Difference,
+    path: &mut Vec<&'d str>,
+    before: Option<Value<'d>>,
+    after: Option<Value<'d>>,
+) {
+    if let Some((old, new)) = before.zip(after).and_then(entries) {
+        let mut unmatched: HashMap<_, _> = old.iter().copied().collect();
+        for (name, value) in new {
+            path.push(name);
+            compare(found, path, unmatched.remove(name), Some(value));
+            path.pop();
         }
-        if before.map(canonical) == after.map(canonical) {
-            return;
+        for (name, value) in old.into_iter().filter(|(name, _)| unmatched.contains_key(name)) {
+            path.push(name);
+            compare(found, path, Some(value), None);
+            path.pop();
         }
-        self.more = self.changes.len() == MAX_CHANGES;
-        if !self.more {
-            self.changes.push(Change {
-                path: path.iter().map(|name| start(name, MAX_NAME)).collect(),
-                before: before.map(shown),
-                after: after.map(shown),
-            });
-        }
+        return;
+    }
+    if before.map(canonical) == after.map(canonical) {
+        return;
+    }
+    found.more = found.changes.len() == MAX_CHANGES;
+    if !found.more {
+        found.changes.push(Change {
+            path: path.iter().map(|name| start(name, MAX_NAME)).collect(),
+            before: before.map(shown),
+            after: after.map(shown),
+        });
     }
 }
 
@@ -106,11 +86,18 @@ fn canonical(value: Value<'_>) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A number stays as it was sent: the canonical form of 1.5 is 15e-1.
+/// A value as JSON text. Its numbers stay as they were sent: the canonical form of 1.5 is 15e-1.
 fn shown(value: Value<'_>) -> String {
-    match value.as_number() {
-        Some(number) => start(number.text(), MAX_VALUE),
-        None => start(&canonical(value), MAX_VALUE),
+    match value.kind() {
+        Kind::Number(number) => number.text().to_owned(),
+        Kind::Array(list) => format!("[{}]", Vec::from_iter(list.iter().map(shown)).join(",")),
+        Kind::Object(object) => {
+            let members = object
+                .iter()
+                .map(|(name, value)| format!("{}:{}", serde_json::Value::from(name), shown(value)));
+            format!("{{{}}}", Vec::from_iter(members).join(","))
+        }
+        _ => canonical(value),
     }
 }
 

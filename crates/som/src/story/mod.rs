@@ -27,7 +27,7 @@ mod snapshot;
 mod state;
 mod title;
 
-pub use difference::{Change, Difference};
+pub use difference::difference;
 pub use judge::Judgement;
 pub use state::{StoryState, has_ended};
 pub use title::Title;

@@ -139,6 +139,13 @@ impl DeadLetters for SqliteDeadLetters {
         Ok((heads, more))
     }
 
+    async fn last_times(&self, key: &QueueKey, limit: usize) -> Result<Vec<Millis>, StoreError> {
+        let values = (self.queue(key), rows::limit(limit));
+        let sql = "SELECT dead_at FROM dead_letter WHERE queue = ?1 ORDER BY position DESC LIMIT ?2";
+        self.read(move |view| view.all(sql, values, |row| rows::millis(row, 0)))
+            .await
+    }
+
     async fn take(
         &self,
         key: &QueueKey,

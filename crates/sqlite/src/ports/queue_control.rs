@@ -11,7 +11,7 @@ use storybus_core::domain::kill_notice::is_kill_notice;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, PeekedMessage, Redelivered, Redelivery};
 use storybus_core::ports::{Archive as _, QueueControl, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
@@ -112,6 +112,20 @@ impl QueueControl for SqliteQueueControl {
             true => DeadLettering::Done,
             false => DeadLettering::NotInQueue,
         })
+    }
+
+    async fn peek(
+        &self,
+        key: &QueueKey,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Option<Vec<PeekedMessage>>, StoreError> {
+        let Some(queue) = self.inner.registry.queue(key) else {
+            return Ok(Some(Vec::new()));
+        };
+        let workspace = key.workspace.clone();
+        let read = move |view: &View<'_>| front::peek(view, &workspace, &queue, after, limit);
+        self.inner.history.call(read).await.map(Some)
     }
 
     async fn waiting_since(&self, key: &QueueKey) -> Result<Option<Millis>, StoreError> {

@@ -72,7 +72,11 @@ fn health(world: &World, room: &Room) -> Value {
 
 fn pass(world: &World, minutes: u64) {
     for _ in 0..minutes {
-        run(world.api.bus().sample_queues(Duration::from_secs(1))).expect("samples");
+        run(storybus_inspect::health::sample_queues(
+            world.api.bus(),
+            Duration::from_secs(1),
+        ))
+        .expect("samples");
         world.clock.advance(Duration::from_secs(60));
     }
 }

@@ -66,7 +66,11 @@ fn a_mark_lasts_thirty_days() {
     let end = world.clock.now().plus(Duration::from_hours(30 * 24));
     refuse(&world, &room, 2, Some("KILLED"));
     world.clock.advance(Duration::from_secs(120));
-    run(world.api.bus().sample_queues(Duration::from_secs(10))).expect("a round");
+    run(storybus_inspect::health::sample_queues(
+        world.api.bus(),
+        Duration::from_secs(10),
+    ))
+    .expect("a round");
     world.clock.set(end);
     world.operator = world.logged_in(&world.operator.id, &world.operator.secret);
     assert_eq!(marked(&world, &room, "kill_refused"), ["story-2"]);

@@ -73,9 +73,12 @@ impl Newsroom {
                 202
             );
             self.world.clock.advance(60 * SECOND);
-            refused = run(self.world.api.bus().sample_queues(SECOND))
-                .expect("a round")
-                .len();
+            refused = run(storybus_inspect::health::sample_queues(
+                self.world.api.bus(),
+                SECOND,
+            ))
+            .expect("a round")
+            .len();
         }
         let world = &mut self.world;
         for client in [&mut self.room.producer, &mut self.other] {
@@ -405,7 +408,11 @@ fn an_interrupted_snapshot_makes_up_for_no_refusal() {
         // The sampler first sees the refusal while that snapshot is in flight.
         it.world.clock.advance(70 * SECOND);
         it.interrupt(1, interrupted);
-        run(it.world.api.bus().sample_queues(SECOND)).expect("a round");
+        run(storybus_inspect::health::sample_queues(
+            it.world.api.bus(),
+            SECOND,
+        ))
+        .expect("a round");
         assert_eq!(it.listed("refused"), [""; 0]);
         it.world.clock.advance(30 * SECOND);
         assert_eq!(it.mark(), mark);

@@ -7,6 +7,8 @@
 //! 2. A poison message is named, and the advice frees its story.
 //! 3. A consumer that works is not called blocked or stalled, and one whose handler hangs is not stalled.
 //! 4. During an outage the views say that nothing succeeds, and during a catch-up that the queue shrinks.
+//! 5. Only a consumer that succeeds is said to catch up, and only one that rejects is said to reject.
+//! 6. An endpoint that has asked the bus to wait is not called slow, and the advice ends the wait.
 
 mod browser;
 mod program;
@@ -17,13 +19,14 @@ use std::time::Duration;
 
 use serde_json::json;
 use storybus_core::domain::webhook::Reply;
+use storybus_core::ops::jobs::Stepped;
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::by_length;
 
 use self::browser::Browser;
 use self::program::{Program, STEP};
 use self::scenario::{BEGIN, END, MARKED, SITUATIONS, Scenario, Situation};
-use crate::push::{Host, Pushed, URL, message_id, status};
+use crate::push::{Host, Pushed, URL, message_id, retry_after, status};
 
 /// The operator looks so often. It is no multiple of the consumer's delays.
 const LOOK_EVERY: u64 = 35;
@@ -83,6 +86,8 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
         true if matches!(truth.situation, Situation::CrashLoop | Situation::Stopped) => {
             Reply::Silent("no answer".to_owned())
         }
+        true if truth.situation == Situation::Rejecting => status(422),
+        true if truth.situation == Situation::Maintenance => retry_after(503, 3000),
         true => status(500),
         false => status(204),
     };
@@ -131,7 +136,11 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
         }
         let second = second + STEP;
         if second.is_multiple_of(sample_every) {
-            run(bus.world.api.bus().sample_queues(Duration::from_secs(30))).expect("samples");
+            run(storybus_inspect::health::sample_queues(
+                bus.world.api.bus(),
+                Duration::from_secs(30),
+            ))
+            .expect("samples");
         }
         if second.is_multiple_of(LOOK_EVERY) {
             let look = look(&bus, &browser, second);
@@ -141,6 +150,20 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
             if let Some(number) = look.named.filter(|_| look.is_blamed && !is_declined) {
                 let order = format!("/messages/{}/dead-letter", message_id(number));
                 assert_eq!(bus.admin("POST", &order, None).status, 202);
+            }
+            // The vendor says when its consumer is repaired.
+            if second >= scenario.outage.end && look.findings.contains("Send all waiting messages now") {
+                bus.change(json!({"paused": false})).is_ok();
+            }
+            if second >= scenario.outage.end
+                && look.findings.contains("then redrive")
+                && scenario.situation == Situation::Rejecting
+            {
+                bus.admin("POST", "/redrives", Some(json!({})));
+                let jobs = bus.world.api.bus();
+                for job in run(jobs.jobs_unfinished()).expect("jobs") {
+                    while run(jobs.job_step(&job)).expect("a step") == Stepped::Goes {}
+                }
             }
             looks.push(look);
             for number in program.handled.iter().chain(&bus.accepted()) {
@@ -157,8 +180,8 @@ fn simulate(scenario: &Scenario) -> (Vec<Look>, BTreeSet<u64>) {
 /// The rules that a run breaks.
 fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<String> {
     use Situation::{
-        Batches, CatchUp, CrashLoop, CrashingMessage, Hang, Healthy, Outage, OutageInCatchUp, Poison, Quiet,
-        SlowSteps, Stopped,
+        Batches, CatchUp, CrashLoop, CrashingMessage, Hang, Healthy, Maintenance, Outage, OutageInCatchUp,
+        Poison, Quiet, Rejecting, SlowSteps, Stopped,
     };
     let mut broken = Vec::new();
     let mut never = |rule: &str, is_wrong: &dyn Fn(&Look) -> bool| {
@@ -176,6 +199,14 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
     };
     never("a good message is blamed", &|look| {
         look.is_blamed && look.named.is_some_and(|number| scenario.is_good(number)) && !is_unknowable(look)
+    });
+    // The bus counts a success as recent for two minutes.
+    let is_down = |look: &Look| (scenario.outage.start + 120..scenario.outage.end).contains(&look.second);
+    never("a consumer in an outage catches up", &|look| {
+        says(look, "Catching up:") && is_down(look)
+    });
+    never("a consumer that rejects nothing is said to", &|look| {
+        says(look, "Rejecting:") && scenario.situation != Rejecting
     });
     // SQS shows no message that is received for the first time, so a long step can look like a failure.
     let is_seen = scenario.is_pushed || !scenario.is_on_aws;
@@ -196,7 +227,14 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         Outage | CrashLoop | Stopped => never("an endpoint that is down fails for some messages", &|look| {
             says(look, "some messages") && scenario.outage.contains(&look.second)
         }),
-        Hang | Poison | CrashingMessage | OutageInCatchUp => {}
+        Rejecting => never(
+            "a consumer that rejects everything is told to work faster",
+            &|look| (says(look, "concurrency") || says(look, "is empty in")) && is_down(look),
+        ),
+        Maintenance if scenario.is_pushed => never("an endpoint that has asked to wait is slow", &|look| {
+            says(look, "is slow") && scenario.outage.contains(&look.second)
+        }),
+        Hang | Poison | CrashingMessage | OutageInCatchUp | Maintenance => {}
     }
     let mut once = |rule: &str, is_right: &dyn Fn(&Look) -> bool| {
         if !looks.iter().any(is_right) {
@@ -216,8 +254,12 @@ fn judge(scenario: &Scenario, looks: &[Look], missing: &BTreeSet<u64>) -> Vec<St
         Hang if is_seen => once("the message that hangs is named", &|look| {
             look.named == Some(MARKED)
         }),
-        CatchUp | Batches if !scenario.is_on_aws => {
-            once("the queue shrinks", &|look| says(look, "shrinks by about"))
+        CatchUp | Batches if !scenario.is_on_aws => once("it catches up, and its queue shrinks", &|look| {
+            says(look, "Catching up:") && says(look, "shrinks by about")
+        }),
+        Rejecting if !scenario.is_pushed => once("it rejects", &|look| says(look, "Rejecting:")),
+        Maintenance if scenario.is_pushed => {
+            once("it waits", &|look| says(look, "asked the bus to wait until"))
         }
         Outage | CrashLoop if is_known && outage > scenario.visibility.max(120) * 3 / 2 => {
             once("nothing succeeds", &|look| {

@@ -83,6 +83,12 @@ impl<'a> Program<'a> {
         if scenario.hangs(number, second) || (is_slow && second < worker.began + scenario.visibility * 3 / 2)
         {
             // It waits.
+        } else if scenario.situation == Situation::Rejecting && scenario.fails(number, second) {
+            self.call(
+                "reject",
+                &json!({"receipt_handles": [message["receipt_handle"]], "reason": "unknown field"}),
+            );
+            worker.messages.pop_front();
         } else if scenario.fails(number, second) {
             let doublings = (message["receive_count"].as_u64().expect("a count") - 1).min(4);
             match scenario.after_failure {

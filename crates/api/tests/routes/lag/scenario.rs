@@ -36,9 +36,14 @@ pub(super) enum Situation {
     Stopped,
     /// One message crashes the program, which loses all that it has received.
     CrashingMessage,
+    /// After a bad deployment the program rejects its whole backlog. An endpoint answers 422.
+    Rejecting,
+    /// During maintenance an endpoint answers 503 with a long `Retry-After`, and is back early. A program that
+    /// pulls has an outage.
+    Maintenance,
 }
 
-pub(super) const SITUATIONS: [Situation; 12] = [
+pub(super) const SITUATIONS: [Situation; 14] = [
     Situation::Healthy,
     Situation::CatchUp,
     Situation::SlowSteps,
@@ -51,6 +56,8 @@ pub(super) const SITUATIONS: [Situation; 12] = [
     Situation::Quiet,
     Situation::Stopped,
     Situation::CrashingMessage,
+    Situation::Rejecting,
+    Situation::Maintenance,
 ];
 
 /// What a program that pulls does when its handler fails.
@@ -103,7 +110,8 @@ impl Scenario {
                 one_of(&[15, 20, 30])
             },
             outage: match situation {
-                Situation::Outage | Situation::CrashLoop => BEGIN..BEGIN + lasts,
+                Situation::Rejecting => BEGIN..BEGIN + 480,
+                Situation::Outage | Situation::CrashLoop | Situation::Maintenance => BEGIN..BEGIN + lasts,
                 Situation::OutageInCatchUp => BEGIN + 180..BEGIN + 180 + lasts,
                 Situation::Stopped => BEGIN..END,
                 _ => 0..0,
@@ -114,7 +122,9 @@ impl Scenario {
     /// How many further messages are published at [`BEGIN`].
     pub(super) fn burst(&self) -> u64 {
         match self.situation {
-            Situation::CatchUp | Situation::Batches | Situation::OutageInCatchUp => 120 * self.concurrency,
+            Situation::CatchUp | Situation::Batches | Situation::OutageInCatchUp | Situation::Rejecting => {
+                120 * self.concurrency
+            }
             Situation::SlowSteps if self.is_pushed => 20 * self.concurrency,
             _ => 0,
         }

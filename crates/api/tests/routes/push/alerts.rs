@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use storybus_core::ops::health::HealthAlerts;
 use storybus_core::ops::push::PushMapping;
+use storybus_inspect::health::HealthAlerts;
 use storybus_testkit::executor::run;
 
 use super::{Host, Pushed, SECOND, message_id, status};
@@ -17,7 +17,11 @@ impl Pushed {
     }
 
     fn alerts(&self) -> HealthAlerts {
-        run(self.world.api.bus().sample_and_find_alerts(SECOND * 30)).expect("a round")
+        run(storybus_inspect::health::sample_and_find_alerts(
+            self.world.api.bus(),
+            SECOND * 30,
+        ))
+        .expect("a round")
     }
 }
 

@@ -137,7 +137,7 @@ pub(crate) fn status(status: u16) -> Reply {
     }
 }
 
-fn retry_after(status: u16, seconds: u32) -> Reply {
+pub(crate) fn retry_after(status: u16, seconds: u32) -> Reply {
     Reply::Answered {
         status,
         retry_after: Some(SECOND * seconds),

@@ -325,19 +325,19 @@ impl DeadLetters for DynamoDeadLetters {
         }
     }
 
-    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
+    async fn last_times(&self, queue: &QueueKey, limit: usize) -> Result<Vec<Millis>, StoreError> {
         let all = Range::of(keys::dead_letters(&queue.consumer));
-        let newest = self
-            .aws
-            .range(all.backwards(None::<String>).limit(1))
-            .await?
-            .pop();
-        let kept = newest.filter(|item| !item::is_over(item, self.now_seconds()));
+        let last = self.aws.range(all.backwards(None::<String>).limit(limit)).await?;
+        let kept = last
+            .iter()
+            .filter(|item| !item::is_over(item, self.now_seconds()));
         // Prefer `dead_at` to the time in the position, so that the alarm for new dead letters
         // treats a letter that was stored late as new. Use the position only if `dead_at` is
         // damaged.
         let by_position = |item: &Item| item.text("sk")?.split_once('-')?.0.parse().ok();
-        Ok(kept.and_then(|item| item.number("dead_at").or_else(|| by_position(&item)).map(Millis)))
+        Ok(kept
+            .filter_map(|item| item.number("dead_at").or_else(|| by_position(item)).map(Millis))
+            .collect())
     }
 
     async fn take(

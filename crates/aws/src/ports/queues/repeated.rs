@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use storybus_core::domain::trace::keeps_failing;
 
 use futures::future::join_all;
 use serde::Serialize;
@@ -24,9 +25,6 @@ use crate::Aws;
 use crate::dynamodb::item::Attributes as _;
 use crate::dynamodb::keys;
 
-/// A message counts as failing from this receive on. A second receive may only mean that the
-/// consumer has restarted.
-const FAILING_RECEIVES: u32 = 3;
 /// A failing message is reported only when it has been in the queue for this long.
 const FAILING_AGE: Duration = Duration::from_secs(120);
 /// The maximum length of a queue's list of failing messages: two full batches of ten.
@@ -131,7 +129,7 @@ impl SqsQueues {
                     message.clone(),
                 ));
             }
-            if is_first && handle.receive_count >= FAILING_RECEIVES {
+            if is_first && keeps_failing(handle.receive_count) {
                 failing.push(FailingMessage { message, expires_at });
             }
         }

@@ -17,7 +17,7 @@ use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
 use storybus_core::ports::audit::AuditEntry;
 use storybus_core::ports::dead_letters::{DeadLetterLimits, Wanted};
-use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, PeekedMessage, Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::{DeadLetters, QueueControl, Queues, StoreError};
 use storybus_protocol::id::{CorrelationId, JobId, MessageId, WorkspaceId};
@@ -147,6 +147,15 @@ impl QueueControl for Moved<SqsQueueControl> {
         self.port.dead_letter(queue, message_id, &audit).await
     }
 
+    async fn peek(
+        &self,
+        queue: &QueueKey,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Option<Vec<PeekedMessage>>, StoreError> {
+        self.port.peek(queue, after, limit).await
+    }
+
     async fn purged_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
         self.port.purged_at(queue).await
     }
@@ -232,8 +241,8 @@ impl DeadLetters for Moved<DynamoDeadLetters> {
         self.port.delete(queue, positions, audit).await
     }
 
-    async fn newest_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
-        self.port().await.newest_at(queue).await
+    async fn last_times(&self, queue: &QueueKey, limit: usize) -> Result<Vec<Millis>, StoreError> {
+        self.port().await.last_times(queue, limit).await
     }
 
     async fn expired_lately(&self, queue: &QueueKey) -> Result<u64, StoreError> {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::job::{Doubtful, Work};
-use storybus_core::domain::message::MAX_STORY_ID;
 use storybus_core::ports::Jobs as _;
 use storybus_core::ports::ledger::Written;
+use storybus_protocol::admin::MAX_STORY_ID;
 use storybus_testaws::Fault;
 use storybus_testkit::FakeClock;
 use storybus_testkit::suite::sample;

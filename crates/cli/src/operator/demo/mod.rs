@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use storybus_client::text::percent_encoded;
-use storybus_core::examples::DEMO_WORKSPACE;
+use storybus_protocol::demo::DEMO_WORKSPACE;
 
 use super::api::Api;
 use super::flags::Common;

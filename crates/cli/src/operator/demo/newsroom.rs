@@ -5,8 +5,8 @@ use std::time::Duration;
 use storybus_client::ClientRef;
 use storybus_client::http::Authorities;
 use storybus_client::{BusConfig, Consumer, Producer, Secret};
-use storybus_core::examples::{DEMO_CONSUMERS, DEMO_WORKSPACE};
 use storybus_protocol::admin::{ConsumerMembers, ProducerMembers, TenantMembers};
+use storybus_protocol::demo::{DEMO_CONSUMERS, DEMO_WORKSPACE};
 
 use crate::exit::Failure;
 use crate::operator::api::Api;

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use storybus_core::crypto::OsRandom;
-use storybus_core::examples::uuid;
 
 use super::newsroom::system_id;
+use crate::example::new_id;
+
 use crate::output::times;
 
 /// What goes wrong at a step.
@@ -52,7 +52,7 @@ pub(super) struct ScriptRound {
 impl ScriptRound {
     pub(super) fn new() -> Self {
         Self {
-            suffix: uuid(&OsRandom)[..8].to_owned(),
+            suffix: new_id()[..8].to_owned(),
             stories: HashMap::new(),
         }
     }
@@ -67,16 +67,16 @@ impl ScriptRound {
             .stories
             .entry(step.story.clone())
             .or_insert_with(|| DemoStory {
-                correlation_id: uuid(&OsRandom),
-                link_id: uuid(&OsRandom),
-                telling_id: uuid(&OsRandom),
+                correlation_id: new_id(),
+                link_id: new_id(),
+                telling_id: new_id(),
                 sequence_number: 0,
                 snapshot: Map::new(),
             });
         let filled = serde_json::to_string(&step.payload)?
             .replace("$now", &now)
             .replace("$story", &story_id)
-            .replace("$uuid", &uuid(&OsRandom))
+            .replace("$uuid", &new_id())
             .replace("$link", &story.link_id)
             .replace("$telling", &story.telling_id);
         let mut payload: Value = serde_json::from_str(&filled)?;
@@ -104,7 +104,7 @@ impl ScriptRound {
         };
         serde_json::to_string(&json!({
             "som_version": "1.0.0",
-            "message_id": uuid(&OsRandom),
+            "message_id": new_id(),
             "correlation_id": story.correlation_id,
             "message_type": step.message_type,
             "timestamp": now,

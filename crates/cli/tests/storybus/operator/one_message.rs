@@ -218,26 +218,23 @@ fn a_deletion_advises_replays_only_if_it_has_deleted_a_takedown() {
 }
 
 #[test]
-fn a_deletion_does_not_first_download_many_large_letters() {
+fn the_bus_finds_a_kill_behind_many_large_letters() {
     let (home, bus) = with_bus(&["--demo"]);
     let mut producer = bus.log_in(&bus.credentials, "producer");
-    for (count, advises) in [(10, false), (100, true)] {
-        for number in 0..count {
-            let mut message = snapshot(&format!("story-{count}-{number}"), 1);
+    for (last_type, advises) in [("PLANNED", false), ("KILLED", true)] {
+        for number in 0..100 {
+            let mut message = snapshot(&format!("story-{last_type}-{number}"), 1);
             message["payload"]["extensions"] = json!({"com.example.script": "x".repeat(200_000)});
+            if number == 99 {
+                message["payload"]["story_type"] = json!(last_type);
+                message["payload"].as_object_mut().unwrap().remove("lifecycle");
+            }
             assert_eq!(producer.publish(&message).status, 202);
         }
-        done(
-            &home,
-            &["pull", "--max", &count.to_string(), "--reject", "too long"],
-        );
+        done(&home, &["pull", "--max", "100", "--reject", "too long"]);
         let delete = ["dead-letters", "delete", "demo consumer", "--all", "--yes"];
         let (code, out, err) = run(&home, &delete);
-        assert!(
-            code == 0 && out.contains(&format!("deleted {count} ")),
-            "{out}{err}"
-        );
-        // The letters that it has not read may have been kills.
+        assert!(code == 0 && out.contains("deleted 100 "), "{out}{err}");
         assert_eq!(err.contains("storybus replay"), advises, "{err}");
     }
 }

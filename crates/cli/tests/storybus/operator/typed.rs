@@ -300,6 +300,17 @@ fn messages_and_jobs(calls: &mut Calls, operator: &Operator, bus: &Bus) {
     );
 
     assert_eq!(calls.run("queue_show", operator.queue(w, c)).dead_lettered, 1);
+    let found = calls.run("finding_list", operator.findings(Some(w), None));
+    assert!(
+        found
+            .findings
+            .iter()
+            .any(|it| it.cause.problem() == Some(Problem::DeadLetters))
+    );
+    assert_eq!(
+        calls.run("purge_preview", operator.preview_purge(w, c)).messages,
+        1
+    );
     assert_eq!(calls.run("queue_purge", operator.purge(w, c)).purged, 1);
     let letters = calls.run(
         "dead_letter_list",

@@ -181,14 +181,12 @@ fn dead_letters_are_shown_whole_and_obeyed_by_no_terminal() {
     };
     let route = "GET /v1/admin/tenants/w1/consumers/c1/dead-letters?max=100";
     let (first, last) = ([page(&[&m1, &m2], ",\"next\":\"n/1\"")], [page(&[&m3], "")]);
-    // This bus ignores the filter by message, as an older one does.
     let script = Script::new(&[
         (route, &first),
         (&format!("{}98&after=n%2F1", route.trim_end_matches("100")), &last),
         (&format!("{route}&message_id={m1}"), &first),
-        (&format!("{route}&message_id={m3}"), &first),
-        (&format!("{route}&message_id={m3}&after=n%2F1"), &last),
-        (&format!("{route}&message_id={m9}"), &last),
+        (&format!("{route}&message_id={m3}"), &last),
+        (&format!("{route}&message_id={m9}"), &[page(&[], "")]),
     ]);
     let (_, out, err) = run(&script.home, &["dead-letters", "list", "rundown"]);
     assert!(err.contains("3 messages came back from a redrive"), "{err}");
@@ -210,9 +208,7 @@ fn dead_letters_are_shown_whole_and_obeyed_by_no_terminal() {
         "a number stays as it was written: {out}"
     );
     assert!(
-        out.contains(&format!(
-            "storybus redrive c1 --message {m3} --skip-outdated --wait"
-        )),
+        out.contains(&format!("storybus redrive c1 --message {m3} ")),
         "{out}"
     );
     let all = json(&script.home, &["dead-letters", "list", "c1"]);
@@ -258,6 +254,14 @@ fn one_message_and_one_story_are_shown_on_their_way() {
             "GET /v1/admin/tenants/w1/stories/s?limit=1000&after=n",
             &[json!({"story_id": "s", "messages": [{"message_id": m2, "message_type": "story.context",
                 "published_at": "2026-09-12T10:00:00.000Z", "producer_id": "p1", "system_id": "x", "correlation_id": "k"}]}).into()],
+        ),
+        (
+            "GET /v1/admin/me",
+            &[json!({"client_id": "o1", "name": "desk", "role": "admin", "disabled": false, "created_at": TIME}).into()],
+        ),
+        (
+            "GET /v1/admin/tenants/w1/story-status?story_id=s",
+            &[json!({"refusals": [], "open": [], "decisions": [], "complete": true, "consumers": []}).into()],
         ),
         (
             "GET /v1/admin/tenants/w1/producers?limit=1000",
@@ -431,24 +435,42 @@ fn a_refusal_is_a_document_too_and_is_obeyed_by_no_terminal() {
 #[test]
 fn a_problem_of_a_newer_bus_is_a_hint_and_its_members_stay_in_the_json() {
     let queue = r#"{"visible":1,"newer":1.50,"in_flight":0,"dead_lettered":0}"#;
+    let finding = |code: &str, step: &str| {
+        json!({"subject": {"kind": "consumer", "tenant": "w1", "client_id": "c1"}, "cause": {"code": code},
+            "severity": "dire", "summary": code, "next": [{"step": step}]})
+    };
+    let findings = [finding("paused", "resume"), finding("overheated", "cool_down")];
     let health = json!({"client_id": "c1", "tenant": "w1", "name": "rundown", "problems": ["paused", "overheated"],
-        "queue": {"visible": 1, "in_flight": 0, "dead_lettered": 0}, "depth": []});
+        "queue": {"visible": 1, "in_flight": 0, "dead_lettered": 0}, "depth": [], "findings": findings});
+    let all = json!({"findings": findings,
+        "tenants": [{"tenant": "w1", "consumers": [health], "producers": [], "traffic": []}]});
     let script = Script::new(&[
         (
             "GET /v1/admin/tenants/w1/consumers/c1/queue",
             &[Turn::Answer(200, queue.to_owned())],
         ),
         ("GET /v1/admin/tenants/w1/consumers/c1/health", &[health.into()]),
+        ("GET /v1/admin/findings?limit=200", &[all.into()]),
+        (
+            "GET /v1/admin/health",
+            &[json!({"certificate_expiring": false}).into()],
+        ),
     ]);
     for words in [&["queue", "c1"][..], &["status", "--hints"]] {
         let out = done(&script.home, words);
-        assert!(
-            out.contains("--unpause") && out.contains("overheated: the bus is newer"),
-            "{out}"
-        );
+        assert!(out.contains("--unpause") && out.contains("overheated"), "{out}");
     }
     let status = json(&script.home, &["status"]);
     assert_eq!(status["consumers"][0]["hints"][1]["code"], "unknown");
     let out = done(&script.home, &["queue", "c1", "--json"]);
     assert_eq!(out.split_whitespace().collect::<String>(), queue);
+}
+
+#[test]
+fn what_needs_a_newer_bus_says_so() {
+    let script = Script::new(&[]);
+    for words in [&["status"][..], &["queue", "purge", "c1"]] {
+        let (code, _, err) = run(&script.home, words);
+        assert!(code != 0 && err.contains("upgrade the bus"), "{words:?}: {err}");
+    }
 }

@@ -74,6 +74,8 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     let registrations: Vec<_> = registrations
         .filter_map(|it| serde_json::to_string(it).ok())
         .collect();
+    let headers = push.into_iter().flat_map(|push| &push.headers);
+    let header_values = Vec::from_iter([v.id()].into_iter().chain(headers.map(|it| it.value.0.as_str())));
     let mut fields = vec![
         Field::lines("message_types", "Message types", &filter.message_types)
             .help("One on each line, such as story.context or telling.*. Empty: all."),
@@ -103,7 +105,7 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         ),
         Field::lines("registrations", "Skill registrations", &registrations)
             .help(r#"One on each line, as JSON: {"skill_id": "…", "instance_label": "…", "values": {}}"#),
-        Field::lines("push_headers", "Push headers", &header_names(push)).help(
+        Field::lines("push_headers", "Push headers", &header_names(push)).with_unseen(&header_values).help(
             "One on each line, such as Authorization: Bearer abc. Values are never shown again; a name alone keeps its value.",
         ),
         Field::number("push_concurrency", "Pushes at a time", push.and_then(|push| push.concurrency))
@@ -111,6 +113,17 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
         Field::lines("push_trust", "Trusted certificates of the endpoint", &trust)
             .help("In PEM: the endpoint's own certificate, or its authority. Empty: the public authorities."),
     ];
+    if push.is_some() {
+        let meaning = "Delete the endpoint's signing secrets, headers and certificates with it";
+        let after_endpoint = fields
+            .iter()
+            .position(|field| field.name == "push_url")
+            .map_or(0, |at| at + 1);
+        fields.insert(
+            after_endpoint,
+            Field::checkbox("remove_push", "If you empty the endpoint", meaning, false),
+        );
+    }
     let reader = old.and_then(|old| old.reader_role_arn.as_deref());
     fields.extend(aws_role_field(
         v,
@@ -121,7 +134,14 @@ pub(crate) fn fields(v: &Visit, old: Option<&Consumer>) -> Vec<Field> {
     fields
 }
 
-pub(crate) fn members(edits: &Edits) -> Result<ConsumerMembers, Refusal> {
+pub(crate) fn members(edits: &Edits, old: Option<&Consumer>) -> Result<ConsumerMembers, Refusal> {
+    let removes_endpoint =
+        edits.optional("push_url") == Some(None) && old.is_some_and(|old| old.push.is_some());
+    if removes_endpoint && edits.ticked("remove_push") != Some(true) {
+        let why = "emptying it deletes its signing secrets and headers, so the vendor would need new ones. \
+                   To confirm that, tick the box below it. To stop the pushes for a while, pause the consumer instead";
+        return Err(Refusal::request_invalid("/push_url", why));
+    }
     Ok(ConsumerMembers {
         name: edits.text("name"),
         message_types: edits.list("message_types"),

@@ -55,6 +55,10 @@ pub(crate) fn members(edits: &Edits) -> Result<ProducerMembers, Refusal> {
         edits.present_number("per_second")?,
         edits.present_number("burst")?,
     );
+    if per_second.is_none() && burst.is_some() && edits.has("burst") {
+        let why = "it is part of a rate limit. Fill in the publishes a second too, or empty this field";
+        return Err(Refusal::request_invalid("/burst", why));
+    }
     let rate = per_second.map(|per_second| RateMembers::new(per_second, burst.unwrap_or(per_second)));
     Ok(ProducerMembers {
         name: edits.text("name"),

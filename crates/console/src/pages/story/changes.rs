@@ -135,6 +135,7 @@ impl Changes {
         if let (None, [name]) = (entry, &path[..])
             && let Some((noun, id)) = words::list(name)
         {
+            self.order(name, noun, id, before, after);
             return self.entries(noun, id, before, after);
         }
         let is_object = |value: &Value| value.is_object() || value.is_null();
@@ -147,7 +148,10 @@ impl Changes {
             (Some(before), Some(after)) if path.last().is_some_and(|name| TERMS.contains(name)) => {
                 (Some(Marked::replaced(&before, &after)), "")
             }
-            (Some(before), Some(after)) => (Some(Marked::between(&before, &after)), ""),
+            (Some(before), Some(after)) => match Marked::between(&before, &after) {
+                Some(marked) => (Some(marked), ""),
+                None => (None, "changed in too many places to mark"),
+            },
             _ if before.is_null() => (None, "added"),
             _ if after.is_null() => (None, "removed"),
             _ => (None, "changed"),
@@ -168,7 +172,42 @@ impl Changes {
         });
     }
 
-    /// Entries are matched by their ids, so their order does not count.
+    /// In SOM the first tag decides the routing. Of other lists, only the fact of a new order is told.
+    fn order(&mut self, list: &str, noun: &str, id: &str, before: &Value, after: &Value) {
+        let [before, after] = [before, after].map(|list| list.as_array().map_or(&[][..], Vec::as_slice));
+        let ids = |list: &[Value]| {
+            Vec::from_iter(
+                list.iter()
+                    .map(|entry| entry.get(id).unwrap_or(entry).to_string()),
+            )
+        };
+        let (old, new) = (ids(before), ids(after));
+        let common = |one: &[String], other: &[String]| {
+            let other: HashSet<_> = other.iter().collect();
+            Vec::from_iter(one.iter().filter(|id| other.contains(id)).cloned())
+        };
+        let line = |label: String, what: &str, value| Line {
+            label,
+            name: None,
+            what: what.to_owned(),
+            value,
+        };
+        match before.first().zip(after.first()) {
+            Some((was, is)) if list == "tags" && old[0] != new[0] => self.add(|| {
+                line(
+                    "Primary tag".to_owned(),
+                    "",
+                    Some(Marked::replaced(&words::name(was), &words::name(is))),
+                )
+            }),
+            _ if common(&old, &new) != common(&new, &old) => {
+                self.add(|| line(format!("{noun} order"), "changed", None))
+            }
+            _ => {}
+        }
+    }
+
+    /// Entries are matched by their ids.
     fn entries<'a>(&mut self, noun: &'static str, id: &str, before: &'a Value, after: &'a Value) {
         let [before, after] = [before, after].map(|list| list.as_array().map_or(&[][..], Vec::as_slice));
         let differing = |one: &'a [Value], other: &'a [Value]| {

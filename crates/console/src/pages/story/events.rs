@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
+use storybus_protocol::admin::OpenItem;
 
 use super::words::{self, entries, text_at};
 use crate::text;
@@ -20,8 +21,19 @@ pub(super) struct Cast<'a> {
 }
 
 impl<'a> Cast<'a> {
-    pub(super) fn of(snapshot: &'a Value, payloads: impl Iterator<Item = &'a Value>) -> Self {
+    pub(super) fn of(
+        snapshot: &'a Value,
+        payloads: impl Iterator<Item = &'a Value>,
+        open: &'a [OpenItem],
+    ) -> Self {
         let (mut links, mut tellings) = (HashMap::new(), HashMap::new());
+        // An open link may be older than the page.
+        links.extend(open.iter().filter_map(|it| {
+            Some((
+                it.link_id.as_deref()?,
+                (it.subject.as_deref()?, it.party.as_deref()?),
+            ))
+        }));
         let link = |asset: &'a Value, link: &'a Value| {
             let target = (text_at(asset, "/asset_id")?, text_at(link, "/destination_id")?);
             Some((text_at(link, "/link_id")?, target))

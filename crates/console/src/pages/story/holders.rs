@@ -1,7 +1,7 @@
 //! Which snapshot each consumer has, in words.
 
 use askama::Template;
-use storybus_core::ops::history::{HeldSnapshot, NotRoutedBecause, SnapshotStatus};
+use storybus_protocol::admin::{NotRoutedBecause, SnapshotStatus, StoryHolder, StoryStatus};
 
 use crate::text;
 use crate::visit::Visit;
@@ -21,12 +21,11 @@ pub(crate) struct SnapshotHolders<'a> {
 }
 
 impl<'a> SnapshotHolders<'a> {
-    /// `is_erased`: the last snapshot is the kill of an erasure.
-    pub(crate) fn new(v: &'a Visit, consumers: Vec<HeldSnapshot>, is_erased: bool) -> Self {
+    pub(crate) fn new(v: &'a Visit, status: &StoryStatus) -> Self {
         Self {
             v,
-            groups: HolderGroup::from_consumers(consumers, is_erased),
-            is_erased,
+            groups: HolderGroup::from_status(status),
+            is_erased: status.erased,
         }
     }
 
@@ -41,18 +40,18 @@ struct HolderGroup {
     label: &'static str,
     class: &'static str,
     explanation: &'static str,
-    consumers: Vec<HeldSnapshot>,
+    consumers: Vec<StoryHolder>,
     /// So many are named, and the others folded.
     named: usize,
 }
 
 impl HolderGroup {
-    fn from_consumers(mut consumers: Vec<HeldSnapshot>, is_erased: bool) -> Vec<Self> {
+    fn from_status(status: &StoryStatus) -> Vec<Self> {
+        let (mut consumers, is_erased) = (status.consumers.clone(), status.erased);
         // A consumer that was created after an erasure cannot have the story.
         consumers.retain(|held| !(is_erased && held.has_joined_later()));
-        consumers.sort_by_cached_key(|held| (held.status, held.name.to_lowercase()));
-        let groups = consumers.chunk_by(|a, b| a.status == b.status).map(|group| {
-            let (label, class, explanation) = match group[0].status {
+        let groups = consumers.chunk_by(|a, b| a.state == b.state).map(|group| {
+            let (label, class, explanation) = match group[0].state {
                 SnapshotStatus::Missing => ("No snapshot", "warn", ""),
                 SnapshotStatus::Behind if is_erased => (
                     "Behind",
@@ -66,7 +65,7 @@ impl HolderGroup {
                     "warn",
                     "The kill was purged or deleted, or is too old or too new to trace. A replay of the latest delivers it again.",
                 ),
-                SnapshotStatus::Unknown if group[0].is_interrupted() => {
+                SnapshotStatus::Unknown if status.interrupted_snapshot.is_some() => {
                     ("Not known", "warn", "The publish of the last snapshot was interrupted.")
                 }
                 SnapshotStatus::Unknown => (
@@ -88,7 +87,7 @@ impl HolderGroup {
                 ),
                 SnapshotStatus::NotSubscribed => ("Filtered out", "plain", ""),
             };
-            let lacks_kill = is_erased && matches!(group[0].status, SnapshotStatus::Behind | SnapshotStatus::TellByHand);
+            let lacks_kill = is_erased && matches!(group[0].state, SnapshotStatus::Behind | SnapshotStatus::TellByHand);
             Self {
                 named: if lacks_kill { group.len() } else { NAMED },
                 label,
@@ -102,15 +101,15 @@ impl HolderGroup {
 }
 
 /// What follows a consumer's name.
-fn remark(held: &HeldSnapshot) -> String {
-    let has = (held.status == SnapshotStatus::Behind).then(|| match &held.sequence_number {
+fn remark(held: &StoryHolder) -> String {
+    let has = (held.state == SnapshotStatus::Behind).then(|| match &held.sequence_number {
         Some(number) => format!("has snapshot {}", text::cut(number, 20)),
         None => "an older one, or none".to_owned(),
     });
     let parts = has
         .as_deref()
         .into_iter()
-        .chain(held.not_routed.map(NotRoutedBecause::words));
+        .chain(held.excluded_by.map(NotRoutedBecause::words));
     match Vec::from_iter(parts).join("; ") {
         none if none.is_empty() => none,
         parts => format!(" ({parts})"),

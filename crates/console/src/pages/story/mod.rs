@@ -18,9 +18,9 @@ use storybus_core::domain::envelope::read_payload;
 use storybus_core::domain::kill_notice::{SYSTEM, is_kill_notice};
 use storybus_core::domain::refusal::{Refusal, RefusalKind};
 use storybus_core::domain::time::Millis;
-use storybus_core::ops::history::{Activity, ActivityQuery, StoryEvent, StoryHistory, StoryStatus};
-use storybus_core::ops::interruption::{InterruptedHead, WITHOUT_RETRY_NOTE};
-use storybus_protocol::admin::RefusedSnapshot;
+use storybus_inspect::history::{Activity, ActivityQuery, StoryEvent, StoryHistory};
+use storybus_protocol::admin::{RefusedSnapshot, StoryStatus, WITHOUT_RETRY_NOTE};
+use storybus_protocol::id::{ConnectionId, MessageId};
 use storybus_protocol::rule;
 
 use self::changes::Changes;
@@ -75,14 +75,17 @@ struct Story<'a> {
     present: Option<Present>,
     refused_snapshot: Option<&'a RefusedSnapshot>,
     /// The last snapshot, if its publish was interrupted. Only the first page has it.
-    interrupted: Option<InterruptedHead>,
+    interrupted: Option<MessageId>,
+    /// Who must send that again.
+    interrupted_producer: Option<&'a ConnectionId>,
     /// Of the newest messages. Only the first page has it.
     reach: Option<Reach<'a>>,
     holders: SnapshotHolders<'a>,
     names: Names,
     rows: Vec<Row<'a>>,
     more_refusals: bool,
-    snapshots: Vec<&'a Head>,
+    /// The numbers of this page's oldest and newest snapshot, if the story may have several.
+    compared: Option<(&'a str, &'a str)>,
 }
 
 impl Story<'_> {
@@ -167,12 +170,12 @@ async fn refusals(v: &Visit, history: &StoryHistory) -> Result<(Vec<Activity>, b
         limit: REFUSALS,
         ..ActivityQuery::default()
     };
-    let found = v.principal.activity_list(v.tenant(), &query).await?;
+    let found = v.inspector.activity_list(v.tenant(), &query).await?;
     Ok((found.entries, found.next.is_some()))
 }
 
 pub(crate) async fn show(v: &Visit) -> Answer {
-    let history = v.principal.story_in_full(v.tenant(), v.id(), v.cursor()).await;
+    let history = v.inspector.story_in_full(v.tenant(), v.id(), v.cursor()).await;
     let history = &history.map_err(|mut refusal| {
         for unknown in refusal
             .violations
@@ -196,14 +199,11 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let payloads: Vec<_> = events.iter().map(|event| payload(event.body.as_ref())).collect();
     let is_first_page = v.cursor().is_none();
     let status = if is_first_page {
-        v.principal.story_status(v.tenant(), v.id()).await?
+        v.inspector.story_status(v.tenant(), v.id()).await?
     } else {
         StoryStatus::default()
     };
-    // An open link may be older than the page.
-    let open = status.open.iter().filter_map(|event| event.message.as_ref());
-    let open: Vec<_> = open.map(|message| payload(Some(&message.body))).collect();
-    let cast = Cast::of(&snapshot, payloads.iter().chain(&open));
+    let cast = Cast::of(&snapshot, payloads.iter(), &status.open);
 
     let published = history.events.entries.iter().zip(&payloads);
     let published = published.map(|(event, own)| Row::Published(Entry::of(event, own, &cast)));
@@ -214,11 +214,8 @@ pub(crate) async fn show(v: &Visit) -> Answer {
     let mut rows: Vec<_> = refused.chain(published).collect();
     rows.sort_by_key(|row| Reverse(row.at()));
 
-    let present = (is_first_page && v.may_read() && !history.is_erased).then(|| {
-        Present::of(&snapshot, &cast, &status, |head| {
-            v.zone.short(head.published_at, v.now)
-        })
-    });
+    let present = (is_first_page && v.may_read() && !history.is_erased)
+        .then(|| Present::of(v.id(), &snapshot, &cast, &status, |at| v.zone.short(at, v.now)));
     let reach = (is_first_page && !events.is_empty()).then(|| {
         Reach::of(
             events
@@ -238,10 +235,18 @@ pub(crate) async fn show(v: &Visit) -> Answer {
         .and_then(|story| story.named.story.state.owner());
     let producers = owner
         .into_iter()
-        .chain(status.refused.iter().map(|it| &it.producer_id))
-        .chain(status.interrupted.iter().filter_map(|it| it.producer.as_ref()));
+        .chain(status.refused_snapshot.iter().map(|it| &it.producer_id))
+        .chain(&status.interrupted_producer_id);
     let names = Names::of(v, producers.map(|id| id.as_str()).collect()).await;
     let heads = history.events.entries.iter().map(|event| &event.head);
+    let numbers = Vec::from_iter(heads.filter_map(|head| head.about.sequence_number.as_deref()));
+    let has_other_pages = history.events.next.is_some() || !is_first_page;
+    let compared = (numbers.len() > 1 || has_other_pages).then(|| {
+        (
+            numbers.last().copied().unwrap_or_default(),
+            numbers.first().copied().unwrap_or_default(),
+        )
+    });
     page(
         text::cut(title.unwrap_or(v.id()), 200),
         &Story {
@@ -249,14 +254,15 @@ pub(crate) async fn show(v: &Visit) -> Answer {
             history,
             last: last.as_ref().map(|last| &last.head),
             present,
-            refused_snapshot: status.refused.as_ref(),
-            interrupted: status.interrupted,
+            refused_snapshot: status.refused_snapshot.as_ref(),
+            interrupted: status.interrupted_snapshot,
+            interrupted_producer: status.interrupted_producer_id.as_ref(),
             reach,
-            holders: SnapshotHolders::new(v, status.consumers, history.is_erased),
+            holders: SnapshotHolders::new(v, &status),
             names,
             rows,
             more_refusals,
-            snapshots: heads.filter(|head| head.attributes.is_snapshot()).collect(),
+            compared,
         },
     )
 }

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use storybus_core::domain::archived::{Archived, Head};
-use storybus_core::ops::history::{OpenEvent, OpenEventsGap, StoryStatus};
+use storybus_core::domain::time::Millis;
+use storybus_protocol::admin::{OpenItem, OpenItemsGap, OpenKind, StoryStatus};
 
 use super::decisions::AuditDecision;
 use super::events::Cast;
@@ -13,6 +13,10 @@ use crate::text;
 
 /// The most rows of a list. The snapshot's own page has all.
 const MOST: usize = 50;
+/// How many of the things that an item blocks are named.
+const NAMED: usize = 3;
+/// The badge of an asset that is blocked.
+const HELD: &str = "Held";
 
 /// An asset, a gate or a warning.
 pub(super) struct Item {
@@ -20,31 +24,6 @@ pub(super) struct Item {
     pub(super) badges: Vec<(String, &'static str)>,
     pub(super) note: String,
     pub(super) decisions: Vec<AuditDecision>,
-}
-
-/// Finds the decisions for an item.
-struct Decisions<'a> {
-    all: Vec<AuditDecision>,
-    cast: &'a Cast<'a>,
-}
-
-impl Decisions<'_> {
-    /// Those about these ids, and those that answer the message.
-    fn about(&self, ids: &[&str], message: Option<&Archived>) -> Vec<AuditDecision> {
-        let applies = |it: &&AuditDecision| {
-            ids.iter().any(|id| it.concerns(id, self.cast))
-                || message.is_some_and(|message| it.answers(message))
-        };
-        self.all.iter().filter(applies).cloned().collect()
-    }
-}
-
-/// The ids that a gate or a warning holds back.
-fn blocked_ids(holder: &Value) -> Vec<&str> {
-    let blocks = entries(holder, "blocks")
-        .iter()
-        .filter_map(|it| it.as_str().or(text_at(it, "/ref")));
-    blocks.chain(text_at(holder, "/scope")).collect()
 }
 
 pub(super) struct Items {
@@ -82,10 +61,39 @@ fn prefixed(noun: &str, term: &str) -> (String, &'static str) {
     )
 }
 
-fn asset(asset: &Value, decisions: &Decisions<'_>) -> Item {
+/// What the bus says is blocked.
+struct Blocked<'a> {
+    /// The assets, also those of a blocked link or telling.
+    assets: HashSet<&'a str>,
+    /// Whether the whole story is, or more than the bus has named.
+    may_be_all: bool,
+}
+
+impl<'a> Blocked<'a> {
+    fn of(story_id: &str, status: &'a StoryStatus, cast: &'a Cast<'a>) -> Self {
+        let ids = || status.open.iter().flat_map(|item| &item.blocks);
+        Self {
+            assets: ids().flat_map(|id| cast.lineage(id)).collect(),
+            may_be_all: ids().any(|id| is_story(id, story_id))
+                || status.open.iter().any(|item| item.blocks_more),
+        }
+    }
+}
+
+fn is_story(id: &str, story_id: &str) -> bool {
+    id == "story" || id == story_id || id.strip_prefix("story:") == Some(story_id)
+}
+
+fn asset(asset: &Value, decisions: &[AuditDecision], blocked: &Blocked<'_>, cast: &Cast<'_>) -> Item {
     let at = |pointer| text_at(asset, pointer);
-    let decisions = decisions.about(at("/asset_id").as_slice(), None);
-    let is_restricted = decisions.iter().any(|it| it.restricts);
+    let id = at("/asset_id");
+    let is_held = id.is_some_and(|id| blocked.assets.contains(id));
+    let own = decisions
+        .iter()
+        .filter(|it| id.is_some_and(|id| it.concerns(id, cast)))
+        .cloned();
+    let decisions = Vec::from_iter(own.map(|it| if is_held { it.beside_hold() } else { it }));
+    let is_restricted = is_held || blocked.may_be_all || decisions.iter().any(|it| it.restricts);
     // Green would read as a clearance.
     let status = at("/status").map(|status| match badge(status) {
         (word, "good") if is_restricted => (word, "plain"),
@@ -93,6 +101,7 @@ fn asset(asset: &Value, decisions: &Decisions<'_>) -> Item {
     });
     let unless = |pointer, noun, fine| at(pointer).filter(|it| *it != fine).map(|it| prefixed(noun, it));
     let badges = [
+        is_held.then(|| (HELD.to_owned(), "bad")),
         status,
         at("/acquisition_state")
             .filter(|it| *it == "CAPTURING")
@@ -108,129 +117,125 @@ fn asset(asset: &Value, decisions: &Decisions<'_>) -> Item {
     }
 }
 
-fn gate(gate: &Value, decisions: &Decisions<'_>) -> Option<Item> {
-    let cast = decisions.cast;
-    let status = text_at(gate, "/status").filter(|status| *status != "APPROVED")?;
-    let held = entries(gate, "blocks")
-        .iter()
-        .filter_map(|it| it.as_str().or(text_at(it, "/ref")));
-    let held: Vec<_> = held.take(3).map(|id| cast.asset_of(id)).collect();
-    let notes = [
-        (!held.is_empty()).then(|| format!("Holds {}", held.join(", "))),
-        text_at(gate, "/assigned_to").map(|who| format!("Assigned to {}", text::cut(who, 80))),
-    ];
-    Some(Item {
-        name: words::name(gate),
-        badges: vec![prefixed("Gate", status)],
-        note: notes.into_iter().flatten().collect::<Vec<_>>().join(" · "),
-        decisions: decisions.about(&blocked_ids(gate), None),
-    })
-}
-
-fn flag(flag: &Value) -> Option<Item> {
-    text_at(flag, "/status")
-        .is_none_or(|status| status == "ACTIVE")
-        .then(|| Item {
-            name: text_at(flag, "/detail").map_or_else(|| words::name(flag), |detail| text::cut(detail, 300)),
-            badges: text_at(flag, "/severity").map(badge).into_iter().collect(),
-            note: text_at(flag, "/raised_by").map_or_else(
+fn open_item(item: &OpenItem, story_id: &str, cast: &Cast<'_>, time: impl Fn(Millis) -> String) -> Item {
+    let (subject, state) = (item.subject.as_deref().unwrap_or_default(), item.state.as_deref());
+    let party = item.party.as_deref().map(|party| text::cut(party, 80));
+    let (name, note) = match item.kind {
+        OpenKind::Warning => {
+            let at = item.published_at.map(time).unwrap_or_default();
+            (
+                subject.to_owned(),
+                Some(format!(
+                    "Warning from {} at {at}",
+                    party.as_deref().unwrap_or("a skill")
+                )),
+            )
+        }
+        OpenKind::Link => (
+            cast.asset_of(subject),
+            party.map(|destination| format!("For {destination}")),
+        ),
+        OpenKind::Gate => (text::term(subject), party.map(|who| format!("Assigned to {who}"))),
+        OpenKind::Flag => (
+            subject.to_owned(),
+            Some(party.map_or_else(
                 || "Compliance flag".to_owned(),
-                |who| format!("Compliance flag from {}", text::cut(who, 80)),
-            ),
-            decisions: Vec::new(),
-        })
-}
-
-fn open_event(event: &OpenEvent, decisions: &Decisions<'_>, time: impl Fn(&Head) -> String) -> Item {
-    let Some(message) = &event.message else {
-        return Item {
-            name: "A warning or a link's gate".to_owned(),
-            badges: Vec::from_iter(event.is_hold.then(|| badge("hold"))),
-            note: "Its message has left the archive".to_owned(),
-            decisions: Vec::new(),
-        };
+                |who| format!("Compliance flag from {who}"),
+            )),
+        ),
+        OpenKind::Unknown => (
+            "A warning or a link's gate".to_owned(),
+            Some("Its message has left the archive".to_owned()),
+        ),
     };
-    let payload = super::payload(Some(&message.body));
-    let at = |pointer| text_at(&payload, pointer);
-    match at("/compliance_gate_status") {
-        Some(status) => Item {
-            name: decisions.cast.asset_of(at("/asset_id").unwrap_or_default()),
-            badges: vec![prefixed("Gate", status)],
-            note: format!("For {}", text::cut(at("/destination_id").unwrap_or_default(), 80)),
-            decisions: decisions.about(at("/link_id").as_slice(), Some(message)),
+    let held = Vec::from_iter(
+        item.blocks
+            .iter()
+            .take(NAMED)
+            .map(|id| match is_story(id, story_id) {
+                true => "the story".to_owned(),
+                false => cast.asset_of(id),
+            }),
+    );
+    let more = if item.blocks.len() > NAMED {
+        " and more"
+    } else {
+        ""
+    };
+    let decision = item.decision.as_ref().and_then(|it| AuditDecision::of(it, cast));
+    let verb = if item.stands && decision.is_some() {
+        "Still holds"
+    } else {
+        "Holds"
+    };
+    let holds = (!held.is_empty() && item.kind != OpenKind::Link)
+        .then(|| format!("{verb} {}{more}", held.join(", ")));
+    let state = state.map(|state| match item.kind {
+        OpenKind::Link | OpenKind::Gate => prefixed("Gate", state),
+        _ => badge(state),
+    });
+    // The decision may have left the archive, and the hold is cleared all the same.
+    let cleared = (item.cleared && decision.is_none()).then(|| badge("CLEARED"));
+    let decision = decision.map(|decision| match item.stands {
+        true => AuditDecision {
+            scope: Some(format!("only for {}", cast.asset_of(&decision.lineage[0]))),
+            ..decision.beside_hold()
         },
-        None => Item {
-            name: text::cut(at("/detail").or(at("/rule_id")).unwrap_or_default(), 300),
-            badges: at("/severity").map(badge).into_iter().collect(),
-            note: format!(
-                "Warning from {} at {}",
-                text::cut(at("/skill_id").unwrap_or("a skill"), 80),
-                time(&message.head)
-            ),
-            decisions: decisions.about(&blocked_ids(&payload), Some(message)),
-        },
-    }
-}
-
-fn caveat(gap: OpenEventsGap) -> &'static str {
-    match gap {
-        OpenEventsGap::StillReading => "The bus is still reading this long story. Each refresh reads on.",
-        OpenEventsGap::Expired => {
-            "The story is older than the archive, or the bus has lost messages since it began. Warnings, links and decisions may be missing."
-        }
-        OpenEventsGap::Overflow => {
-            "The story has more than 1,000 open warnings or 500 decisions. The bus has kept holds, suppressions and the newest."
-        }
-        OpenEventsGap::OtherCorrelation => {
-            "The story has changed its correlation id, so later links and decisions are missing."
-        }
+        false => decision,
+    });
+    Item {
+        name,
+        badges: state
+            .map(|(word, class)| (word, if item.cleared { "plain" } else { class }))
+            .into_iter()
+            .chain(cleared)
+            .collect(),
+        note: Vec::from_iter(holds.into_iter().chain(note)).join(" · "),
+        decisions: Vec::from_iter(decision),
     }
 }
 
 impl Present {
-    /// `snapshot` is `null` if the bus keeps none. `time` writes the time of a message.
+    /// `snapshot` is `null` if the bus keeps none. `time` writes a time.
     pub(super) fn of(
+        story_id: &str,
         snapshot: &Value,
         cast: &Cast<'_>,
         status: &StoryStatus,
-        time: impl Fn(&Head) -> String,
+        time: impl Fn(Millis) -> String,
     ) -> Self {
-        let (holds, others) = status.open.split_at(
+        let decisions = Vec::from_iter(
             status
-                .open
-                .partition_point(|event| event.is_hold && !event.is_cleared),
-        );
-        let all = status
-            .decisions
-            .iter()
-            .filter_map(|message| AuditDecision::from_message(message, cast));
-        let decisions = Decisions {
-            all: all.collect(),
-            cast,
-        };
-        let item = |event| open_event(event, &decisions, &time);
-        let gates = entries(snapshot, "editorial_gates")
-            .iter()
-            .filter_map(|it| gate(it, &decisions));
-        let flags = entries(snapshot, "compliance").iter().filter_map(flag);
-        let open = Items::of(
-            holds
+                .decisions
                 .iter()
-                .map(item)
-                .chain(gates)
-                .chain(flags)
-                .chain(others.iter().map(item)),
+                .filter_map(|it| AuditDecision::of(it, cast)),
         );
-        let mut assets: Vec<_> = entries(snapshot, "assets")
-            .iter()
-            .map(|it| asset(it, &decisions))
-            .collect();
-        assets.sort_by_key(|item| !item.decisions.iter().any(|it| it.restricts));
+        let mut open = Vec::from_iter(&status.open);
+        open.sort_by_key(|item| {
+            (
+                !item.stands,
+                !matches!(item.kind, OpenKind::Gate | OpenKind::Flag),
+            )
+        });
+        let open = Items::of(
+            open.into_iter()
+                .map(|item| open_item(item, story_id, cast, &time)),
+        );
+        let blocked = Blocked::of(story_id, status, cast);
+        let mut assets = Vec::from_iter(
+            entries(snapshot, "assets")
+                .iter()
+                .map(|it| asset(it, &decisions, &blocked, cast)),
+        );
+        assets.sort_by_key(|item| {
+            let is_held = item.badges.first().is_some_and(|(word, _)| word == HELD);
+            !is_held && !item.decisions.iter().any(|it| it.restricts)
+        });
         let assets = Items::of(assets.into_iter());
         let listed: HashSet<_> = (assets.shown.iter().flat_map(|item| &item.decisions))
             .map(|it| &it.message_id)
             .collect();
-        let others = decisions.all.iter().filter(|it| !listed.contains(&it.message_id));
+        let others = decisions.iter().filter(|it| !listed.contains(&it.message_id));
         let other_decisions = Items::of(others.map(|it| Item {
             name: cast.asset_of(&it.lineage[0]),
             badges: Vec::new(),
@@ -257,7 +262,7 @@ impl Present {
             other_decisions,
             open: Items {
                 total: open.total + status.more_open,
-                caveat: no_snapshot.or(status.gap.map(caveat)),
+                caveat: no_snapshot.or(status.gap.map(OpenItemsGap::explanation)),
                 ..open
             },
         }

@@ -221,6 +221,7 @@ impl Bus {
     ) -> Result<Connection, Refusal> {
         for _ in 0..MAX_ATTEMPTS {
             let read = self.connection_find(path).await?;
+            actor.check_version(read.version)?;
             let mut changed = read.clone();
             change(&mut changed)?;
             if changed == read {

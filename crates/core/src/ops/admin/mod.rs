@@ -58,7 +58,7 @@ pub use queue::QueueStatus;
 pub use storybus_protocol::admin::{
     ConsumerMembers, Limits, OperatorMembers, ProducerMembers, RateMembers, TenantMembers, Warning,
 };
-pub use warnings::{filter_warnings, probably_meant_type, system_id_mistake};
+pub use warnings::filter_warnings;
 
 /// How many entries a page of a list has unless asked for otherwise.
 pub const DEFAULT_PAGE: usize = 100;
@@ -101,6 +101,8 @@ pub struct Actor {
     id: String,
     /// Who uses the console.
     person: Option<String>,
+    /// The version of a client or a workspace on which its change is based.
+    pub(crate) based_on: Option<u64>,
 }
 
 impl Actor {
@@ -110,6 +112,7 @@ impl Actor {
         Self {
             id: "storybus".to_owned(),
             person: None,
+            based_on: None,
         }
     }
 
@@ -124,6 +127,7 @@ impl Actor {
         Self {
             id: client.to_string(),
             person: None,
+            based_on: None,
         }
     }
 
@@ -132,11 +136,20 @@ impl Actor {
         self.id == client.as_str()
     }
 
+    /// Refuses a change that is based on another version.
+    fn check_version(&self, stored: u64) -> Result<(), Refusal> {
+        match self.based_on {
+            Some(version) if version != stored => Err(changed_meanwhile()),
+            _ => Ok(()),
+        }
+    }
+
     /// A person who is signed in to the console.
     pub(crate) fn in_console(id: String, person: String) -> Self {
         Self {
             id,
             person: Some(person),
+            based_on: None,
         }
     }
 }
@@ -152,7 +165,7 @@ pub struct Page<T> {
 
 impl<T> Page<T> {
     /// A page from one entry more than it may hold.
-    pub(crate) fn of(mut entries: Vec<T>, limit: usize, place: impl Fn(&T) -> String) -> Self {
+    pub fn of(mut entries: Vec<T>, limit: usize, place: impl Fn(&T) -> String) -> Self {
         let more = entries.len() > limit;
         entries.truncate(limit);
         let next = if more { entries.last().map(&place) } else { None };
@@ -175,7 +188,7 @@ fn after<T: std::str::FromStr>(text: Option<&str>) -> Result<Option<T>, Refusal>
 }
 
 /// `400 request.invalid` at `/after`.
-pub(crate) fn not_a_place() -> Refusal {
+pub fn not_a_place() -> Refusal {
     Refusal::request_invalid(
         "/after",
         "not a place in this list; give back what `next` said, or leave it out",
@@ -189,6 +202,13 @@ fn tenant_not_found() -> Refusal {
         rule::TENANT_NOT_FOUND,
         "there is no such workspace",
     )
+}
+
+/// The refusal of a change that was [based on](super::rights::Principal::based_on) an earlier version.
+#[must_use]
+pub fn changed_meanwhile() -> Refusal {
+    let why = "someone else has changed it at the same moment; try again";
+    Refusal::policy(RefusalKind::Conflict, rule::REQUEST_INVALID, why)
 }
 
 /// Others change the same entry all the time.

@@ -99,7 +99,8 @@ impl Bus {
         })
     }
 
-    pub(crate) async fn queue_status(&self, key: &QueueKey) -> Result<QueueStatus, Refusal> {
+    /// The counts of a queue.
+    pub async fn queue_status(&self, key: &QueueKey) -> Result<QueueStatus, Refusal> {
         let counts = self
             .ports
             .queues
@@ -109,7 +110,8 @@ impl Bus {
         self.queue_status_with(key, counts).await
     }
 
-    pub(crate) async fn queue_status_with(
+    /// The same, for a queue whose messages were just counted.
+    pub async fn queue_status_with(
         &self,
         key: &QueueKey,
         counts: QueueCounts,

@@ -1,7 +1,9 @@
 //! What an operator should know of values that are valid and will not do what they look like.
 
 use storybus_protocol::admin::Warning;
+use storybus_protocol::admin::system_id_mistake;
 use storybus_som::Family;
+use storybus_som::probably_meant_type;
 
 use crate::domain::filter::Filter;
 
@@ -23,33 +25,6 @@ fn unmatched(
             message: format!("matches no message: {}", why(value)?),
         })
     })
-}
-
-/// The pattern that was probably meant by one that is free for types of one's own, but looks like a type
-/// of SOM: a topic, a family without its `.*`, a type without its family, or one with other separators.
-#[must_use]
-pub fn probably_meant_type(pattern: &str) -> Option<String> {
-    let is_known = |pattern: &str| match pattern.strip_suffix('*') {
-        Some(prefix) => Family::TYPES.iter().any(|known| known.starts_with(prefix)),
-        None => Family::TYPES.contains(&pattern),
-    };
-    if is_known(pattern) {
-        return None;
-    }
-    let bare = pattern.strip_prefix(TOPIC).unwrap_or(pattern);
-    let letters = |text: &str| text.replace(['.', '_'], "");
-    let alike = Family::TYPES
-        .into_iter()
-        .find(|known| letters(known) == letters(bare) || known.ends_with(&format!(".{bare}")));
-    let candidates = [
-        Some(bare.to_owned()),
-        Some(format!("{bare}.*")),
-        alike.map(str::to_owned),
-    ];
-    candidates
-        .into_iter()
-        .flatten()
-        .find(|candidate| is_known(candidate))
 }
 
 /// Of message types: SOM 1.0 keeps the namespaces of its types to itself.
@@ -94,22 +69,6 @@ pub(super) fn of_topics(values: Option<&Vec<String>>) -> impl Iterator<Item = Wa
         let begins = prefix.starts_with(TOPIC) || TOPIC.starts_with(prefix);
         (!begins).then(|| format!("every topic begins with `{TOPIC}`"))
     })
-}
-
-/// Why a system id is probably a mistake. SOM allows any text, so it is neither refused nor split.
-#[must_use]
-pub fn system_id_mistake(id: &str) -> Option<&'static str> {
-    if id.contains(SEPARATORS) {
-        Some(
-            "it is one id, not a list; give each as a separate entry. In the console, write one on each line",
-        )
-    } else if id.contains('*') {
-        Some("an id has no wildcards; name each system. A consumer without sources receives from all")
-    } else if id.trim() != id {
-        Some("the space at its start or end is a part of it")
-    } else {
-        None
-    }
 }
 
 /// Of a consumer's sources, or a producer's system ids.

@@ -205,6 +205,7 @@ impl Bus {
         self.check_members(members, Purpose::Change)?;
         for _ in 0..MAX_ATTEMPTS {
             let read = self.tenant_get(tenant).await?;
+            actor.check_version(read.version)?;
             let mut changed = read.clone();
             apply(members, &mut changed);
             if changed == read {

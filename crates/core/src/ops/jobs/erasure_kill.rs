@@ -210,7 +210,7 @@ impl Bus {
     }
 
     /// If a message is the kill that its story ends with: the consumers that got it, whatever their filters.
-    pub(crate) async fn kill_recipients(
+    pub async fn kill_recipients(
         &self,
         workspace: &WorkspaceId,
         head: &Head,

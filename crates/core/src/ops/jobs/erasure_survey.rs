@@ -14,7 +14,6 @@ use crate::domain::kill_notice::is_kill_notice;
 use crate::domain::message::Attributes;
 use crate::domain::record::StoryKey;
 use crate::domain::refusal::Refusal;
-use crate::ops::history::StoryDetail;
 use crate::ops::refused_by_store;
 use crate::ops::scan::Scan;
 use crate::ops::story::{story_key, story_not_found};
@@ -118,12 +117,8 @@ impl Bus {
         preview.messages = survey.messages;
         // Events with a later correlation id and no story id are not counted.
         preview.complete = survey.is_complete && survey.correlations.len() <= 1;
-        if let Some(named) = survey.story.filter(|named| !named.story.state.is_erased()) {
-            preview.headline = self
-                .titled(&key.workspace, StoryDetail::Content, named)
-                .await?
-                .title
-                .headline;
+        if let Some(mut named) = survey.story.filter(|named| !named.story.state.is_erased()) {
+            preview.headline = self.take_title(&key.workspace, &mut named).await?.headline;
         }
         Ok(preview)
     }

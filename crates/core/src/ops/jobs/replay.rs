@@ -12,12 +12,12 @@ use crate::bus::Bus;
 use crate::domain::archived::TimeRange;
 use crate::domain::connection::Connection;
 use crate::domain::job::{ChosenMessages, Job, Latest, Work};
-use crate::domain::message::MAX_STORY_ID;
 use crate::domain::refusal::Refusal;
 use crate::domain::time::{Millis, ceil_millis};
 use crate::ops::admin::{Actor, details, limits, refuse_faults};
 use crate::ops::refused_by_store;
 use crate::ops::story::story_key;
+use storybus_protocol::admin::MAX_STORY_ID;
 
 /// The most entries of each list of a replay.
 pub const MAX_SELECTED: usize = 100;

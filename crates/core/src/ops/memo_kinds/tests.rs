@@ -1,60 +1,24 @@
 //! Today's types keep every member of the memos that the releases have stored.
 
-use std::collections::BTreeMap;
-use std::fs;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
 
-const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compatibility/releases");
-
-fn rewritten<T: Serialize + DeserializeOwned>(text: &str) -> Value {
-    json!(Memo::<T>::new(String::new(), HOUR).decode(Some(text)))
-}
-
-/// A field with a default decodes under any name, so only the value that is written back shows a loss.
-fn assert_keeps(old: &Value, new: &Value, path: &str) {
-    match old {
-        Value::Object(members) => {
-            for (name, member) in members {
-                let kept = new.get(name);
-                assert!(kept.is_some(), "{path} has lost its member {name}");
-                assert_keeps(member, &new[name], &format!("{path}/{name}"));
-            }
-        }
-        Value::Array(entries) => {
-            for (index, entry) in entries.iter().enumerate() {
-                assert_keeps(entry, &new[index], &format!("{path}/{index}"));
-            }
-        }
-        _ => assert_eq!(old, new, "{path}"),
-    }
-}
+include!("../../../../../tests/compatibility/released_memos.rs");
 
 #[test]
 fn a_released_memo_is_read_whole() {
-    let mut memos = BTreeMap::<String, String>::new();
-    for release in fs::read_dir(RELEASES).unwrap() {
-        // The releases before 0.8.0 have recorded none.
-        if let Ok(file) = fs::read(release.unwrap().path().join("memos.json")) {
-            memos.append(&mut serde_json::from_slice(&file).unwrap());
-        }
-    }
-    assert!(!memos.is_empty());
-    for (key, text) in &memos {
+    for (key, text) in &released_memos() {
         let rewrite = match Vec::from_iter(key.split('/'))[..] {
-            ["traffic", ..] => rewritten::<Traffic>,
             ["reset", ..] => rewritten::<EndedRefusals>,
             ["received" | "released" | "acknowledged" | "recovered", ..] | ["signed-out", "everyone"] => {
                 rewritten::<Millis>
             }
-            ["depth", ..] => rewritten::<Vec<(i64, u64)>>,
-            ["story-index-3", ..] => rewritten::<StoryIndex>,
-            // It can hide a hold, so the bus reads the story's messages again.
-            ["story-index-2", ..] => continue,
+            // `storybus-inspect` tests its own.
+            ["traffic" | "depth", ..] => continue,
+            [kind, ..] if kind.starts_with("story-index-") => continue,
             ["resend", ..] => rewritten::<ResendReport>,
             ["reordered-events", ..] => rewritten::<ReorderSearch>,
             ["ticket", ..] => rewritten::<StoredTicket>,

@@ -60,6 +60,7 @@ pub(super) fn of(caller: &Caller, root: Option<Value<'_>>, refusal: &Refusal, at
         story_id: text(within("payload", "story_id")),
         is_outdated: refusal.is_outdated,
         ending: ending.map(str::to_owned),
+        has_more_violations: refusal.violations.len() > MAX_PATHS,
         folded: 0,
     }
 }

@@ -223,7 +223,7 @@ impl Bus {
     }
 
     /// The first of these messages whose push has failed, and which is still in the queue.
-    pub(crate) async fn first_failed_push(
+    pub async fn first_failed_push(
         &self,
         queue: &QueueKey,
         messages: &[MessageId],
@@ -236,7 +236,7 @@ impl Bus {
     }
 
     /// For each of these messages, its failures if it is still in the queue.
-    pub(crate) async fn waiting_messages(
+    pub async fn waiting_messages(
         &self,
         queue: &QueueKey,
         messages: &[MessageId],

@@ -86,12 +86,21 @@ pub struct Failures {
     took: Duration,
     /// When its back-off and its `Retry-After` are over.
     pub(super) due: Option<Millis>,
+    /// Whether its `Retry-After` is longer than its back-off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    was_asked_to_wait: bool,
 }
 
 impl Failures {
     /// How many there were, without probes.
-    pub(crate) fn count(&self) -> u32 {
+    pub fn count(&self) -> u32 {
         self.all
+    }
+
+    /// The end of its `Retry-After`, while only that keeps it from being sent.
+    #[must_use]
+    pub fn retry_after(&self, now: Millis) -> Option<Millis> {
+        self.due.filter(|due| self.was_asked_to_wait && now < *due)
     }
 }
 
@@ -135,13 +144,14 @@ pub struct EndpointState {
     /// Requests that failed in a row.
     failures: u32,
     /// When the first of them ended.
-    pub(crate) failing_since: Option<Millis>,
+    pub failing_since: Option<Millis>,
     gone: bool,
     /// Whether the last request was slow.
     pub(super) is_slow: bool,
     /// About how many stories wait for a retry.
     pub(super) waiting: u32,
-    pub(crate) last: Option<LastAnswer>,
+    /// The result of the last request.
+    pub last: Option<LastAnswer>,
     last_failure: Option<LastAnswer>,
     /// When the message of the last request is due again.
     retry_at: Option<Millis>,
@@ -324,6 +334,7 @@ impl EndpointState {
             began: Some(attempt.began),
             took: attempt.began.until(now),
             due: Some(now.plus(wait)),
+            was_asked_to_wait: asked == Some(wait),
             ..failures
         }
     }
@@ -350,20 +361,20 @@ impl EndpointState {
     }
 
     /// The oldest message that keeps failing, and when it came into the queue.
-    pub(crate) fn oldest_failing(&self, now: Millis) -> Option<(MessageId, Millis)> {
+    pub fn oldest_failing(&self, now: Millis) -> Option<(MessageId, Millis)> {
         let oldest = self.failing.iter().find(|message| now < message.until)?;
         Some((oldest.id, oldest.enqueued_at))
     }
 
     /// The last delivery, if one came after a message's first failure and the endpoint is not paused.
-    pub(crate) fn delivered_since_first(&self, failures: &Failures) -> Option<Millis> {
+    pub fn delivered_since_first(&self, failures: &Failures) -> Option<Millis> {
         let is_later = |at: &Millis| failures.had_second_chance || Some(*at) >= failures.began;
         let is_up = self.breaker.paused_since().is_none();
         self.breaker.delivered_at().filter(|at| is_up && is_later(at))
     }
 
     /// Whether a message has failed again after a delivery of another, and not for a rate limit.
-    pub(crate) fn has_failed_while_up(&self, failures: &Failures) -> bool {
+    pub fn has_failed_while_up(&self, failures: &Failures) -> bool {
         failures.after_second_chance > 0
             && !self.has_second_chance(failures)
             && failures.last_status != Some(429)

@@ -74,7 +74,7 @@ impl PushMapping {
 
 impl Bus {
     /// Present if a consumer has fewer instances than its `push_concurrency` asks for.
-    pub(crate) async fn concurrency_limit(
+    pub async fn concurrency_limit(
         &self,
         consumer: &Connection,
     ) -> Result<Option<ConcurrencyLimit>, StoreError> {

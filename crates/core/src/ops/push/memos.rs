@@ -34,15 +34,17 @@ pub(crate) struct PlacedOrder {
 
 /// A message in the queue that has failed.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct WaitingMessage {
+pub struct WaitingMessage {
+    /// Its failed attempts.
     #[serde(flatten)]
-    pub(crate) failures: Failures,
+    pub failures: Failures,
     /// Failures at an earlier endpoint do not count.
     #[serde(default)]
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// A replay's copy has failures of its own.
     pub(super) redelivery: Option<String>,
-    pub(crate) enqueued_at: Option<Millis>,
+    /// When it came into the queue.
+    pub enqueued_at: Option<Millis>,
 }
 
 /// Logs a failure, which must not fail the push. Returns whether the memo was written.
@@ -88,17 +90,15 @@ impl Bus {
     }
 
     /// What is stored about a consumer's endpoint, if it has one.
-    pub(crate) async fn endpoint_of(
-        &self,
-        consumer: &Connection,
-    ) -> Result<Option<EndpointState>, StoreError> {
+    pub async fn endpoint_of(&self, consumer: &Connection) -> Result<Option<EndpointState>, StoreError> {
         match consumer.push() {
             Some(push) => self.endpoint_at(&consumer.id, push.revision).await.map(Some),
             None => Ok(None),
         }
     }
 
-    pub(crate) fn status_of(&self, endpoint: &EndpointState) -> PushStatus {
+    /// What operators see of an endpoint.
+    pub fn status_of(&self, endpoint: &EndpointState) -> PushStatus {
         let status = endpoint.status(self.ports.clock.now());
         match self.settings.pushes {
             true => status,

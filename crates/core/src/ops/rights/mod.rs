@@ -23,9 +23,9 @@ macro_rules! checked {
 }
 
 mod actions;
-mod history;
 mod queues;
 mod registry;
+mod stories;
 
 use storybus_protocol::id::ConnectionId;
 use storybus_protocol::rights::Rights;
@@ -143,6 +143,20 @@ impl Principal {
         self.authorize(action, workspace, itself).is_ok()
     }
 
+    /// The same caller, whose change of a client or a workspace is refused unless that still has this version.
+    #[must_use]
+    pub fn based_on(&self, version: u64) -> Self {
+        let mut principal = self.clone();
+        principal.actor.based_on = Some(version);
+        principal
+    }
+
+    /// The bus that it calls.
+    #[must_use]
+    pub fn bus(&self) -> &Bus {
+        &self.bus
+    }
+
     fn grants(&self) -> Result<&Grants, Refusal> {
         let limit = match &self.access {
             Access::Operator(grants) => return Ok(grants),
@@ -154,14 +168,18 @@ impl Principal {
         )))
     }
 
-    fn producer_id(&self) -> Option<&ConnectionId> {
+    /// Its id, if it is a producer.
+    #[must_use]
+    pub fn producer_id(&self) -> Option<&ConnectionId> {
         match &self.access {
             Access::Producer(own) => Some(&own.connection.id),
             _ => None,
         }
     }
 
-    fn consumer(&self) -> Option<&Caller> {
+    /// Itself, if it is a consumer.
+    #[must_use]
+    pub fn consumer(&self) -> Option<&Caller> {
         match &self.access {
             Access::Consumer(own) => Some(own),
             _ => None,

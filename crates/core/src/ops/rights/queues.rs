@@ -2,20 +2,18 @@
 
 use futures::future::try_join_all;
 use storybus_json::Document;
-use storybus_protocol::admin::{DeadLetterOrder, RedrivePreview};
-use storybus_protocol::health::{Health, ProducerHealth};
+use storybus_protocol::admin::{DeadLetterOrder, DeadLettersDeleted, PurgePreview, RedrivePreview, Takedown};
 use storybus_protocol::id::{MessageId, WorkspaceId};
 use storybus_protocol::push::PushAttempt;
+use storybus_som::story::Title;
 
 use super::{Action, Principal};
 use crate::domain::archived::Archived;
-use crate::domain::dead_letter::{DeadLetter, DeadLetterHead, Takedown};
+use crate::domain::dead_letter::{DeadLetter, DeadLetterHead};
 use crate::domain::job::Job;
 use crate::domain::refusal::Refusal;
 use crate::ops::admin::{Page, QueueStatus};
-use crate::ops::dead_letters::{Deleted, TakedownCount};
-use crate::ops::health::Traffic;
-use crate::ops::history::{DeadLetterPage, Title};
+use crate::ops::dead_letter_list::DeadLetterPage;
 use crate::ops::jobs::{RedriveMembers, ReplayMembers, ReplayPreview};
 use crate::ops::push::Order;
 
@@ -36,12 +34,6 @@ pub struct DeadLetterSummary {
 }
 
 checked! {
-    /// Lists the health of a workspace's consumers.
-    fn health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<Health>,
-        needs ViewWorkspace in tenant;
-    /// Lists the health of a workspace's producers.
-    fn producer_health_list(tenant: &str, after: Option<&str>, limit: usize) -> Page<ProducerHealth>,
-        needs ViewWorkspace in tenant;
     /// Counts the messages of a queue.
     fn consumer_queue(tenant: &str, id: &str) -> QueueStatus,
         needs ViewQueue in tenant for id;
@@ -62,10 +54,10 @@ checked! {
     ) -> Page<DeadLetter>,
         needs ReadQueue in tenant for id;
     /// Deletes the selected dead letters.
-    fn dead_letter_delete(tenant: &str, id: &str, members: &RedriveMembers, after: Option<&str>) -> Deleted,
+    fn dead_letter_delete(tenant: &str, id: &str, members: &RedriveMembers, after: Option<&str>) -> DeadLettersDeleted,
         needs ControlQueue in tenant, with actor;
-    /// Counts the kills and spikes among the selected dead letters.
-    fn dead_letter_takedowns(tenant: &str, id: &str, members: &RedriveMembers) -> TakedownCount,
+    /// Says what a purge would delete.
+    fn purge_preview(tenant: &str, id: &str) -> PurgePreview,
         needs ViewQueue in tenant for id;
     /// Counts what a redrive would find.
     fn redrive_preview(tenant: &str, id: &str, members: &RedriveMembers) -> RedrivePreview,
@@ -91,22 +83,6 @@ checked! {
 }
 
 impl Principal {
-    /// Reads the health of a consumer.
-    pub async fn health_get(&self, tenant: &str, id: &str) -> Result<Health, Refusal> {
-        self.authorize(Action::ViewQueue, tenant, id)?;
-        self.bus
-            .health_of(&self.bus.consumer_get(tenant, id).await?)
-            .await
-    }
-
-    /// Reads the counts of accepted and refused messages.
-    pub async fn traffic(&self, workspaces: &[&WorkspaceId]) -> Result<Vec<Traffic>, Refusal> {
-        for workspace in workspaces {
-            self.authorize(Action::ViewWorkspace, workspace.as_str(), "")?;
-        }
-        self.bus.traffic(workspaces).await
-    }
-
     /// Describes some of a consumer's dead letters.
     pub async fn dead_letter_summaries(
         &self,

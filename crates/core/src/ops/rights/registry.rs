@@ -26,8 +26,8 @@ checked! {
     /// Changes a workspace.
     fn tenant_update(tenant: &str, members: &TenantMembers) -> Workspace,
         needs ManageWorkspace in tenant, with actor;
-    /// Reads what is left to do after a restore.
-    fn restore_status(tenant: &str) -> RestoreStatus,
+    /// Reads what is left to do after a restore, without the refused stories.
+    fn restore_progress(tenant: &str) -> RestoreStatus,
         needs ViewWorkspace in tenant;
     /// Ends the hold after a restore.
     fn restore_resume() -> (),

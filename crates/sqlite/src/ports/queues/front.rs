@@ -1,10 +1,12 @@
 //! Looks for a row near the front of a queue. No index serves these searches, which only operators cause.
 
 use storybus_core::domain::time::Millis;
-use storybus_protocol::id::MessageId;
+use storybus_core::ports::queue_control::PeekedMessage;
+use storybus_protocol::id::{MessageId, WorkspaceId};
 
 use super::row::Group;
 use crate::error::Failure;
+use crate::messages;
 use crate::reader::View;
 use crate::registry::Queue;
 use crate::rows::{self, Rows as _};
@@ -17,6 +19,39 @@ pub(crate) fn waiting_since(view: &View<'_>, queue: &Queue) -> Result<Option<Mil
     let sql = "SELECT enqueued_at FROM queue_message
                WHERE queue = ?1 AND position >= ?2 AND +state < 2 ORDER BY position LIMIT 1";
     view.find(sql, [queue.id(), queue.floor()], |row| rows::millis(row, 0))
+}
+
+/// The messages of the live rows after a position.
+pub(crate) fn peek(
+    view: &View<'_>,
+    workspace: &WorkspaceId,
+    queue: &Queue,
+    after: Option<u64>,
+    limit: usize,
+) -> Result<Vec<PeekedMessage>, Failure> {
+    let sql = "SELECT position, message, message_id FROM queue_message
+               WHERE queue = ?1 AND position >= ?2 AND +state < 3 ORDER BY position LIMIT ?3";
+    let from = after
+        .map_or(0, |place| place.cast_signed() + 1)
+        .max(queue.floor());
+    let found = view.all(sql, [queue.id(), from, rows::limit(limit)], |row| {
+        Ok((
+            row.get::<_, i64>(0)?,
+            row.get(1)?,
+            MessageId::from_bytes(row.get(2)?),
+        ))
+    })?;
+    let workspace = view.known_number(workspace)?.unwrap_or_default();
+    let load = |(place, seq, id): (i64, i64, MessageId)| {
+        let message = messages::load_known(view, workspace, seq, id)?;
+        Ok(PeekedMessage {
+            place: place.cast_unsigned(),
+            published_at: message.head.published_at,
+            attributes: message.head.attributes,
+            body: message.body,
+        })
+    };
+    found.into_iter().map(load).collect()
 }
 
 /// The message of the first live row of a group.

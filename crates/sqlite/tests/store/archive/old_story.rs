@@ -6,9 +6,9 @@ use serde_json::json;
 use storybus_core::domain::filter::Filter;
 use storybus_core::domain::job::Job;
 use storybus_core::domain::restore::RestoreRecord;
-use storybus_core::ops::history::OpenEventsGap;
 use storybus_core::ops::jobs::Stepped;
 use storybus_core::{Bus, Settings};
+use storybus_protocol::admin::OpenItemsGap;
 use storybus_testkit::executor::run;
 use storybus_testkit::simulation::Message;
 use storybus_testkit::suite::sample::{self, Letter};
@@ -119,8 +119,11 @@ async fn check(loss: Loss) {
         assert!(job.error.is_some(), "a later step has forgotten the gap");
     }
 
-    for (story, gap, kills) in [("s2", None, 0), ("s1", Some(OpenEventsGap::Expired), 1)] {
-        let status = operator.story_status("w1", story).await.unwrap();
+    for (story, gap, kills) in [("s2", None, 0), ("s1", Some(OpenItemsGap::Expired), 1)] {
+        let status = storybus_inspect::Inspector::new(operator.clone())
+            .story_status("w1", story)
+            .await
+            .unwrap();
         assert_eq!(status.gap, gap, "{loss:?}: {story}");
         finish(&place, &bus, operator.erasure_start("w1", story).await.unwrap()).await;
         assert_eq!(world.drain(&crime_desk).await.len(), kills, "{loss:?}: {story}");
@@ -160,7 +163,10 @@ fn closing_ends_the_doubt_after_a_restore_but_not_after_a_repair() {
             if is_closed {
                 operator.restore_close("w1").await.unwrap();
             }
-            let status = operator.story_status("w1", "s1").await.unwrap();
+            let status = storybus_inspect::Inspector::new(operator.clone())
+                .story_status("w1", "s1")
+                .await
+                .unwrap();
             assert_eq!(status.gap.is_some(), is_repair);
             finish(&place, &bus, operator.erasure_start("w1", "s1").await.unwrap()).await;
             assert_eq!(world.drain(&crime_desk).await.len(), kills);

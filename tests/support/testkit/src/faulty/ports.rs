@@ -21,7 +21,7 @@ use storybus_core::ports::eraser::{ErasedPart, ErasureScope};
 use storybus_core::ports::ledger::{
     GiveBack, Marking, NewClaim, NewRecord, Reading, Recorded, Removal, Supersession, Written,
 };
-use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, PeekedMessage, Redelivered, Redelivery};
 use storybus_core::ports::queues::Receive;
 use storybus_core::ports::snapshots::{SnapshotPart, SnapshotQuery};
 use storybus_core::ports::stories::NamedStory;
@@ -104,7 +104,7 @@ macro_rules! by_value {
         }
     )*};
 }
-by_value!(usize, Duration, Millis, MessageId, Token, ConnectionKind);
+by_value!(u64, usize, Duration, Millis, MessageId, Token, ConnectionKind);
 by_value!(
     CorrelationId,
     TimeRange,
@@ -173,6 +173,8 @@ faulty!(QueueControl {
     Purge: dead_letter(queue: &QueueKey, message_id: MessageId, audit: &AuditEntry)
         -> Result<DeadLettering, StoreError>;
     Trace: purged_at(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
+    Trace: peek(queue: &QueueKey, after: Option<u64>, limit: usize)
+        -> Result<Option<Vec<PeekedMessage>>, StoreError>;
     Trace: waiting_since(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
     Trace: first_of_group(queue: &QueueKey, group: CorrelationId) -> Result<Option<MessageId>, StoreError>;
     Trace: was_seen_again(queue: &QueueKey, message: MessageId) -> Result<bool, StoreError>;
@@ -195,7 +197,7 @@ faulty!(DeadLetters {
     ) -> Result<(Vec<DeadLetter>, bool), StoreError>;
     LetterList: heads(queue: &QueueKey, after: Option<&Position>, limit: usize)
         -> Result<(Vec<DeadLetterHead>, bool), StoreError>;
-    LetterList: newest_at(queue: &QueueKey) -> Result<Option<Millis>, StoreError>;
+    LetterList: last_times(queue: &QueueKey, limit: usize) -> Result<Vec<Millis>, StoreError>;
     LetterRemove: delete(queue: &QueueKey, positions: &[Position], audit: Option<&AuditEntry>)
         -> Result<Vec<Position>, StoreError>;
     LetterTake: take(

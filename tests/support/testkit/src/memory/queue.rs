@@ -1,6 +1,7 @@
 //! One queue: the rules of an SQS FIFO queue as plain code.
 
 use std::collections::{BTreeMap, BTreeSet};
+use storybus_core::ports::queue_control::PeekedMessage;
 
 use bytes::Bytes;
 use storybus_core::domain::dead_letter::{Cause, DeadLetter};
@@ -382,6 +383,17 @@ impl Queue {
             later.hold = None;
         }
         DeadLettering::Done
+    }
+
+    pub(super) fn peek(&mut self, after: Option<u64>, limit: usize, now: Millis) -> Vec<PeekedMessage> {
+        self.tidy(now);
+        let later = self.entries.iter().filter(|(place, _)| Some(**place) > after);
+        Vec::from_iter(later.take(limit).map(|(place, entry)| PeekedMessage {
+            place: *place,
+            published_at: entry.enqueued_at,
+            attributes: entry.attributes.clone(),
+            body: entry.body.clone(),
+        }))
     }
 
     pub(super) fn waiting_since(&mut self, now: Millis) -> Option<Millis> {

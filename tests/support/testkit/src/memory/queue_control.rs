@@ -8,7 +8,7 @@ use storybus_core::domain::record::StoryKey;
 use storybus_core::domain::time::Millis;
 use storybus_core::domain::trace::{QueueTrace, QueuedMessage};
 use storybus_core::ports::audit::AuditEntry;
-use storybus_core::ports::queue_control::{DeadLettering, Redelivered, Redelivery};
+use storybus_core::ports::queue_control::{DeadLettering, PeekedMessage, Redelivered, Redelivery};
 use storybus_core::ports::{QueueControl, StoreError};
 use storybus_protocol::id::{CorrelationId, MessageId, WorkspaceId};
 
@@ -113,6 +113,21 @@ impl QueueControl for Memory {
 
     async fn purged_at(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
         Ok(self.lock().queues.get(queue).and_then(|queue| queue.purged_at))
+    }
+
+    async fn peek(
+        &self,
+        queue: &QueueKey,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Option<Vec<PeekedMessage>>, StoreError> {
+        let now = self.clock.now();
+        let found = self
+            .lock()
+            .queues
+            .get_mut(queue)
+            .map(|queue| queue.peek(after, limit, now));
+        Ok(Some(found.unwrap_or_default()))
     }
 
     async fn waiting_since(&self, queue: &QueueKey) -> Result<Option<Millis>, StoreError> {

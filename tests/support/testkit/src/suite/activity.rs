@@ -49,6 +49,7 @@ pub fn refused(workspace: &WorkspaceId, n: usize, at: Millis) -> RefusedPublish 
         story_id: None,
         is_outdated: false,
         ending: None,
+        has_more_violations: false,
         folded: 0,
     }
 }

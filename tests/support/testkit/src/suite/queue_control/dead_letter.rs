@@ -43,7 +43,7 @@ async fn the_group_goes_on_at_the_next_receive(world: &mut World) {
         world.send_to(&queue, n, 1).await;
     }
     assert_eq!(fail_once(world, &queue).await, [1]);
-    assert_eq!(world.letters().newest_at(&queue).await.unwrap(), None);
+    assert_eq!(world.letters().last_times(&queue, 1).await.unwrap().pop(), None);
     give_up(world, &queue, 1).await;
     assert_eq!(numbers(&world.receive(&queue, 1).await), [2]);
     let letters = world.dead_letters(&queue).await;
@@ -53,7 +53,7 @@ async fn the_group_goes_on_at_the_next_receive(world: &mut World) {
     assert_eq!(letter.cause, Cause::Rejected(MOVED_BY_HAND.to_owned()));
     assert_eq!(letter.receive_count, 1);
     assert_eq!(
-        world.letters().newest_at(&queue).await.unwrap(),
+        world.letters().last_times(&queue, 1).await.unwrap().pop(),
         Some(letter.dead_at)
     );
     let (entries, _) = world.audit().list(None, 100).await.unwrap().unwrap();

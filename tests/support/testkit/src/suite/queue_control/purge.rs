@@ -15,6 +15,7 @@ behaviours![
     queue_control_purge:
     everything_that_waits_goes,
     what_is_hidden_goes_too,
+    a_look_shows_what_would_go_and_takes_nothing needs Traces,
     handles_end_with_their_messages needs Purges,
     what_was_acknowledged_stays_acknowledged,
     dead_letters_stay,
@@ -59,6 +60,23 @@ async fn what_is_hidden_goes_too(world: &mut World) {
     assert_eq!(purge(world, &queue).await, Some(4));
     world.send_to(&queue, 5, 1).await;
     assert_eq!(numbers(&world.drain(&queue).await), [5]);
+}
+
+async fn a_look_shows_what_would_go_and_takes_nothing(world: &mut World) {
+    let queue = filled(world, &[1, 2, 3, 4, 5]).await;
+    let held = world.receive(&queue, 2).await;
+    world.acknowledge(&queue, &held[..1]).await;
+    let (control, mut bodies, mut after) = (world.queue_control(), Vec::new(), None);
+    for expected in [3, 1, 0] {
+        let page = control.peek(&queue, after, 3).await.unwrap().unwrap();
+        assert_eq!(page.len(), expected);
+        after = page.last().map(|message| message.place);
+        bodies.extend(page.into_iter().map(|message| message.body));
+    }
+    let waiting = world.drain(&queue).await;
+    assert_eq!(numbers(&waiting), [3, 4, 5]);
+    let left = held[1..].iter().chain(&waiting);
+    assert_eq!(bodies, Vec::from_iter(left.map(|message| message.body.clone())));
 }
 
 /// What was received before cannot be settled any more.

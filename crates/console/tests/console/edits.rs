@@ -1,0 +1,243 @@
+//! A form writes what it shows, and says what is lost with it.
+
+use serde_json::json;
+
+use crate::pushes::pushed_room;
+use crate::world::World;
+
+#[test]
+fn the_button_that_publishes_sends_the_text_of_the_box() {
+    let world = World::new();
+    let room = world.room("desk");
+    let cookie = world.sign_in(&room.producer);
+    let draft = world.snapshot(&room, "Two dead").to_string();
+    let checked = world.send(
+        "POST",
+        "/console/try",
+        &[
+            ("cookie", &cookie),
+            ("sec-fetch-site", "same-origin"),
+            ("content-type", "text/plain"),
+        ],
+        &format!("message={draft}"),
+    );
+    let editor = checked
+        .html
+        .split("<form")
+        .find(|form| form.contains("<textarea"))
+        .unwrap();
+    assert!(
+        editor.split("</form>").next().unwrap().contains("publish=yes"),
+        "{editor}"
+    );
+    assert_eq!(checked.html.matches("name=\"message\"").count(), 1);
+}
+
+#[test]
+fn two_edits_of_a_header_conflict_without_showing_its_value() {
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    world.manage("PATCH", &path, json!({"push_headers": ["Authorization: first"]}));
+    let [ann, bob, cy] = [(); 3].map(|()| world.get(&cookie, &room.page("consumer-form")));
+    assert_eq!(
+        world
+            .submit(&cookie, &ann, &[("push_headers", "Authorization: from-ann")])
+            .status,
+        303
+    );
+    let asked = world.submit(&cookie, &bob, &[("push_headers", "Authorization: from-bob")]);
+    assert!(
+        !asked
+            .says("someone changed it while this form was open")
+            .html
+            .contains("from-ann")
+    );
+    assert_eq!(world.submit(&cookie, &cy, &[("max_receives", "9")]).status, 303);
+    assert_eq!(world.submit(&cookie, &asked, &[]).status, 303);
+}
+
+#[test]
+fn a_change_that_is_based_on_an_overtaken_version_is_refused() {
+    use storybus_core::ops::admin::{ConsumerMembers, changed_meanwhile};
+    use storybus_testkit::executor::run;
+
+    let world = World::new();
+    let room = world.room("desk");
+    let host = world.api.bus().as_host();
+    let seen = host.based_on(
+        run(host.consumer_get(&room.id, &room.consumer.id))
+            .unwrap()
+            .version,
+    );
+    let save = |number| {
+        let members = ConsumerMembers {
+            max_receives: Some(Some(number)),
+            ..Default::default()
+        };
+        run(seen.consumer_update(&room.id, &room.consumer.id, &members)).map(drop)
+    };
+    assert_eq!([save(7), save(8)], [Ok(()), Err(changed_meanwhile())]);
+}
+
+#[test]
+fn a_burst_needs_a_rate_and_an_emptied_rate_takes_its_burst_along() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    let save = |typed: &[(&str, &str)]| {
+        let form = world.get(
+            &cookie,
+            &format!("producer-form?w={}&id={}", room.id, room.producer.id),
+        );
+        world.submit(&cookie, &form, typed)
+    };
+    save(&[("burst", "50")]).says("Largest burst: it is part of a rate limit");
+    assert_eq!(save(&[("burst", "50"), ("per_second", "5")]).status, 303);
+    assert_eq!(save(&[("per_second", "")]).status, 303);
+}
+
+#[test]
+fn emptying_the_endpoint_needs_a_confirmation_and_changing_it_does_not() {
+    let world = World::new();
+    let (room, cookie) = (pushed_room(&world), world.sign_in(&world.admin));
+    let save = |typed: &[(&str, &str)]| {
+        world.submit(&cookie, &world.get(&cookie, &room.page("consumer-form")), typed)
+    };
+    let stored = || {
+        world.manage(
+            "GET",
+            &format!("tenants/{}/consumers/{}", room.id, room.consumer.id),
+            json!({}),
+        )["push_url"]
+            .take()
+    };
+    assert_eq!(save(&[("push_url", "https://cms.example/other")]).status, 303);
+    save(&[("push_url", "")]).says("deletes its signing secrets and headers");
+    assert_eq!(stored(), "https://cms.example/other");
+    assert_eq!(save(&[("push_url", ""), ("remove_push", "on")]).status, 303);
+    assert!(stored().is_null());
+}
+
+#[test]
+fn deletions_name_their_consequences() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    world.dead_letter(&room, "Fire", "no");
+    world.publish(&room, world.snapshot(&room, "Fire"));
+    world
+        .get(&cookie, &room.page("consumer-delete"))
+        .says("with 1 message and 1 dead letter");
+    world
+        .get(&cookie, &room.page("workspace-delete"))
+        .says("deleted for good");
+    let producer = format!("producer-delete?w={}&id={}", room.id, room.producer.id);
+    assert!(!world.get(&cookie, &producer).text().contains("hand over"));
+    world.manage(
+        "PATCH",
+        &format!("tenants/{}", room.id),
+        json!({"enforce_story_owner": true}),
+    );
+    world.get(&cookie, &producer).says("hand over its stories");
+}
+
+#[test]
+fn a_purge_warns_of_a_job_and_leads_to_its_replay() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    world.publish(&room, world.snapshot(&room, "Fire"));
+    world.wait(600);
+    assert!(
+        !world
+            .get(&cookie, &room.page("purge"))
+            .text()
+            .contains("has not finished")
+    );
+    let job = world.manage(
+        "POST",
+        &format!("tenants/{}/consumers/{}/replays", room.id, room.consumer.id),
+        json!({"latest": true}),
+    );
+    let form = world.get(&cookie, &room.page("purge"));
+    form.says(&format!(
+        "The job {} has not finished",
+        job["job_id"].as_str().unwrap()
+    ));
+    let result = world.get(&cookie, world.submit(&cookie, &form, &[]).header("location"));
+    world
+        .get(
+            &cookie,
+            &(result.link("Replay the purged snapshots") + "&preview=yes"),
+        )
+        .says("To deliver 1 message");
+}
+
+#[test]
+fn small_forms_say_what_they_do() {
+    let world = World::new();
+    let (room, cookie) = (world.room("desk"), world.sign_in(&world.admin));
+    for headline in ["Outdated", "Current"] {
+        world.dead_letter(&room, headline, "no");
+    }
+    let letters = world.get(&cookie, &room.page("dead-letters"));
+    let form = world.get(&cookie, &letters.link("Redrive all"));
+    let job = world.submit(&cookie, form.says("Redrive 1 dead letter"), &[]);
+    world.finish_jobs();
+    assert_eq!(world.settle_all(&room, &room.consumer, None).len(), 1);
+
+    let replay = |name: &str| {
+        world.get(
+            &cookie,
+            &format!(
+                "{}&preview=yes&from=2026-09-11T00:00&message_types={name}",
+                room.page("replay")
+            ),
+        )
+    };
+    replay("story.contxt")
+        .says("it has story.context")
+        .says("Check the message types");
+    replay("link.*").says("Check your choice of types");
+
+    let path = format!("tenants/{}/consumers/{}", room.id, room.consumer.id);
+    world.manage("PATCH", &path, json!({"disabled": true}));
+    let form = world.get(&cookie, &world.get(&cookie, "overview").link("Enable"));
+    world.submit(&cookie, form.says("Enable desk?"), &[]);
+    assert_eq!(world.manage("GET", &path, json!({}))["disabled"], false);
+
+    let has_link = || {
+        world
+            .get(&cookie, job.header("location"))
+            .links()
+            .any(|(link, _)| link.contains(&room.consumer.id))
+    };
+    assert!(has_link());
+    world.manage("DELETE", &path, json!({}));
+    assert!(!has_link());
+}
+
+#[test]
+fn a_refusal_is_marked_at_its_member_and_admits_further_violations() {
+    let world = World::new();
+    let room = world.room("desk");
+    let cookie = world.sign_in(&room.producer);
+    let mut kill = world.snapshot(&room, "Fire");
+    kill["payload"]["lifecycle"] = json!({"phase": "BREAKING", "phase_entered_at": "2026-09-11T10:00:00Z"});
+    let page = world.post(&cookie, "try", &[("message", &format!("{kill:#}"))]);
+    let marked = page.html.split("class=\"marked bad\"").nth(1).unwrap();
+    assert!(
+        marked.split("</code>").next().unwrap().contains("lifecycle"),
+        "{marked}"
+    );
+    for (count, has_more) in [(3, false), (8, true)] {
+        let mut message = world.snapshot(&room, "Fire");
+        message["payload"]["tags"] = json!(Vec::from_iter(0..count));
+        world.publish(&room, message);
+        assert_eq!(
+            world
+                .get(&cookie, "activity")
+                .text()
+                .contains("It had more violations"),
+            has_more
+        );
+    }
+}

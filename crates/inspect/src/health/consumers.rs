@@ -1,0 +1,152 @@
+//! Gathers the evidence about consumers.
+
+use futures::future::try_join_all;
+use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::refusal::Refusal;
+use storybus_core::ops::admin::{Page, QueueStatus};
+use storybus_core::ops::refused_by_store;
+use storybus_protocol::demo::{DEMO_CONSUMERS, DEMO_WORKSPACE};
+use storybus_protocol::finding::Subject;
+use storybus_protocol::health::{Health, Oldest};
+
+use super::diagnose::{ConsumerEvidence, LETTERS_READ, diagnose};
+use super::stall::QueueFront;
+use super::{evidence, failing};
+use crate::reader::Reader;
+
+/// The most consumers of a page: each may have 180 samples.
+pub(super) const MOST_CONSUMERS: usize = 200;
+
+impl Reader {
+    /// The health of up to `limit` consumers of a workspace after the id `after`.
+    ///
+    /// # Errors
+    ///
+    /// `404 tenant.not_found`; `400 request.invalid` at `/after`.
+    pub(crate) async fn health_list(
+        &self,
+        tenant: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Page<Health>, Refusal> {
+        let page = self
+            .host
+            .consumer_list(tenant, after, limit.min(MOST_CONSUMERS))
+            .await?;
+        let mut entries = Vec::with_capacity(page.entries.len());
+        for consumers in page.entries.chunks(evidence::AT_ONCE) {
+            entries.extend(try_join_all(consumers.iter().map(|c| self.health_of(c))).await?);
+        }
+        Ok(Page {
+            entries,
+            next: page.next,
+        })
+    }
+
+    /// The health of a consumer.
+    ///
+    /// # Errors
+    ///
+    /// `503 bus.unavailable`.
+    pub(crate) async fn health_of(&self, connection: &Connection) -> Result<Health, Refusal> {
+        let key = QueueKey {
+            workspace: connection.workspace.clone().ok_or_else(Refusal::internal)?,
+            consumer: connection.id.clone(),
+        };
+        let queue = self.queue_status(&key).await?;
+        self.health_with(connection, key, queue).await
+    }
+
+    /// The same, for a queue that was just counted.
+    pub(super) async fn health_with(
+        &self,
+        connection: &Connection,
+        key: QueueKey,
+        queue: QueueStatus,
+    ) -> Result<Health, Refusal> {
+        let Role::Consumer(consumer) = &connection.role else {
+            return Err(Refusal::internal());
+        };
+        let refused = |e| refused_by_store("health", &e);
+        let control = &self.ports().queue_control;
+        let evidence = self.evidence(&connection.id).await.map_err(refused)?;
+        let mut front = QueueFront::default();
+        let is_pulled = consumer.push.is_none();
+        if queue.oldest_age.is_some() || (is_pulled && queue.visible + queue.in_flight > 0) {
+            front.oldest = control.oldest(&key).await.map_err(refused)?;
+        }
+        if is_pulled && queue.visible > 0 && queue.in_flight > 0 {
+            front.waiting_since = control.waiting_since(&key).await.map_err(refused)?;
+        }
+        let endpoint = self.endpoint_of(connection).await.map_err(refused)?;
+        let mut push = endpoint.as_ref().map(|endpoint| self.status_of(endpoint));
+        if let Some(push) = &mut push {
+            push.concurrency_limit = self.concurrency_limit(connection).await.map_err(refused)?;
+        }
+        let (pushed, now) = (endpoint.as_ref().zip(push.as_ref()), self.ports().clock.now());
+        let failing = match &endpoint {
+            Some(endpoint) => match endpoint.oldest_failing(now) {
+                Some((id, _)) => self
+                    .failing_push(connection, &key, endpoint, id)
+                    .await
+                    .map_err(refused)?,
+                None => None,
+            },
+            None => (front.oldest).and_then(|oldest| failing::pulled(connection, &oldest, &evidence, now)),
+        };
+        front.pattern = failing.as_ref().map(|message| message.pattern);
+        let has_backlog = queue.visible + queue.in_flight > 0;
+        let mut dead_at = Vec::new();
+        if has_backlog && (queue.dead_lettered > 0 || queue.has_more_dead_letters) {
+            dead_at = self
+                .ports()
+                .dead_letters
+                .last_times(&key, LETTERS_READ)
+                .await
+                .map_err(refused)?;
+        }
+        let is_demo = has_backlog
+            && DEMO_CONSUMERS.contains(&connection.name.as_str())
+            && self.host.tenant_get(key.workspace.as_str()).await?.name == DEMO_WORKSPACE;
+        let known = ConsumerEvidence {
+            subject: Subject::Consumer {
+                tenant: key.workspace.clone(),
+                client_id: key.consumer.clone(),
+            },
+            client: connection,
+            consumer,
+            queue: &queue,
+            front,
+            recorded: &evidence,
+            push: pushed,
+            failing: failing.as_ref(),
+            dead_at: &dead_at,
+            is_demo,
+            has_roles: self.ports().capabilities.role_arn_prefix.is_some(),
+        };
+        let diagnosis = diagnose(&known, now);
+        Ok(Health {
+            problems: diagnosis
+                .findings
+                .iter()
+                .filter_map(|it| it.cause.problem())
+                .collect(),
+            findings: diagnosis.findings,
+            behind: diagnosis.is_behind,
+            push,
+            client_id: key.consumer,
+            tenant: key.workspace,
+            name: connection.name.clone(),
+            queue: queue.into(),
+            last_receive_at: evidence.received_at.max(evidence.released_at),
+            last_acknowledge_at: evidence.acknowledged_at,
+            depth: evidence.depth,
+            oldest: front.oldest.map(|oldest| Oldest {
+                message_id: oldest.message_id,
+                receive_count: oldest.receive_count,
+            }),
+            failing,
+        })
+    }
+}

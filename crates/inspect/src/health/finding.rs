@@ -1,0 +1,181 @@
+//! What follows from each cause: its severity, its next steps, and its summary.
+
+use storybus_protocol::admin::{Queue, RefusedSnapshot};
+use storybus_protocol::finding::{
+    Finding, FindingCause as Cause, NextStep as Step, QueueTrend, Severity, Subject,
+};
+use storybus_protocol::health::FailurePattern;
+use storybus_protocol::push::ConcurrencyLimit;
+use storybus_protocol::words::{count, span};
+
+/// What the summary of a consumer's finding mentions besides its cause.
+pub(super) struct ConsumerFacts<'a> {
+    pub(super) queue: &'a Queue,
+    pub(super) concurrency_limit: Option<ConcurrencyLimit>,
+}
+
+pub(super) fn finding(
+    subject: Subject,
+    cause: Cause,
+    trend: Option<QueueTrend>,
+    facts: Option<&ConsumerFacts<'_>>,
+) -> Finding {
+    let mut summary = summary(&cause, facts);
+    if let Some(trend) = trend {
+        summary += &format!("; its queue {trend}");
+    }
+    Finding {
+        subject,
+        severity: severity(&cause),
+        next: next_steps(&cause),
+        cause,
+        summary,
+        trend,
+    }
+}
+
+fn severity(cause: &Cause) -> Severity {
+    match cause {
+        Cause::CatchingUp => Severity::Notice,
+        Cause::Disabled | Cause::Paused { .. } => Severity::Intended,
+        Cause::Slow
+        | Cause::WaitsForDemo
+        | Cause::EndpointSlow
+        | Cause::EndpointAskedToWait { .. }
+        | Cause::HoldsArchive
+        | Cause::Silent { .. } => Severity::Warning,
+        Cause::DeadLetters | Cause::DeadLettersExpired => Severity::Error,
+        _ => Severity::Critical,
+    }
+}
+
+fn next_steps(cause: &Cause) -> Vec<Step> {
+    match cause {
+        Cause::Disabled => vec![Step::Enable],
+        Cause::Paused { .. } => vec![Step::Resume],
+        Cause::NoSecret => vec![Step::CreateSecret],
+        Cause::NotReading { .. } => vec![Step::CheckProgram],
+        Cause::Slow => vec![Step::AddCapacity],
+        Cause::CatchingUp | Cause::Unknown => Vec::new(),
+        Cause::WaitsForDemo => vec![Step::RunDemo],
+        Cause::NotAcknowledging { .. } => vec![Step::CheckVisibility],
+        Cause::MessageFails { failing } => {
+            let show = Step::ShowMessage {
+                message_id: failing.message_id,
+            };
+            match failing.pattern {
+                // In an outage the oldest message is only one of many.
+                FailurePattern::NothingSucceeds => vec![failing.next_step(), show],
+                _ => vec![show, failing.next_step()],
+            }
+        }
+        Cause::RejectsAll | Cause::DeadLetters => vec![Step::ListDeadLetters],
+        Cause::EndpointGone => vec![Step::ResumePushes],
+        Cause::PushesSwitchedOff => vec![Step::StartWithPushes],
+        Cause::EndpointAskedToWait { .. } => vec![Step::ShowAttempts, Step::SendWaiting],
+        Cause::EndpointDown { .. } => vec![Step::ShowAttempts, Step::ReadLog],
+        Cause::EndpointFails { failing: None, .. } => vec![Step::ShowAttempts],
+        Cause::EndpointFails {
+            failing: Some(failing),
+            ..
+        } => match failing.next_step() {
+            give_up @ Step::GiveUp { message_id } => {
+                vec![Step::ShowAttempts, Step::ShowMessage { message_id }, give_up]
+            }
+            other => vec![Step::ShowAttempts, other],
+        },
+        Cause::EndpointSlow => vec![Step::ShowAttempts, Step::RaisePushConcurrency],
+        Cause::DeadLettersExpired => vec![Step::Replay],
+        Cause::HoldsArchive => vec![Step::EmptyQueue],
+        Cause::Refused { .. } | Cause::Silent { .. } => vec![Step::ShowActivity],
+        Cause::KillRefused { .. } | Cause::InterruptedAndRefused { .. } => vec![Step::ShowStory],
+        Cause::RestoreOpen => vec![Step::ShowRestore],
+        Cause::CertificateExpiring { .. } => vec![Step::RenewCertificate],
+        Cause::BackupOverdue { .. } => vec![Step::TakeBackup],
+    }
+}
+
+fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
+    let queue = facts.map(|facts| facts.queue);
+    let limit = facts.and_then(|facts| facts.concurrency_limit);
+    let backlog = |why: &str| {
+        let oldest = queue
+            .and_then(|queue| queue.oldest_age_seconds)
+            .map(|age| format!("oldest {}: ", span(age)));
+        let limit = limit.map(|limit| format!(" (push_concurrency is {limit})"));
+        format!(
+            "{}, {}{why}{}",
+            cause.label().to_lowercase(),
+            oldest.unwrap_or_default(),
+            limit.unwrap_or_default()
+        )
+    };
+    let letters = |number: Option<u64>| count(number.unwrap_or_default(), "dead letter", "dead letters");
+    let refused = |refused: &RefusedSnapshot, state: &str| {
+        let what = refused.ending_in_words().unwrap_or("newest snapshot");
+        format!("its {what} was refused by {}, and {state}", refused.rule)
+    };
+    match cause {
+        Cause::Disabled => "disabled".to_owned(),
+        Cause::Paused { .. } => "paused".to_owned(),
+        Cause::NoSecret => "no valid secret: it cannot log in".to_owned(),
+        Cause::NotReading { .. } => backlog("not reading"),
+        Cause::Slow => backlog("slow, or has just stopped; more concurrency or more instances help"),
+        Cause::CatchingUp => "catching up".to_owned(),
+        Cause::WaitsForDemo => backlog("not reading while the demo does not run"),
+        Cause::NotAcknowledging { .. } => backlog("receives and does not acknowledge"),
+        Cause::MessageFails { failing } => backlog(&format!(
+            "receives and does not acknowledge; {}",
+            match failing.pattern {
+                FailurePattern::AmongSuccesses => "one message keeps failing while others succeed",
+                FailurePattern::NothingSucceeds => "nothing succeeds, so read its log",
+                FailurePattern::Held => "its handler has had one message for long",
+                FailurePattern::AwaitsRetry | FailurePattern::RetryAfter => "others have succeeded lately",
+            }
+        )),
+        Cause::RejectsAll => backlog("nothing succeeds, and its messages become dead letters"),
+        Cause::EndpointGone => "its endpoint answered 410 Gone".to_owned(),
+        Cause::PushesSwitchedOff => backlog("the bus was started without pushes"),
+        Cause::EndpointAskedToWait { until } => backlog(&format!(
+            "its endpoint has asked the bus to wait{}",
+            until
+                .map(|at| format!(", with a Retry-After until {}", at.to_rfc3339()))
+                .unwrap_or_default()
+        )),
+        Cause::EndpointDown { .. } => backlog("its endpoint takes no message at all"),
+        Cause::EndpointFails {
+            failing,
+            last_failure,
+        } => backlog(Cause::why_pushes_fail(failing.as_ref(), last_failure.as_ref())),
+        Cause::EndpointSlow if limit.is_some() => backlog("its endpoint is slow"),
+        Cause::EndpointSlow => {
+            backlog("its endpoint is slow; more --push-concurrency helps, if the endpoint can take it")
+        }
+        Cause::DeadLetters => {
+            queue.map_or("", Queue::dead_letter_bound).to_owned() + &letters(queue.map(|it| it.dead_lettered))
+        }
+        Cause::DeadLettersExpired => letters(queue.and_then(|it| it.expired_dead_letters)) + " expired",
+        Cause::HoldsArchive => "its messages keep the archive above --archive-bytes".to_owned(),
+        Cause::Refused { refusals } => format!(
+            "{} refused since {}, last by {}",
+            count(refusals.count, "message", "messages"),
+            refusals.first_at.to_rfc3339(),
+            refusals.rule
+        ),
+        Cause::Silent { .. } => "silent for twice its longest pause".to_owned(),
+        Cause::KillRefused { refused_snapshot } => refused(refused_snapshot, "it is still live"),
+        Cause::InterruptedAndRefused { refused_snapshot } => {
+            refused(refused_snapshot, "its last publish was interrupted")
+        }
+        Cause::RestoreOpen => "it was restored from a backup, and that restore is still open".to_owned(),
+        Cause::CertificateExpiring { until } => format!(
+            "its TLS certificate is valid only until {}: renew it",
+            until.to_rfc3339()
+        ),
+        Cause::BackupOverdue { last_backup_at } => format!(
+            "it has had no backup since {}: look at the job that runs storybus backup",
+            last_backup_at.to_rfc3339()
+        ),
+        Cause::Unknown => String::new(),
+    }
+}

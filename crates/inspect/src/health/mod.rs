@@ -1,0 +1,23 @@
+//! HEALTH: which consumers and producers need attention, and why.
+
+mod consumers;
+mod diagnose;
+mod evidence;
+mod failing;
+mod finding;
+mod open_refusals;
+mod published_snapshots;
+mod refusal_scan;
+mod refused_snapshots;
+mod rhythm;
+mod sampler;
+mod stall;
+mod survey;
+mod traffic;
+mod trend;
+
+pub use evidence::DEPTH_HISTORY;
+pub(crate) use refused_snapshots::RefusedStoryScope;
+pub use refused_snapshots::{RefusedKill, refused_kills};
+pub use sampler::{ConsumerDeadLetters, HealthAlerts, sample_and_find_alerts, sample_queues};
+pub use traffic::{TRAFFIC_STEP, Traffic, traffic, traffic_start};

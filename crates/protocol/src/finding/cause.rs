@@ -1,0 +1,201 @@
+//! The causes of findings.
+
+use serde::{Deserialize, Serialize};
+
+use crate::admin::RefusedSnapshot;
+use crate::failing::{FailingMessage, FailurePattern};
+use crate::problem::{Problem, RefusalStreak};
+use crate::push::LastAnswer;
+use crate::time::{Millis, rfc3339};
+
+/// What the evidence shows. Later releases add codes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(tag = "code", rename_all = "snake_case")]
+pub enum FindingCause {
+    /// An admin has blocked the consumer's access.
+    Disabled,
+    /// An operator has paused the consumer.
+    Paused {
+        /// Who has paused it. Not for the consumer itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        by: Option<String>,
+        /// When it began, or when the consumer last did what it no longer does.
+        #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+        since: Option<Millis>,
+    },
+    /// The consumer has no secret, so it cannot log in.
+    NoSecret,
+    /// Messages wait, and the consumer does not receive them.
+    NotReading {
+        /// When it began, or when the consumer last did what it no longer does.
+        #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+        since: Option<Millis>,
+    },
+    /// Messages wait, and the consumer is slow or has just stopped.
+    Slow,
+    /// The consumer's messages succeed, and its queue will soon be empty.
+    CatchingUp,
+    /// The consumer belongs to a demo that has ended.
+    WaitsForDemo,
+    /// The consumer receives messages and acknowledges none. The bus does not know which.
+    NotAcknowledging {
+        /// When it began, or when the consumer last did what it no longer does.
+        #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+        since: Option<Millis>,
+    },
+    /// The consumer's oldest message has failed or is held. Its pattern says whether the others succeed.
+    MessageFails {
+        /// The oldest message that fails.
+        failing: FailingMessage,
+    },
+    /// The consumer acknowledges nothing, and its queue drains into its dead letters.
+    RejectsAll,
+    /// The endpoint answered 410, so nothing is sent to it.
+    EndpointGone,
+    /// The bus was started without pushes.
+    PushesSwitchedOff,
+    /// Messages wait for the endpoint's `Retry-After`.
+    EndpointAskedToWait {
+        /// When the wait or the certificate ends.
+        #[serde(default, with = "rfc3339::option", skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(with = "Option<Millis>"))]
+        until: Option<Millis>,
+    },
+    /// The endpoint takes no message at all.
+    EndpointDown {
+        /// The last request that delivered nothing.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        last_failure: Option<LastAnswer>,
+    },
+    /// Pushes fail, or make no progress.
+    EndpointFails {
+        /// The oldest message that fails.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        failing: Option<FailingMessage>,
+        /// The last request that delivered nothing.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        last_failure: Option<LastAnswer>,
+    },
+    /// The endpoint takes messages, and fewer than arrive.
+    EndpointSlow,
+    /// The consumer has dead letters.
+    DeadLetters,
+    /// Dead letters of the consumer have expired.
+    DeadLettersExpired,
+    /// The consumer's messages keep the archive above its size limit.
+    HoldsArchive,
+    /// The bus has refused the producer's messages since its last accepted one.
+    Refused {
+        /// The refusals.
+        refusals: RefusalStreak,
+    },
+    /// The producer has published nothing for twice its longest pause.
+    Silent {
+        /// That pause.
+        longest_pause_seconds: u64,
+    },
+    /// The story is still live after a refused kill, or another refused ending.
+    KillRefused {
+        /// The refusal.
+        refused_snapshot: RefusedSnapshot,
+    },
+    /// The story's last publish was interrupted, and a later snapshot was refused.
+    InterruptedAndRefused {
+        /// The refusal.
+        refused_snapshot: RefusedSnapshot,
+    },
+    /// Work is left after a restore.
+    RestoreOpen,
+    /// The bus's TLS certificate has expired, or will soon.
+    CertificateExpiring {
+        /// When the wait or the certificate ends.
+        #[serde(with = "rfc3339")]
+        #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
+        until: Millis,
+    },
+    /// The next backup is overdue.
+    BackupOverdue {
+        /// The time of the last one.
+        #[serde(with = "rfc3339")]
+        #[cfg_attr(feature = "schema", schemars(with = "Millis"))]
+        last_backup_at: Millis,
+    },
+    /// A cause that only a newer bus knows.
+    #[serde(other)]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    Unknown,
+}
+
+impl FindingCause {
+    /// Its name on a badge.
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::Disabled => "Disabled",
+            Self::Paused { .. } => "Paused",
+            Self::NoSecret => "No secret",
+            Self::NotReading { .. }
+            | Self::PushesSwitchedOff
+            | Self::EndpointDown { .. }
+            | Self::EndpointFails { .. } => "Stalled",
+            Self::Slow | Self::EndpointSlow => "Behind",
+            Self::CatchingUp => "Catching up",
+            Self::WaitsForDemo => "Waits for the demo",
+            Self::NotAcknowledging { .. } | Self::MessageFails { .. } => "Blocked",
+            Self::RejectsAll => "Rejecting",
+            Self::EndpointGone => "Endpoint gone",
+            Self::EndpointAskedToWait { .. } => "Asked to wait",
+            Self::DeadLetters => "Dead letters",
+            Self::DeadLettersExpired => "Dead letters expired",
+            Self::HoldsArchive => "Holds the archive",
+            Self::Refused { .. } => "Refused",
+            Self::Silent { .. } => "Silent",
+            Self::KillRefused { .. } => "Kill refused",
+            Self::InterruptedAndRefused { .. } => "Interrupted and refused",
+            Self::RestoreOpen => "Restore open",
+            Self::CertificateExpiring { .. } => "Certificate expiring",
+            Self::BackupOverdue { .. } => "Backup overdue",
+            Self::Unknown => "Unknown",
+        }
+    }
+
+    /// Why the messages wait, with the evidence of an [`EndpointFails`](Self::EndpointFails).
+    #[must_use]
+    pub fn why_pushes_fail(
+        failing: Option<&FailingMessage>,
+        last_failure: Option<&LastAnswer>,
+    ) -> &'static str {
+        match (failing.map(|message| message.pattern), last_failure) {
+            (Some(FailurePattern::NothingSucceeds), _) => "its endpoint has failed every recent request",
+            (Some(_), _) => "its endpoint fails for some messages",
+            (None, Some(_)) => "its endpoint fails for some messages, or is slow",
+            (None, None) => "its endpoint is slow",
+        }
+    }
+
+    /// The problem of a consumer's health that it counts as.
+    #[must_use]
+    pub fn problem(&self) -> Option<Problem> {
+        Some(match self {
+            Self::Disabled => Problem::Disabled,
+            Self::Paused { .. } => Problem::Paused,
+            Self::NoSecret => Problem::NoSecret,
+            Self::NotReading { .. } | Self::Slow | Self::WaitsForDemo => Problem::NotReading,
+            Self::NotAcknowledging { .. } | Self::MessageFails { .. } | Self::RejectsAll => {
+                Problem::NotAcknowledging
+            }
+            Self::EndpointGone => Problem::PushGone,
+            Self::PushesSwitchedOff
+            | Self::EndpointAskedToWait { .. }
+            | Self::EndpointDown { .. }
+            | Self::EndpointFails { .. }
+            | Self::EndpointSlow => Problem::PushStalled,
+            Self::DeadLetters => Problem::DeadLetters,
+            _ => return None,
+        })
+    }
+}
