@@ -43,7 +43,7 @@ fn the_skipped_behaviours_are_counted() {
         ("Purges", 1),
         ("Reopen", 20),
         ("Time", 79),
-        ("Traces", 9),
+        ("Traces", 10),
         ("Turns", 1),
     ];
     assert_eq!(
