@@ -121,7 +121,9 @@ fn delete(api: &Api, args: &DeleteArgs, json: bool) -> Result<(), Failure> {
         true => may_lose_kills.then(read_preview).and_then(Result::ok),
         false => Some(read_preview()?),
     };
-    if let Some(preview) = preview.as_ref().filter(|_| !args.yes.yes) {
+    if args.yes.yes {
+        lost_kills::name(preview.as_ref().and_then(|preview| preview.takedowns.as_ref()));
+    } else if let Some(preview) = &preview {
         if may_lose_kills {
             lost_kills::warn(preview.takedowns.as_ref().ok_or_else(bus_is_older)?);
         }
@@ -165,8 +167,8 @@ fn explain_kept(api: &Api, consumer: &str, left: &RedrivePreview) -> Result<(), 
     let carried = &api.carried;
     output::note(&format!(
         "kept {letters}. {KEPT_LETTERS_NOTE}\n\
-         To give up the first: storybus dead-letters delete {consumer} --message {first}{carried}\n\
-         To deliver it, if its story is still live: storybus redrive {consumer} --message {first} --wait{carried}"
+         To deliver the first, if its story is still live: storybus redrive {consumer} --message {first} --wait{carried}\n\
+         To give it up, once the consumer shows the story correctly: storybus dead-letters delete {consumer} --message {first}{carried}"
     ));
     output::next(&[(
         format!("storybus message show {first}{carried}"),

@@ -14,6 +14,13 @@ pub(super) fn warn(takedowns: &Takedowns) {
     }
 }
 
+/// Names the kills that were found, where no question is asked.
+pub(super) fn name(takedowns: Option<&Takedowns>) {
+    if let Some(found) = takedowns.filter(|it| it.count > 0) {
+        warn(found);
+    }
+}
+
 /// Advises a replay only if a kill or a spike was deleted, or may have been. It would bring back a deleted
 /// message that the consumer cannot handle.
 pub(super) fn advise_after_deletion(

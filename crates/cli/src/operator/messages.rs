@@ -78,6 +78,7 @@ fn dead_letter(api: &Api, consumer: Option<&str>, message_id: &str, json: bool) 
         return output::answer(order.json());
     }
     output::text(match order.done {
+        true if order.takedown.is_some() => "the message is a dead letter\n",
         true => "the message is a dead letter, and its story goes on\n",
         false => {
             "the message becomes a dead letter when the queue next hands it out, unless it is acknowledged first\n"

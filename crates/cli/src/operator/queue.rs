@@ -138,7 +138,9 @@ fn purge(api: &Api, consumer: &str, yes: bool, json: bool) -> Result<(), Failure
     let replay_from = preview.as_ref().ok().and_then(|preview| preview.replay_from);
     let queue = api.call(api.operator.queue(workspace, id));
     let is_sqs = queue.is_ok_and(|queue| queue.queue_url.is_some());
-    if !yes {
+    if yes {
+        lost_kills::name(preview.as_ref().ok().map(|preview| &preview.takedowns));
+    } else {
         let preview = preview?;
         lost_kills::warn(&preview.takedowns);
         for job in &preview.unfinished_jobs {

@@ -112,6 +112,12 @@ pub(super) fn redrive(args: &RedriveArgs) -> Result<u8, Failure> {
     let queue = api.queue_of(args.consumer.as_deref())?;
     if args.dry_run {
         let preview = api.call(queue.preview_redrive(&selection))?;
+        if skips_outdated && preview.outdated > 0 {
+            output::note(
+                "The redrive skips the outdated ones, unless the consumer needs them: it delivers a kill whose story \
+                 was only archived since, and the newest snapshot that the consumer's filter passes.",
+            );
+        }
         return resources::show(&preview, json, preview_fields).map(|()| exit::DONE);
     }
     start(&api, &queue, queue.redrive(&selection), &[], args.wait, json)

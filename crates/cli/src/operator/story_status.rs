@@ -49,7 +49,10 @@ pub(super) fn print_tables(status: &StoryStatus, producers: &Names) -> Result<()
         status.open.iter().map(open_row),
     )?;
     let head = ["DECISION", "ABOUT", "ID", "BY", "RECORDED", "REASON"];
-    print_table(&head, status.decisions.iter().map(decision_row))?;
+    print_table(
+        &head,
+        status.decisions.iter().map(|it| decision_row(it, &status.open)),
+    )?;
     if !status.complete {
         let why = status
             .gap
@@ -94,9 +97,17 @@ fn open_row(item: &OpenItem) -> Vec<Cell> {
     ]
 }
 
-fn decision_row(decision: &EditorialDecision) -> Vec<Cell> {
+fn decision_row(decision: &EditorialDecision, open: &[OpenItem]) -> Vec<Cell> {
+    let mut held = open
+        .iter()
+        .filter(|item| item.stands)
+        .flat_map(|item| &item.blocks);
+    let is_held = held.any(|id| decision.target_id.as_ref() == Some(id));
     vec![
-        Cell::value(&decision.action),
+        match &decision.action {
+            Some(action) if is_held => Cell::new(format!("{action} (still held)")).toned(Tone::Warn),
+            action => Cell::value(action),
+        },
         Cell::value(&decision.target_kind),
         Cell::value(&decision.target_id),
         Cell::value(&decision.actor),

@@ -151,6 +151,7 @@ fn sentence(v: &Visit, health: &Health, finding: &Finding) -> String {
         Cause::NotReading { since: None } => "is not receiving".to_owned(),
         Cause::Slow => "is slow or has just stopped".to_owned(),
         Cause::CatchingUp => "is catching up".to_owned(),
+        Cause::BusHeld => "gets nothing until an admin resumes the restored bus".to_owned(),
         Cause::WaitsForDemo => "belongs to the demo, which has ended".to_owned(),
         Cause::NotAcknowledging { since: Some(at) } => {
             format!("receives but has not acknowledged since {}", time(*at))

@@ -1,7 +1,7 @@
 //! Gathers the evidence about consumers.
 
 use futures::future::try_join_all;
-use storybus_core::domain::connection::{Connection, Role};
+use storybus_core::domain::connection::{Connection, Role, Workspace};
 use storybus_core::domain::delivery::QueueKey;
 use storybus_core::domain::refusal::Refusal;
 use storybus_core::ops::admin::{Page, QueueStatus};
@@ -106,9 +106,18 @@ impl Reader {
                 .await
                 .map_err(refused)?;
         }
-        let is_demo = has_backlog
-            && DEMO_CONSUMERS.contains(&connection.name.as_str())
-            && self.host.tenant_get(key.workspace.as_str()).await?.name == DEMO_WORKSPACE;
+        let (mut is_demo, mut is_held) = (false, false);
+        if has_backlog {
+            let workspace = self
+                .ports()
+                .workspaces
+                .get(&key.workspace)
+                .await
+                .map_err(refused)?;
+            is_held = workspace.as_ref().is_some_and(Workspace::is_held);
+            is_demo = workspace.is_some_and(|it| it.name == DEMO_WORKSPACE)
+                && DEMO_CONSUMERS.contains(&connection.name.as_str());
+        }
         let known = ConsumerEvidence {
             subject: Subject::Consumer {
                 tenant: key.workspace.clone(),
@@ -123,6 +132,7 @@ impl Reader {
             failing: failing.as_ref(),
             dead_at: &dead_at,
             is_demo,
+            is_held,
             has_roles: self.ports().capabilities.role_arn_prefix.is_some(),
         };
         let diagnosis = diagnose(&known, now);

@@ -46,6 +46,8 @@ pub(super) struct ConsumerEvidence<'a> {
     /// When its last dead letters became ones.
     pub(super) dead_at: &'a [Millis],
     pub(super) is_demo: bool,
+    /// Whether it has a backlog, and a restore keeps all consumers out.
+    pub(super) is_held: bool,
     /// Whether a role can read a queue without the bus, as on AWS.
     pub(super) has_roles: bool,
 }
@@ -95,7 +97,9 @@ pub(super) fn diagnose(evidence: &ConsumerEvidence<'_>, now: Millis) -> Diagnosi
         // A queue that drains into its dead letters does not catch up.
         let trend =
             trend(&evidence.recorded.depth, &counts, now).filter(|it| !evidence.is_draining(*it, now));
-        if trend.is_some_and(|it| evidence.is_catching_up(it, now))
+        if evidence.is_held {
+            findings.extend(stall.map(|_| found(Cause::BusHeld, None)));
+        } else if trend.is_some_and(|it| evidence.is_catching_up(it, now))
             && (stall.is_some() || queue.visible >= BACKLOG)
         {
             findings.push(found(Cause::CatchingUp, trend));

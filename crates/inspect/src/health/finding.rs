@@ -39,6 +39,7 @@ fn severity(cause: &Cause) -> Severity {
         Cause::CatchingUp => Severity::Notice,
         Cause::Disabled | Cause::Paused { .. } => Severity::Intended,
         Cause::Slow
+        | Cause::BusHeld
         | Cause::WaitsForDemo
         | Cause::EndpointSlow
         | Cause::EndpointAskedToWait { .. }
@@ -89,7 +90,7 @@ fn next_steps(cause: &Cause) -> Vec<Step> {
         Cause::HoldsArchive => vec![Step::EmptyQueue],
         Cause::Refused { .. } | Cause::Silent { .. } => vec![Step::ShowActivity],
         Cause::KillRefused { .. } | Cause::InterruptedAndRefused { .. } => vec![Step::ShowStory],
-        Cause::RestoreOpen => vec![Step::ShowRestore],
+        Cause::RestoreOpen | Cause::BusHeld => vec![Step::ShowRestore],
         Cause::CertificateExpiring { .. } => vec![Step::RenewCertificate],
         Cause::BackupOverdue { .. } => vec![Step::TakeBackup],
     }
@@ -122,6 +123,7 @@ fn summary(cause: &Cause, facts: Option<&ConsumerFacts<'_>>) -> String {
         Cause::NotReading { .. } => backlog("not reading"),
         Cause::Slow => backlog("slow, or has just stopped; more concurrency or more instances help"),
         Cause::CatchingUp => "catching up".to_owned(),
+        Cause::BusHeld => backlog("the bus is held after a restore, until an admin resumes it"),
         Cause::WaitsForDemo => backlog("not reading while the demo does not run"),
         Cause::NotAcknowledging { .. } => backlog("receives and does not acknowledge"),
         Cause::MessageFails { failing } => backlog(&format!(

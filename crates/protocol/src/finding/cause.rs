@@ -38,6 +38,8 @@ pub enum FindingCause {
     Slow,
     /// The consumer's messages succeed, and its queue will soon be empty.
     CatchingUp,
+    /// Messages wait, because the bus is held after a restore.
+    BusHeld,
     /// The consumer belongs to a demo that has ended.
     WaitsForDemo,
     /// The consumer receives messages and acknowledges none. The bus does not know which.
@@ -144,6 +146,7 @@ impl FindingCause {
             | Self::EndpointFails { .. } => "Stalled",
             Self::Slow | Self::EndpointSlow => "Behind",
             Self::CatchingUp => "Catching up",
+            Self::BusHeld => "Waits for the bus",
             Self::WaitsForDemo => "Waits for the demo",
             Self::NotAcknowledging { .. } | Self::MessageFails { .. } => "Blocked",
             Self::RejectsAll => "Rejecting",
@@ -184,7 +187,7 @@ impl FindingCause {
             Self::Disabled => Problem::Disabled,
             Self::Paused { .. } => Problem::Paused,
             Self::NoSecret => Problem::NoSecret,
-            Self::NotReading { .. } | Self::Slow | Self::WaitsForDemo => Problem::NotReading,
+            Self::NotReading { .. } | Self::Slow | Self::BusHeld | Self::WaitsForDemo => Problem::NotReading,
             Self::NotAcknowledging { .. } | Self::MessageFails { .. } | Self::RejectsAll => {
                 Problem::NotAcknowledging
             }

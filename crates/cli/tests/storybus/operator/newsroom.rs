@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use storybus_api::{Api, Body, Context, Iam};
 use storybus_console::Console;
 use storybus_core::domain::delivery::QueueKey;
+use storybus_core::domain::restore::RestoreRecord;
 use storybus_core::domain::webhook::{Reply, Request};
 use storybus_core::ops::push::Pusher;
 use storybus_core::ports::Endpoints;
@@ -225,6 +226,18 @@ impl Newsroom {
 
     pub(super) fn wait(&self, seconds: u64) {
         self.clock.advance(Duration::from_secs(seconds));
+    }
+
+    /// Leaves the workspace as a restore does.
+    pub(super) fn hold_after_restore(&self) {
+        let workspaces = &self.api.bus().ports().workspaces;
+        let mut workspace = run(workspaces.get(&self.tenant.parse().unwrap()))
+            .unwrap()
+            .unwrap();
+        let restore = RestoreRecord::new(self.clock.now(), None).held(true);
+        workspace.note_restore(restore);
+        workspace.version += 1;
+        run(workspaces.update(&workspace, &restore.audit_entry("test"))).unwrap();
     }
 
     pub(super) fn sample(&self) {

@@ -39,7 +39,7 @@ fn pushes(room: &Newsroom, answer: fn(&str) -> (u16, Option<u64>)) {
 type Prepare = fn(&Newsroom);
 
 /// Each state with the code of its cause, and the command and the button of its step. A step may have neither.
-const STATES: [(&str, &str, &str, Prepare); 15] = [
+const STATES: [(&str, &str, &str, Prepare); 16] = [
     ("disabled", "--enable", "enable?", |room| {
         room.change(&json!({"disabled": true}))
     }),
@@ -47,6 +47,10 @@ const STATES: [(&str, &str, &str, Prepare); 15] = [
         room.change(&json!({"paused": true}))
     }),
     ("not_reading", "", "", |room| rounds(room, || ())),
+    ("bus_held", "restores show", "", |room| {
+        rounds(room, || ());
+        room.hold_after_restore();
+    }),
     ("slow", "", "", |room| {
         room.snapshots(1..=20, "PLANNED");
         rounds(room, || room.work(1, |_| Some("ack")));
@@ -295,6 +299,12 @@ fn every_view_says_whether_a_hold_stands_and_what_it_blocks() {
         let line = shown.lines().find(|line| line.contains("Injunction")).unwrap();
         assert_eq!(line.contains("(cleared)"), !stands, "{index}: {line}");
         assert!(blocks.iter().all(|id| line.contains(id)), "{index}: {line}");
+        let is_overruled = stands && !has_counted && shown.contains("Lena");
+        assert_eq!(
+            shown.contains("CLEARED (still held)"),
+            is_overruled,
+            "{index}: {shown}"
+        );
         let listed = json(&room.home, &["stories", "list", "--mark", "hold"]);
         assert_eq!(listed["stories"] != json!([]), stands, "{index}");
 

@@ -204,6 +204,11 @@ fn a_deletion_advises_replays_only_if_it_has_deleted_a_takedown() {
         );
         assert!(code == 0 && !out.contains("deleted 0"), "{out}{err}");
         assert!(!err.contains("TIME"), "the letters say when they came: {err}");
+        assert_eq!(
+            err.contains("a story: story-"),
+            err.contains("storybus replay"),
+            "{err}"
+        );
         err.contains("storybus replay")
     };
     let [poison, _] = [(); 2].map(|()| dead_letter("PLANNED", "no map"));
