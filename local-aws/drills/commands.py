@@ -89,8 +89,7 @@ def recover(terminal: Terminal, consumer: dict[str, str], message: str) -> None:
     terminal.create("consumers", "cms", "--type", "none.such", "--push", f"{terminal.url}none")
     operate("push test", "cms", code=1)
     operate("push attempts", "cms")
-    for action in ("retry", "dead-letter"):
-        operate(f"push {action}", "cms", message, code=REJECTED)
+    operate("push retry", "cms", message, code=REJECTED)
     operate("consumers delete", "cms", "--yes")
 
 
@@ -114,7 +113,7 @@ def manage(terminal: Terminal) -> None:
     secret = json.loads(operate("secrets create", "web", "--json"))["secret_id"]
     check(secret in operate("secrets list", "web"), "the secret is not listed")
     operate("secrets delete", "web", secret, "--yes")
-    terminal.create("operators", name)
+    terminal.create("operators", name, "--role", "viewer")
     (file := terminal.directory / "bus.toml").write_text(operate("export"))
     operate("apply", str(file))
     clients = {"operators": name, "producers": "desk", "consumers": "web", "workspaces": name}
@@ -139,6 +138,7 @@ def run(stack: Stack) -> str:
             terminal.operate(command)
         for command in ("restores show", "restores close"):
             check("no restore is open" in terminal.operate(command), "a new bus shows a restore")
+        terminal.operate("restores resume", "--yes")
         recover(terminal, consumer, message)
         follow_story(terminal, message)
         manage(terminal)

@@ -297,7 +297,7 @@ def test_an_operator_finds_why_a_story_waits_and_frees_it(desk):
             assert "<p>no such" in shown
             assert "HTTP 500 no such desk" in desk.run("push", "attempts", NAME)
             assert "\x1b" not in shown
-            desk.run("push", "dead-letter", NAME, first)
+            desk.run("message", "dead-letter", NAME, first)
             wait_for(lambda: requests[-1][0]["webhook-id"] == second)
             assert requests[-1][0]["authorization"] == "Bearer SECRET"
             assert "by hand" in desk.run("dead-letters", "list", NAME)
