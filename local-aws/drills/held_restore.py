@@ -82,7 +82,8 @@ def live_headlines(envelopes: list[Json]) -> list[str]:
 def check_held(stack: Stack, room: Newsroom, output: str) -> None:
     """Clients are refused, and each command and the alarm say how to go on."""
     receive = f"tenants/{room.workspace.id}/consumers/{room.rundown.id}/messages?wait=0"
-    for client, path, body in ((room.rundown, receive, None), (room.producer, "jwt/messages", {})):
+    calls = ((room.rundown, receive, None), (room.producer, "jwt/messages", {"topic": "som.news"}))
+    for client, path, body in calls:
         form = {"client_id": client.id, "client_secret": client.secret}
         token = client.send("oauth/token", form={"grant_type": "client_credentials", **form})
         try:

@@ -12,6 +12,9 @@ from .desk import Desk
 from .restore import next_second
 from .stack import Json, Stack, local
 
+# In seconds, as the jobs allow for it.
+CLOCK_SKEW = 5
+
 
 def stories_of(messages: list[Json]) -> list[str]:
     return [message["payload"]["story_id"] for message in messages]
@@ -34,6 +37,9 @@ def redrive(desk: Desk) -> None:
     desk.save("ferry", "KILLED")
     desk.save("weather")
     desk.consume()
+    # A job sends a story's newest snapshot again if it may have come after the job's start.
+    desk.wait_for_archive()
+    time.sleep(CLOCK_SKEW)
     for flag, expected in (("", ["harbour"]), ("--keep-outdated", ["ferry", "ferry"])):
         before = len(desk.handled)
         desk.shell.paste(f'storybus redrive "$CONSUMER" --all {flag} --wait')

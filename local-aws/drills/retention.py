@@ -20,7 +20,7 @@ def run(stack: Stack) -> str:
     with tempfile.TemporaryDirectory() as directory:
         desk = Desk(stack, pathlib.Path(directory))
     planned = desk.save("election")
-    desk.save("ferry", "ACTIVE")
+    desk.save("ferry", "KILLED")
 
     def call(consumer: Client, path: str, body: Json | None = None) -> Json:
         return dict(consumer.call(f"tenants/{workspace.id}/consumers/{consumer.id}/{path}", body))

@@ -83,8 +83,7 @@ test("a hold that is raised again stands, and a kill is named before it is lost"
   await hold();
   assert.match(await storyPage(), /Held/);
 
-  const { lifecycle: _, ...rest } = snapshot.payload;
-  await publish("story.context", { ...rest, story_type: "KILLED", sequence_number: 3 });
+  await publish("story.context", { ...snapshot.payload, lifecycle: undefined, story_type: "KILLED", sequence_number: 3 });
   const id = room.graphics.client_id;
   await person.page.goto(room.page("purge", { id }));
   await person.sees(onAws ? "some may kill or spike a story" : `1 of them kills or spikes a story: ${story_id}`);
