@@ -28,6 +28,7 @@ LEFT_OUT = {
     "memo push-seat/{group}/{seat}": "a lock without a value",
     "memo push-turn/{consumer}": "a lock without a value",
     "memo sqs-received/{consumer}/{handle}": "a time that is kept for five minutes",
+    "memo story-index-4/{workspace}/{digest:x}/{begun_at}/{epoch}": "new since the last recording",
 }
 
 
