@@ -73,7 +73,8 @@ class Desk:
     def check_consumer(self, *events: Json) -> None:
         """The consumer has these events, and has the newest snapshot of each story last."""
         self.consume()
-        last = {message["payload"].get("story_id"): message for message in self.handled}
+        snapshots = [it for it in self.handled if it["message_type"] == "story.context"]
+        last = {message["payload"]["story_id"]: message for message in snapshots}
         wrong = [story for story, newest in self.newest.items() if last.get(story) != newest]
         check(not wrong, f"the consumer does not have the newest snapshot last: {wrong}")
         check(all(event in self.handled for event in events), "the consumer lacks an event")

@@ -98,7 +98,8 @@ def check_held(stack: Stack, room: Newsroom, output: str) -> None:
         check(is_explained, f"the hold is not explained in: {said}")
     check(f"({room.reader.id}) directly" in output, f"no warning of the role in: {output}")
     check(room.rundown.id not in output, f"a warning of a consumer without a role in: {output}")
-    with urllib.request.urlopen(stack.outputs()["ConsoleUrl"], timeout=30) as page:
+    console = stack.base_url().removesuffix("v1/") + "console/"
+    with urllib.request.urlopen(console, timeout=30) as page:
         check(b"Sign in" in page.read(), "the console does not open while the bus is held")
 
 
