@@ -101,7 +101,7 @@ def logins(desk: Desk) -> None:
     elsewhere = f"admin/tenants/{Workspace(desk.stack).id}"
     check(status_of(editor, elsewhere, editor.token) != 200, "-w does not limit an operator")
 
-    secret = desk.workspace.operator.call(f"admin/operators/{editor.id}/secrets", {})
+    secret = desk.workspace.operator.call(f"admin/operators/{editor.id}/secrets", data=b"{}")
     renewed = Client(editor.base_url, created | secret)
     renewed.call(own)
     desk.shell.paste(f"storybus secrets delete {editor.id} {created['secret_id']} --yes")

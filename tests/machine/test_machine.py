@@ -144,11 +144,12 @@ class MachineTest(unittest.TestCase):
         subprocess.run(command, check=True)
         self.program.env["LD_PRELOAD"] = str(library)
 
-    def assert_happened(self, *patterns):
-        """These events came in this order, after the last one that matches the first pattern."""
+    def assert_happened(self, *patterns, before=None):
+        """These events came in this order. The first one is the last match ahead of `before`."""
         text = (self.folder / "events").read_text()
         events = text.replace(f"{self.folder.resolve()}/", "").splitlines()
-        start = max(n for n, event in enumerate(events) if fnmatch.fnmatch(event, patterns[0]))
+        earlier = events[: events.index(before)] if before else events
+        start = max(n for n, event in enumerate(earlier) if fnmatch.fnmatch(event, patterns[0]))
         later = iter(events[start:])
         for pattern in patterns:
             is_found = any(fnmatch.fnmatch(event, pattern) for event in later)
@@ -160,7 +161,7 @@ class MachineTest(unittest.TestCase):
         with self.program.serve("disk/data"):
             keys = "disk/data/.tmp*"
             named = ["rename-to disk/data/keys.json", "sync disk/data"]
-            self.assert_happened(f"write {keys}", f"sync {keys}", *named)
+            self.assert_happened(f"write {keys}", f"sync {keys}", *named, before=named[0])
             self.assert_happened(
                 "write disk/data/lock",
                 "sync disk/data/bus.db-commits",
