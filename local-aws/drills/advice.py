@@ -22,7 +22,7 @@ def save_queue(desk: Desk, alarm: Alarm) -> list[str]:
     """Returns the ids that the commands list for the desk's workspace."""
     wait_for(alarm.name, alarm.queued)
     desk.shell.env["QUEUE"] = alarm.name.removeprefix("set-aside-")
-    listed = desk.shell.paste(*alarm.section().link("Save the queue").blocks)
+    listed = desk.shell.paste(*alarm.section().link("[Ss]ave").blocks)
     check(not alarm.queued(), f"{alarm.name} goes on")
     return re.findall(rf"^{desk.workspace.id}\t(\S+)", listed, re.M)
 
