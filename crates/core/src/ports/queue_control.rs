@@ -109,7 +109,7 @@ pub trait QueueControl: Send + Sync {
     async fn purge(&self, queue: &QueueKey, audit: &AuditEntry) -> Result<Option<u64>, StoreError>;
 
     /// The time of the audit entry of the queue's last purge. Only an engine whose purges
-    /// [last](super::Capabilities::purge_lasts) must know it.
+    /// last (`purge_lasts`) must know it.
     async fn purged_at(&self, _queue: &QueueKey) -> Result<Option<Millis>, StoreError> {
         Ok(None)
     }
