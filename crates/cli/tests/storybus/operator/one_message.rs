@@ -223,25 +223,24 @@ fn a_deletion_advises_replays_only_if_it_has_deleted_a_takedown() {
 }
 
 #[test]
-fn the_bus_finds_a_kill_behind_many_large_letters() {
+fn a_kill_behind_many_large_letters_is_not_deleted_in_silence() {
     let (home, bus) = with_bus(&["--demo"]);
     let mut producer = bus.log_in(&bus.credentials, "producer");
-    for (last_type, advises) in [("PLANNED", false), ("KILLED", true)] {
-        for number in 0..100 {
-            let mut message = snapshot(&format!("story-{last_type}-{number}"), 1);
-            message["payload"]["extensions"] = json!({"com.example.script": "x".repeat(200_000)});
-            if number == 99 {
-                message["payload"]["story_type"] = json!(last_type);
-                message["payload"].as_object_mut().unwrap().remove("lifecycle");
-            }
-            assert_eq!(producer.publish(&message).status, 202);
+    for number in 0..100 {
+        let mut message = snapshot(&format!("story-{number}"), 1);
+        message["payload"]["extensions"] = json!({"com.example.script": "x".repeat(200_000)});
+        if number == 99 {
+            message["payload"]["story_type"] = json!("KILLED");
+            message["payload"].as_object_mut().unwrap().remove("lifecycle");
         }
-        done(&home, &["pull", "--max", "100", "--reject", "too long"]);
-        let delete = ["dead-letters", "delete", "demo consumer", "--all", "--yes"];
-        let (code, out, err) = run(&home, &delete);
-        assert!(code == 0 && out.contains("deleted 100 "), "{out}{err}");
-        assert_eq!(err.contains("storybus replay"), advises, "{err}");
+        assert_eq!(producer.publish(&message).status, 202);
     }
+    done(&home, &["pull", "--max", "100", "--reject", "too long"]);
+    let delete = ["dead-letters", "delete", "demo consumer", "--all", "--yes"];
+    let (code, out, err) = run(&home, &delete);
+    assert!(code == 0 && out.contains("deleted 100 "), "{out}{err}");
+    // Whether or not the bus had the time to read that far.
+    assert!(err.contains("storybus replay"), "{err}");
 }
 
 #[test]
