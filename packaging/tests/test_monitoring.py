@@ -4,7 +4,11 @@ import json
 import re
 import shutil
 import socket
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from string import Template
+from threading import Thread
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
@@ -96,6 +100,29 @@ def test_prometheus_loads_the_rules_and_every_query_has_data(storybus, tmp_path,
             assert health == ["ok"] * RULES.read_text().count("- alert:")
 
 
+@contextmanager
+def proxy_to(origin):
+    """Yields the address of a proxy, whose requests count as those of another machine."""
+
+    class Forwarder(BaseHTTPRequestHandler):
+        def do_GET(self):
+            headers = {"X-Forwarded-For": "192.0.2.1"}
+            if login := self.headers["Authorization"]:
+                headers["Authorization"] = login
+            with closing(HTTPConnection(origin, timeout=60)) as connection:
+                connection.request("GET", self.path, headers=headers)
+                answer = connection.getresponse()
+                self.send_response(answer.status)
+                self.send_header("Content-Type", answer.headers["Content-Type"])
+                self.end_headers()
+                self.wfile.write(answer.read())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Forwarder) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield f"127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
 def test_prometheus_logs_in_as_the_manual_says(storybus, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
@@ -105,18 +132,20 @@ def test_prometheus_logs_in_as_the_manual_says(storybus, tmp_path):
             targets = json.load(answer)["data"]["activeTargets"]
         return {it["labels"]["job"]: it["health"] for it in targets}
 
-    with storybus.server() as bus, (tmp_path / "log").open("w") as log:
+    with (
+        storybus.server() as bus,
+        proxy_to(bus.url.split("/")[2]) as proxy,
+        (tmp_path / "log").open("w") as log,
+    ):
         secret = tmp_path / "storybus.secret"
         words = ["create", "prometheus", "--role", "viewer", "--secret-file", str(secret), "--json"]
         viewer = json.loads(bus.operator.run("operators", *words))
         login = blocks("monitoring.md", "yaml")[1].replace("OPERATOR_ID", viewer["client_id"])
         login = login.replace("/etc/prometheus", str(tmp_path))
         login = login.replace("https://bus.example.org/v1/", bus.url)
-        # With this header, the request counts as one from another machine.
         job = (
             "  - job_name: {}\n    scrape_interval: 1s\n"
-            "    http_headers: {{X-Forwarded-For: {{values: [192.0.2.1]}}}}\n"
-            f"    static_configs: [targets: ['{bus.url.split('/')[2]}']]\n"
+            f"    static_configs: [targets: ['{proxy}']]\n"
         )
         config = "scrape_configs:\n" + job.format("stranger") + job.format("viewer") + login
         (tmp_path / "prometheus.yml").write_text(config)
