@@ -129,8 +129,9 @@ class Stack:
             MetricName=metric,
             Dimensions=[{"Name": name, "Value": value} for name, value in dimensions.items()],
             StartTime=now - 86_400,
-            EndTime=now + 30 * 86_400,
-            Period=3600,
+            # `retention` moves the clock by 45 days, and an answer has at most 1,440 periods.
+            EndTime=now + 365 * 86_400,
+            Period=86_400,
             Statistics=["Sum"],
         )
         return round(sum(float(point["Sum"]) for point in answer["Datapoints"]))
